@@ -17,6 +17,7 @@ import trio
 from harness.chat.cluster import Cluster
 from harness.chat.demo.guest_chat import open_chat
 from harness.chat.demo.web_access import FaultFeed, RedirectServer
+from harness.chat.oracle.commands import COMMANDS
 from harness.chat.replay.coverage import required_names
 from harness.chat.replay.recording import Recording
 from harness.chat.system import prepare
@@ -35,7 +36,7 @@ from harness.run.params import RunParams
 from harness.run.recorded_calls import PINNED_WRITERS
 from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
-from harness.run.verdict import Findings, SanityRow
+from harness.run.verdict import Findings, SanityRow, success_row
 from impl.chat.node.auth_bootstrap import CLAIM_FILE
 from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
 from impl.client.client import Client
@@ -119,12 +120,16 @@ def chat_sanity_rows(markers_moved: int, delivered: Mapping[str, int]) -> list[S
     ]
 
 
-def coverage_row(coverage: Mapping[str, Mapping[str, int]], *, is_secured: bool) -> SanityRow:
-    """Return the requirement that a run checks every command and query that its cluster can execute."""
+def coverage_rows(coverage: Mapping[str, Mapping[str, int]], *, is_secured: bool) -> list[SanityRow]:
+    """Require a check of every command and query that the cluster can execute, and a success of the workload's own."""
     required = required_names(is_secured=is_secured)
     missing = [name for name in required if not coverage[name]["checked"]]
     advice = f"not checked: {', '.join(missing)}"
-    return SanityRow("commands and queries checked", len(required), len(required) - len(missing), advice)
+    rows = [SanityRow("commands and queries checked", len(required), len(required) - len(missing), advice)]
+    for info in COMMANDS:
+        counts = coverage[info.command.__name__]
+        rows.append(success_row(info.name, counts["checked"] - counts["rejected"]))
+    return rows
 
 
 class ChatRun(Run[Cluster]):
@@ -281,10 +286,10 @@ class ChatRun(Run[Cluster]):
         users = self.users
         found.workload_violations = users.violations()
         if not self.params.kinds:
-            found.kinds = KINDS
+            found.kinds = () if history_check.coverage else KINDS
             found.workload_rows = chat_sanity_rows(users.markers.moves, users.subscribers.received_by)
         if history_check.coverage:
-            found.workload_rows.append(coverage_row(history_check.coverage, is_secured=self.params.secured))
+            found.workload_rows += coverage_rows(history_check.coverage, is_secured=self.params.secured)
         if self.params.sessions:
             found.workload_rows += [
                 SanityRow("attempts to use a revoked session", 1, users.sessions.probes),

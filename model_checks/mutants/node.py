@@ -14,9 +14,9 @@ from weakref import WeakKeyDictionary, WeakSet
 import msgspec
 
 from impl.api.auth.sessions import SessionService
-from impl.chat.commands import Command, DeleteChat, Done, ForgetTexts, SetMuted, SetPassword
+from impl.chat.commands import Command, DeleteChat, Done, ForgetTexts, ListInvitations, Manage, SetMuted, SetPassword
 from impl.chat.node.node import ChatNode
-from impl.chat.rules import accounts, admission, chats, dispatch, erasure, idempotency
+from impl.chat.rules import accounts, chats, dispatch, erasure, idempotency
 from impl.chat.state_machine import ChatStateMachine, EntryReply
 from impl.chat.store.cache import TableCache
 from impl.chat.store.change_log import Change
@@ -158,6 +158,18 @@ def _keeping_sessions(original: Original, *arguments: Any) -> Any:
         return original(*arguments)
 
 
+def _banning_without_removal(original: Original, state: Any, progress: Any, command: Manage, *more: Any) -> Any:
+    if command.kind != "ban":
+        return original(state, progress, command, *more)
+    with injected(_demo_bug("ignored-ban", wrap(chats, "_end_membership", lambda *_: None))):
+        return original(state, progress, command, *more)
+
+
+def _without_first_item(original: Original, *arguments: Any) -> Any:
+    reply = original(*arguments)
+    return msgspec.structs.replace(reply, items=reply.items[1:])
+
+
 def _always_muting(original: Original, state: Any, command: SetMuted, membership: Any) -> Any:
     return original(state, msgspec.structs.replace(command, is_muted=True), membership)
 
@@ -184,7 +196,8 @@ BUGS = SUBSCRIPTION_BUGS | _by_name(
         wrap(accounts, "check_caller", _session_optional),
     ),
     _demo_bug("kept-chat", _wrap_handler(DeleteChat, lambda *_: Done())),
-    _demo_bug("ignored-ban", wrap(admission, "is_banned", lambda *_: False)),
+    _demo_bug("ignored-ban", _wrap_handler(Manage, _banning_without_removal)),
+    _demo_bug("hidden-invitation", _wrap_handler(ListInvitations, _without_first_item)),
     _demo_bug("kept-sessions", _wrap_handler(SetPassword, _keeping_sessions)),
     _demo_bug("kept-after-erasure", _wrap_handler(ForgetTexts, _erasing_only_reactions)),
     _demo_bug("reused-name", wrap(erasure, "digest_of", lambda original, name: original(name.upper()))),

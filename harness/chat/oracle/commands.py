@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias, TypeGuard
 
 from spec import chat as spec
 
@@ -158,7 +158,22 @@ def is_reuse(reply: spec.Reply | None) -> bool:
     return is_rejected(reply, REUSED)
 
 
+def is_ban(command: spec.Command) -> TypeGuard[spec.Manage]:
+    """Return whether this is the one write that can append two entries: a member is removed before its ban."""
+    return isinstance(command, spec.Manage) and command.kind == "ban"
+
+
+def is_removal_by_ban(entry: spec.Message) -> bool:
+    return entry.kind == "remove" and not entry.txn_id
+
+
+def users_moved_by(command: spec.Command) -> tuple[int, ...]:
+    """Return the users whose membership a write may begin or end."""
+    return (command.user_id,) if is_ban(command) else spec.affected_members(entry_of(command))
+
+
 def changes_member(command: spec.Command, to: bool) -> bool:
-    """Return whether a write adds a member to a chat (``to`` is True) or removes one (False)."""
-    before, after = MEMBERSHIP.get(entry_of(command).kind, (None, None))
+    """Return whether a write may add a member to a chat (``to`` is True) or remove one (False)."""
+    kind = "remove" if is_ban(command) else entry_of(command).kind
+    before, after = MEMBERSHIP.get(kind, (None, None))
     return after is to and before is not to

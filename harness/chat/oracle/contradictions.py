@@ -42,6 +42,8 @@ from harness.chat.oracle.commands import (
     Scope,
     Target,
     entry_of,
+    is_ban,
+    is_removal_by_ban,
     is_reuse,
     scope_of_entry,
 )
@@ -153,7 +155,7 @@ def _duplicates(observed: ObservedLog) -> Iterator[Nogood]:
     noun = _noun(observed)
     by_transaction: dict[Scope, list[spec.Message]] = defaultdict(list)
     for entry in _entries(observed):
-        if entry.kind not in CREATIONS:
+        if entry.kind not in CREATIONS and not is_removal_by_ban(entry):
             by_transaction[scope_of_entry(observed.key, entry)].append(entry)
     for entries in by_transaction.values():
         for one, other in itertools.combinations(sorted(entries), 2):
@@ -210,25 +212,26 @@ def _changed_responses(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood
             continue
         answered = [c for c in calls if c.reply is not None and c.index in here]
         for one, other in itertools.combinations([c for c in answered if not is_reuse(c.reply)], 2):
-            if (type(one.reply), one.reply, one.command) != (type(other.reply), other.reply, other.command):
+            if (type(one.reply), one.reply, one.request) != (type(other.reply), other.reply, other.request):
                 twice = type(one.reply) in NEW_ID and type(one.reply) is type(other.reply)
                 reason = "two requests with the same transaction id got different responses"
                 yield _nogood(observed, "duplicate" if twice else "answer-changed", reason, one, other)
         for call in answered:
-            if is_reuse(call.reply) and all(c.command == call.command for c in calls):
+            if is_reuse(call.reply) and all(c.request == call.request for c in calls):
                 flaw = "all uses of this transaction id are the same request"
                 yield _nogood(observed, "wrong-rejection", f"it was rejected with transaction-reused, but {flaw}", call)
 
 
 def _unfillable_holes(observed: ObservedLog) -> Iterator[Nogood]:
     """Yield a conflict if a log grew by more unseen entries than the writes of unknown outcome could have added."""
+    bans = {position for position, entry in observed.known.items() if entry.kind == "ban"}
+    unexplained = [hole for hole in observed.holes if hole + 1 not in bans]  # a ban may have added a removal too
+    writers = [*observed.fillers, *(call for call in observed.fillers if is_ban(call.command))]
     for creation in (True, False):
         started = sorted(
-            c.operation.call
-            for c in observed.fillers
-            if observed.key == DIRECTORY or (c.target is Target.NEW_CHAT) == creation
+            c.operation.call for c in writers if observed.key == DIRECTORY or (c.target is Target.NEW_CHAT) == creation
         )
-        holes = [p for p in observed.holes if observed.key == DIRECTORY or (p == 1) == creation]
+        holes = [p for p in unexplained if observed.key == DIRECTORY or (p == 1) == creation]
         for needed, hole in enumerate(holes, start=1):
             reached = observed.reached(hole)
             if reached is None or (len(started) >= needed and started[needed - 1] <= reached[0]):
@@ -259,6 +262,9 @@ def _written_before_requested(observed: ObservedLog, scopes: Scopes) -> Iterator
 
 def _requests_for(observed: ObservedLog, entry: spec.Message, scopes: Scopes) -> list[Call]:
     """Return the operations that may have written a log entry: those with the same transaction and content."""
+    if is_removal_by_ban(entry):
+        own = (call for scope, calls in scopes.items() if scope[:2] == (observed.key, entry.author) for call in calls)
+        return [call for call in own if is_ban(call.command) and call.command.text == entry.text]
     uses = scopes.get(scope_of_entry(observed.key, entry), ())
     return [call for call in uses if content(entry_of(call.command)) == content(entry)]
 

@@ -53,6 +53,7 @@ from harness.chat.oracle.commands import (
     is_reuse,
     log_of,
     scope_of_entry,
+    users_moved_by,
 )
 from harness.chat.oracle.history_records import DECODE_ERRORS, Call, Decoder, parse_id
 from linearizability import UNKNOWN, Operation, Outcome
@@ -488,7 +489,7 @@ def _add_omitted_chats(evidence: Evidence) -> None:
         if not log.holes:
             since |= {(key, user): changes[user][0][0] for user in users if len(changes[user]) == 1}
         for call in log.fillers:
-            for user in spec.affected_members(entry_of(call.command)):
+            for user in users_moved_by(call.command):
                 if changes_member(call.command, True):
                     users.add(user)
                 else:

@@ -23,6 +23,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import NamedTuple
 
+from harness.chat.oracle.claims import NO_CLAIM
 from harness.chat.oracle.commands import DIRECTORY, MEMBERSHIP, Target, entry_of, is_reuse, log_of
 from harness.chat.oracle.evidence import READ, EntryHeader, Evidence, Location, ObservedLog, content
 from harness.chat.oracle.history_records import Call
@@ -82,7 +83,7 @@ class GlobalLog:
     def _assign_authors(self) -> bool:
         evidence = self.evidence
         for call, claims in evidence.claims.items():
-            log, claim = next(iter(claims.items()))
+            log, claim = next(iter(claims.items()), (DIRECTORY, NO_CLAIM))
             if claim.entries:
                 self.authors[call] = (log, claim.least)
         answered: set[Call] = set()  # first uses whose reply a retry received
@@ -97,14 +98,14 @@ class GlobalLog:
         """Decide which of the requests that share a transaction id took effect first. Return False if none can have."""
         written = self.evidence.written.get(uses[0].scope, ())
         stored = [call for call in uses if call.reply is not None and not is_reuse(call.reply)]
-        rejected = {_request(call) for call in uses if call.reply is not None}
+        rejected = {call.request for call in uses if call.reply is not None}
         if written:
             same = [call for call in uses if content(entry_of(call.command)) == content(written[0][1])]
         elif stored:
-            same = [call for call in uses if _request(call) == _request(stored[0])]
+            same = [call for call in uses if call.request == stored[0].request]
             answered.add(same[0])
         else:
-            same = [call for call in uses if _request(call) not in rejected][:1]
+            same = [call for call in uses if call.request not in rejected][:1]
             self.consumers.update(same if rejected else ())
         if not same or len(written) > 1:
             return False
@@ -261,11 +262,6 @@ class _Timing:
                 self.not_after[log][least] = ret
             if most is not None and call > self.not_before[log][most + 1]:
                 self.not_before[log][most + 1] = call
-
-
-def _request(call: Call) -> tuple[type, spec.Command]:
-    """Return a key for the request. It includes the type, because a join and a leave are equal as tuples."""
-    return type(call.command), call.command
 
 
 def _choose_filler(log: int, candidates: Iterable[Call], members: set[int], deadline: int) -> Call | None:

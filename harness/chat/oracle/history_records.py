@@ -189,6 +189,11 @@ class Call:
         return spec.scope_of(self.command)  # type: ignore[arg-type]
 
     @property
+    def request(self) -> tuple[type, spec.Command]:
+        """A key for comparing requests. It includes the type, because a join and a leave are equal as tuples."""
+        return type(self.command), self.command
+
+    @property
     def is_query(self) -> bool:
         return isinstance(self.command, spec.Query)
 

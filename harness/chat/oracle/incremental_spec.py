@@ -122,6 +122,9 @@ class IncrementalSpec:
         for chat in chats:
             if not isinstance(chat.messages, tuple):
                 continue
+            if len(chat.messages) > 1:  # the ban of a member, which is left to the search
+                self.matches_known_entries = False
+                continue
             (message,) = chat.messages
             kept, observed = self._chats.get(chat.chat_id), self._observed.get(chat.chat_id)
             if kept is None:

@@ -55,6 +55,7 @@ from harness.chat.oracle.commands import (
     is_reuse,
     log_name,
     log_of,
+    users_moved_by,
 )
 from harness.chat.oracle.contradictions import Contradiction
 from harness.chat.oracle.cross_log_checks import find_cross_log_contradiction
@@ -186,7 +187,7 @@ def _unanswered(evidence: Evidence, call: Call, log: int) -> tuple[Request, obje
     if not evidence.responses_expire:
         for use in evidence.uses(call):
             if use.reply is not None and not is_reuse(use.reply):  # the stored response
-                if use.command != call.command:
+                if use.request != call.request:
                     return None
                 claim = claims_of(use, False).get(log, NO_CLAIM)
                 return _request_with_reply(evidence, call, log, claim, use.reply, Retain.RESPONSE), use.reply
@@ -208,7 +209,7 @@ def _single_use(evidence: Evidence, call: Call, log: int) -> Request | None:
         if not observed.unplaced and not observed.holes:
             return None
     else:
-        affected = spec.affected_members(entry_of(command))
+        affected = users_moved_by(command)
         leave_until_ns = max((observed.leavers.get(user, -1) for user in affected), default=-1)
         is_leaver = changes_member(command, False) and call.operation.call <= leave_until_ns
         if not is_leaver and not _may_fill(call, observed):

@@ -200,7 +200,7 @@ def opaque_rejections(operations: Sequence[Operation]) -> Mapping[int, Operation
     if not suspects:
         return {}
     # Chat, user and position of each leave or removal; the position is None if the reply was lost.
-    left = {(*caller, _reply(op).get("seq")) for caller, op in _leaves(operations)}
+    left = {(*caller, _position_of_leave(op)) for caller, op in _leaves(operations)}
     return {
         op.index: op
         for op in suspects
@@ -208,12 +208,17 @@ def opaque_rejections(operations: Sequence[Operation]) -> Mapping[int, Operation
     }
 
 
+def _position_of_leave(op: Operation) -> Any:
+    seq = _reply(op).get("seq")
+    return seq - 1 if type(seq) is int and op.input[1].get("kind") == "ban" else seq
+
+
 def _leaves(operations: Sequence[Operation]) -> Iterator[tuple[Caller, Operation]]:
     """Yield each operation that may have caused a leave or removal, with the chat and the affected user."""
     for op in operations:
         f, request = op.input
         if type(request) is dict:
-            is_removal = request.get("kind") == "remove"
+            is_removal = request.get("kind") in ("remove", "ban")
             if (is_removal or f in LEAVES) and _reply_type(op) not in NO_OP:
                 yield (request.get("chat"), request.get("user_id" if is_removal else "actor")), op
 

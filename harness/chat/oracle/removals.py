@@ -2,9 +2,6 @@
 
 The removal of a non-member who may still join appends ``uninvite``. If a read shows that entry, the request becomes the
 equivalent ``uninvite``. If no read shows the entry, its kind is unknown, so the operation loses its outcome.
-
-The ban of a member appends two entries, which the later stages cannot represent. Recorded clients therefore ban only
-users who never join; the simulator checks all other bans against the committed log.
 """
 
 from __future__ import annotations
@@ -14,17 +11,16 @@ from dataclasses import replace
 from typing import Any
 
 from harness.chat.oracle.history_records import DECODE_ERRORS
-from linearizability import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability import UNKNOWN, Operation, Outcome
 
 ADMITTING = ("invite", "make_private")
 """The operations after which a chat can have non-members with a right to join."""
 
 
 def with_explicit_removals(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """Return the rewritten history. Raise ``HistoryError`` if it bans a user who also joins or owns that chat."""
+    """Return the rewritten history."""
     try:
         managing = [op for op in operations if op.input[0] == "manage"]
-        _check_bans([op for op in managing if op.input[1]["kind"] == "ban"], operations)
         removals = [op for op in managing if op.input[1]["kind"] == "remove"]
         if not removals:
             return operations
@@ -38,8 +34,6 @@ def with_explicit_removals(operations: Sequence[Operation]) -> Sequence[Operatio
             if item["kind"] in ("remove", "uninvite")
         }
         rewritten = {op.index: _explicit(op, shown) for op in removals if op.input[1]["chat"] in chats}
-    except HistoryError:
-        raise
     except DECODE_ERRORS:
         return operations  # a later stage reports the malformed operation
     return [rewritten.get(op.index, op) for op in operations] if rewritten else operations
@@ -53,20 +47,6 @@ def _explicit(op: Operation, shown: dict[tuple[Any, ...], str]) -> Operation:
     if _reply(op).get("type") == "posted":
         return replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
     return op
-
-
-def _check_bans(bans: Sequence[Operation], operations: Sequence[Operation]) -> None:
-    members = {
-        (request["chat"], request["actor"])
-        for name, request in (op.input for op in (operations if bans else ()))
-        if name == "join" or (name == "manage" and request["kind"] == "owner")  # a creator can be banned after that
-    }
-    for op in bans:
-        if (op.input[1]["chat"], op.input[1]["user_id"]) in members:
-            raise HistoryError(
-                f"operation {op.index} of process {op.process} bans a user who also joins or owns that chat",
-                advice="The chat model checks only bans of non-members; for others run `telegraft harness simulate`",
-            )
 
 
 def _reply(op: Operation) -> dict[str, Any]:

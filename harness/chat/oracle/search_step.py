@@ -23,7 +23,15 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from harness.chat.oracle.claims import Claim
-from harness.chat.oracle.commands import DIRECTORY, NEW_ID, changes_member, entry_of, is_reuse
+from harness.chat.oracle.commands import (
+    DIRECTORY,
+    NEW_ID,
+    changes_member,
+    entry_of,
+    is_ban,
+    is_reuse,
+    users_moved_by,
+)
 from harness.chat.oracle.evidence import RETENTION, ObservedLog
 from harness.chat.oracle.history_records import Call
 from linearizability import UNKNOWN
@@ -114,13 +122,15 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
     """Yield the possible states after a request got ``output``, which is a reply, a ``ByIdentity`` or ``UNKNOWN``."""
     output = output.reply if isinstance(output, ByIdentity) else output
     most, least = request.claim.most, request.claim.least
-    if most is not None and output is not UNKNOWN and not min(most, least) <= state.length <= most:
+    removals = 0 if request.call.is_no_op else _removals_before(request.command, state.spec)
+    position = state.length + removals + 1  # of its own entry
+    if most is not None and output is not UNKNOWN and not min(most, least) - removals <= state.length <= most:
         return  # the reply reports a different length
-    if request.bound_to is not None and state.length != request.bound_to - 1:
+    if request.bound_to not in (None, position):
         return  # its entry is at another position
     command, observed = request.command, request.observed
     directory = observed.key == DIRECTORY
-    if request.must_append and request.bound_to is None and not directory and state.length + 1 in observed.known:
+    if request.must_append and request.bound_to is None and not directory and position in observed.known:
         return  # an unbound write cannot append a known entry
     for exists in request.actor_exists:
         before = state.spec
@@ -132,7 +142,8 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
             if not request.call.is_query:
                 users.update(chat.owner for chat in before.chats if chat.owner)
             before = before._replace(users=tuple(spec.User(user, "") for user in sorted(users)) if exists else ())
-        for start, proposed_id in _starting_points(request, before):
+        for start, own_id in _starting_points(request, before):
+            proposed_id = _id_of_removal(observed, position - 1, own_id) if removals else own_id
             stamped = command._replace(proposed_id=proposed_id) if isinstance(command, spec.Write) else command
             after, reply = spec.apply(start, stamped)
             if output is not UNKNOWN and (type(reply) is not type(output) or reply != output):
@@ -145,6 +156,8 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
             after = _drop_unused_response(request, state.spec, after)
             length = _length(after, directory)
             if length > _length(state.spec, directory):
+                if removals and not _removal_fits(observed, after.chats[0].messages[-2]):
+                    continue
                 if _fits_evidence(request, after, length) and _may_grow(observed, after, state.length):
                     yield LogState(after, length) if directory else _chat_state(observed, state, after, length)
             elif request.must_append:
@@ -153,6 +166,22 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
                 yield state
             else:
                 yield LogState(after, state.length)
+
+
+def _removals_before(command: spec.Command, state: spec.State) -> int:
+    """Return the number of entries that a write appends before its own: 1 if it bans a member, otherwise 0."""
+    return sum(command.user_id in chat.members for chat in state.chats) if is_ban(command) else 0
+
+
+def _id_of_removal(observed: ObservedLog, position: int, ban_id: int) -> int:
+    """Return the id of the removal that precedes a ban; like ``ban_id``, it is 0 if unknown."""
+    shown = observed.known.get(position)
+    return max(ban_id - 1, 0) if shown is None else shown.message_id
+
+
+def _removal_fits(observed: ObservedLog, removal: spec.Message) -> bool:
+    """Return whether the removal that precedes a ban is as shown. No reply can have seen it as the last entry."""
+    return observed.known.get(removal.seq, removal) == removal and removal.seq != observed.length
 
 
 def _starting_points(request: Request, before: spec.State) -> Iterator[tuple[spec.State, int]]:
@@ -221,7 +250,9 @@ def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
         return True
     if observed.key == DIRECTORY:
         return entry.message_id in observed.unplaced
-    return changes_member(request.command, False) and any(u in observed.leavers for u in spec.affected_members(entry))
+    return changes_member(request.command, False) and any(
+        u in observed.leavers for u in users_moved_by(request.command)
+    )
 
 
 def _may_grow(observed: ObservedLog, after: spec.State, length: int) -> bool:

@@ -34,7 +34,10 @@ def is_linearizable(operations: Sequence[Operation]) -> bool:
         for i, op in enumerate(ops):
             if done >> i & 1 or before[i] & ~done:
                 continue
-            for stamp in _stamps(op, ids):
+            stamps = _stamps(op, ids)
+            if op.input[1].get("kind") == "ban":  # the removal of a member takes the proposed id
+                stamps += tuple(stamp - 1 for stamp in stamps if stamp)
+            for stamp in stamps:
                 command = commands[i]
                 if isinstance(command, spec.Write):
                     command = command._replace(proposed_id=stamp)

@@ -51,6 +51,7 @@ class Mix:
         ("create_user", 0.4),
         ("create_chat", 0.4),
     )
+    manage: tuple[str, ...] = ("remove", "uninvite", *spec.ROLES)
     last_reads: bool = True
     hides_lengths: bool = False  # from callers that may not read a chat, as nodes do since release 0.2.0
 
@@ -96,8 +97,8 @@ PRIVATE = replace(
 """What is allowed depends on more than on who is a member."""
 
 
-KINDS = {"send_about": spec.ABOUT, "manage": ("remove", "uninvite", *spec.ROLES), "describe": spec.DESCRIBE}
-"""Of commands that are several. Histories have no bans of members: see ``removals``."""
+KINDS = {"send_about": spec.ABOUT, "describe": spec.DESCRIBE}
+"""Of commands that are several."""
 
 WRONG_REASONS = ("unknown-user", "unknown-chat", "username-taken", "not-a-member", "transaction-reused")
 """Of falsified refusals: those that most commands may have."""
@@ -239,8 +240,12 @@ class Simulator:
             "after": draw.choice([0, 0, 1, 3]),
             "limit": draw.choice([0, 1, 3, 10_000]),
         }
-        if kind in ("invite", "open_direct", *KINDS):
-            user, kinds, seq = draw.choice(world.users), KINDS.get(kind, ("",)), draw.choice([1, 2, 3])
+        if kind in ("invite", "open_direct", "manage", *KINDS):
+            user, kinds, seq = (
+                draw.choice(world.users),
+                (KINDS | {"manage": mix.manage}).get(kind, ("",)),
+                draw.choice([1, 2, 3]),
+            )
             fields |= {"user_id": user, "kind": draw.choice(kinds), "seq": seq, "remark": f"remark {self.names}"}
         made = BY_NAME[kind].command
         command: spec.Command = made(**{name: fields[name] for name in made._fields if name in fields})
