@@ -61,10 +61,12 @@ class Node(SupervisedNode):
         """The most recently started process."""
         return next(iter(self.processes), None)
 
-    def prepare_for_replay(self, setup_file: Path) -> None:
+    def prepare_for_replay(self, setup_file: Path, *, has_real_passwords: bool) -> None:
         """Make the node copy the entries that it applies, and run an hour behind for as long as a file exists."""
         self.command += ["--copy-entries", str(self.config_path.with_suffix(ENTRIES_SUFFIX).resolve())]
         self.command += ["--behind-while", str(setup_file.resolve())]
+        if not has_real_passwords:
+            self.command.append("--cheap-hashes")
 
     def state_machines(self) -> list[int]:
         return self.killable_children() if self.is_out_of_process else []

@@ -1,7 +1,7 @@
 """Runs the production node with disk fault injection and, optionally, an injected bug.
 
 The disk is part of the node's ``Environment``, and the bug is patched in; the node itself has no fault hooks. Small log
-segments make a full disk take effect within seconds.
+segments make a full disk take effect within seconds. For ``harness.chat.replay``, it can copy the entries it applies.
 """
 
 from __future__ import annotations
@@ -32,6 +32,9 @@ with fast_imports():
     from model_checks.mutants import injected
     from model_checks.mutants.demo_bug_names import DEMONSTRATED
     from model_checks.mutants.node import BUGS
+
+CHEAP_HASH = (1, 1024)
+"""Passes and KiB. At the recommended cost, hashes would take much of the CPU time of a run."""
 
 
 def faulty_environment(faults: Faults, limits: Limits = DEFAULT_LIMITS) -> Environment:
@@ -75,6 +78,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--segment-bytes", type=int, help="override the log segment size")
     parser.add_argument("--copy-entries", type=Path, help="append each entry to this file before applying it")
     parser.add_argument("--behind-while", type=Path, help="run the clock an hour behind while this file exists")
+    parser.add_argument("--cheap-hashes", action="store_true", help="hash passwords at a cost that suits only tests")
     parser.add_argument("--config", type=Path, required=True, help="the node's configuration, a TOML file")
     parser.add_argument("--end-with-parent", action="store_true", help="exit when the parent process exits")
     parser.add_argument("--parent-id", type=int, help="with --end-with-parent: the id of the parent process")
@@ -83,6 +87,8 @@ def main(arguments: list[str]) -> int:
         end_with_parent(options.parent_id)
     limits = Limits(segment_bytes=options.segment_bytes) if options.segment_bytes else DEFAULT_LIMITS
     environment = faulty_environment(Faults(options.disk), limits)
+    if options.cheap_hashes:
+        environment = replace(environment, password_cost=CHEAP_HASH)
     if options.behind_while:
         environment = replace(environment, clock_ms=LaggingClock(environment.clock_ms, options.behind_while))
 

@@ -40,7 +40,7 @@ from harness.run.verdict import Findings, SanityRow, success_row
 from impl.chat.node.auth_bootstrap import CLAIM_FILE
 from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
 from impl.client.client import Client
-from impl.client.connections import open_http, status_of
+from impl.client.connections import Transport, open_http, status_of
 from impl.client.errors import NotDone, OutcomeUnknown
 from impl.node.service import NodeStatus
 from impl.runtime.config import NodeConfig
@@ -66,7 +66,7 @@ SUBSCRIBERS = (
 """Few, because each costs as much CPU as several plain clients."""
 
 VISITS_PER_S = 2.0
-"""The rate of visitors in a run with sessions. It is low, because many of their calls hash a password."""
+"""The rate of visitors in a run with sessions. It is low, because logins are rate limited."""
 
 CLOSED_ACCOUNTS = 3
 """Accounts closed at the end of a run: enough to pause different followers."""
@@ -164,7 +164,7 @@ class ChatRun(Run[Cluster]):
         if self.params.model_name == "chat":
             self._setup_file.touch()
             for node in cluster.nodes.values():
-                node.prepare_for_replay(self._setup_file)
+                node.prepare_for_replay(self._setup_file, has_real_passwords=self.params.is_demo)
         return cluster
 
     async def prepare_cluster(self) -> Cluster:
@@ -196,7 +196,7 @@ class ChatRun(Run[Cluster]):
         urls = cluster.client_urls()
 
         def new_client(*arguments: Any, **options: Any) -> Client:
-            options["transport"] = recording.new_transport(urls, cluster.tls)  # each has connections of its own
+            options["transport"] = recording.recorded(Transport(cluster.tls), urls)  # each has connections of its own
             return Client(*arguments, **options)
 
         return Service(
@@ -206,7 +206,7 @@ class ChatRun(Run[Cluster]):
             tls=cluster.tls,
             credentials=self.users.credentials,
             new_client=new_client,
-            transports=[recording.new_transport(urls, cluster.tls)],
+            transports=[recording.recorded(Transport(cluster.tls), urls)],
         )
 
     async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
@@ -263,7 +263,7 @@ class ChatRun(Run[Cluster]):
             if url and self.params.is_demo and not self.params.bug:
                 with self.machine.move_on_after(INVITE_S), suppress(NotDone, OutcomeUnknown):
                     urls = cluster.client_urls()
-                    chat_id = await open_chat(list(urls.values()), recording.new_transport(urls))
+                    chat_id = await open_chat(list(urls.values()), recording.recorded(Transport(), urls))
                     instructions = connection_instructions(f"{url}/#{chat_id}")
                     self.view.invitation = f"You can join the chat during the run. {instructions}"
             yield

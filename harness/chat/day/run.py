@@ -80,8 +80,8 @@ class DayRun(ChatRun):
 
     async def inject_faults(self, cluster: Cluster, observer: StatusObserver) -> None:
         assert isinstance(cluster, DayCluster)
-        assert self.recording is not None
-        self.recording.admit_guests()  # the bulk writer, which audits its own messages
+        if self.recording is not None:
+            self.recording.admit_guests()  # the bulk writer, which audits its own messages
         async with Client(cluster.client_urls()) as client, open_http(REQUEST_TIMEOUT_S) as http:
             caller = RecordedCaller(ServiceCaller(client, {}), self.recorder, BULK_PROCESS * self.params.clients)
             self.bulk_writer = BulkWriter(client, caller, self.params.seed)

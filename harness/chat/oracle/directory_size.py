@@ -40,6 +40,6 @@ def _rewritten(op: Operation, positions: dict[str, int]) -> Operation:
         return replace(op, output=reply | {"as_of": positions[reply["user_id"]]})
     if reply["type"] == "chats":
         return replace(op, output=reply | {"as_of": ANY_SIZE})
-    if reply["type"] == "rejected" and "chat" not in op.input[1]:
+    if reply["type"] == "rejected" and "chat" not in op.input[1]:  # also because others have closed registration
         return replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
     return op

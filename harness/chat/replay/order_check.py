@@ -61,8 +61,8 @@ class _Part(Part):
 
     def as_operation(self) -> Operation:
         record = self.record
-        where = f"{REQUESTS_FILE}:{self.line}, {record.begin_ns / 1e9:.3f}-{record.end_ns / 1e9:.3f} s"
-        text = f"{where}, node {record.node}: {self.describe(self.batch)}"
+        interval = f"{record.begin_ns / 1e9:.3f}-{record.end_ns / 1e9:.3f} s"
+        text = f"{interval}, node {record.node}: {self.describe(self.batch)} ({REQUESTS_FILE}:{self.line})"
         return Operation(self.line, record.node, record.begin_ns, record.end_ns, text)
 
 
@@ -149,7 +149,7 @@ class OrderCheck:
                     _Part(question, record.begin_ns / 1e9, asked, outcome, record=record, line=line, batch=parts)
                 )
             if record.status:
-                set_responses(parts, msgspec.json.decode(record.response, type=Json) | {"status": record.status})
+                _respond(parts, msgspec.json.decode(record.response, type=Json) | {"status": record.status})
         except (*Question.INVALID, httpx2.InvalidURL) as error:
             raise UnusableFile(f"{REQUESTS_FILE}, line {line}: {error}") from None
 
@@ -357,6 +357,12 @@ class OrderCheck:
             return Violation("order-inverted", reason, [earlier, part])
         reason = f"{own[0]} was answered before entry {high + 1} was requested"
         return Violation("order-inverted", reason, [part, *self._causers(self._log.writes_at(high + 1)[-1:])])
+
+
+def _respond(parts: Sequence[_Part], found: Json) -> None:
+    set_responses(parts, found)
+    if parts[0].commands and len(found.get("outcomes", parts)) != len(parts):
+        raise Violation("write-response", f"{len(parts)} messages get {len(found['outcomes'])} outcomes", parts[:1])
 
 
 def _position_of_predecessor(part: _Part) -> int:

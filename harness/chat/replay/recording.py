@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import ssl
 from collections.abc import Mapping
 from pathlib import Path
 from uuid import uuid4
+
+import httpx2
 
 from harness.chat.cluster import ENTRIES_SUFFIX
 from harness.chat.replay.log_file import merge_copies
 from harness.chat.replay.request_file import USER_AGENT, RecordingTransport
 from harness.chat.replay.run_files import GUESTS_MARK, LOG_FILE, RECORDING_MARK, REQUESTS_FILE, RecordWriter
 from harness.recorder import Recorder
-from impl.client.connections import Transport
 
 
 class Recording:
@@ -26,8 +26,9 @@ class Recording:
         self._has_guests = False
         recorder.observe(RECORDING_MARK, {"run": self._run_id})
 
-    def new_transport(self, urls: Mapping[int, str], tls: ssl.SSLContext | None = None) -> RecordingTransport:
-        return RecordingTransport(Transport(tls), self._requests.write, self._recorder.now_ns, urls)
+    def recorded(self, transport: httpx2.AsyncBaseTransport, urls: Mapping[int, str]) -> RecordingTransport:
+        """Return a transport that records the requests that it sends to these nodes."""
+        return RecordingTransport(transport, self._requests.write, self._recorder.now_ns, urls)
 
     def admit_guests(self) -> None:
         """Note that clients whose requests are not recorded may write from now on, as users of their own."""

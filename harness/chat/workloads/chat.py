@@ -384,7 +384,7 @@ class ChatWorkload:
             return
         other = person.rng.choice([other for other in others if chat in other.member_of] or others or [person])
         never = ("remove", "owner")[self.chats.index(chat) // 2 % 2]
-        kinds = [kind for kind in MANAGE if kind not in (never, "ban", "unban")]  # see ``oracle.removals``
+        kinds = [kind for kind in MANAGE if kind not in (never, "ban", "unban")]  # those are in ``scenarios``
         kind = person.rng.choice(kinds + kinds.count("remove") * ["remove"] * 2)
         await self._call(person, "manage", chat=chat, kind=kind, user_id=other.user_id)
 

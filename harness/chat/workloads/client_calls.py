@@ -105,6 +105,10 @@ class Service:
         """Return the API client of the workload client numbered ``lane``. It does not act as any user."""
         return self.callers[lane].client
 
+    def open_patient_client(self) -> Client:
+        """Return a new client for a healthy cluster. It waits for a node that is slow, as when it hashes passwords."""
+        return self._new_client(self.urls, attempt_timeout_s=CALL_TIMEOUT_S, transport=self._transports[0])
+
     def client_of(self, lane: int, user_id: str) -> Client:
         """Return the API client of the workload client numbered ``lane``, acting as the given user."""
         return self.callers[lane].client.as_user(int(user_id))
@@ -185,9 +189,6 @@ def _completion_of(request: Value, outcome: Answer | SendOutcome) -> Completion:
             return failed("fail", request, f"http-{outcome.status}", str(outcome), outcome.attempts, outcome.node)
         case RequestRejected() if masks_stored_response(outcome.reply):  # the history's model has no sessions
             return failed("fail", request, outcome.reply.reason, "", outcome.attempts, outcome.node)
-        case Answer(reply=commands.Rejected(reason="registration-closed")):
-            # The history's model lacks this rejection. It is not stored, so an earlier attempt may still succeed.
-            return failed("info", request, "registration-closed", "", outcome.attempts, outcome.node)
     answer = Answer(outcome, 1, 0) if isinstance(outcome, commands.Posted) else outcome
     value = {"request": request, "reply": history_records.reply_record(answer.reply), "attempts": answer.attempts}
     return Completion("ok", value | ({"node": answer.node} if answer.node else {}))

@@ -178,9 +178,9 @@ class Scenarios:
 
     async def finish(self) -> None:
         """Complete each first round, and leave registration open. The caller must limit the time."""
-        async with trio.open_nursery() as nursery:
+        async with self.service.open_patient_client() as client, trio.open_nursery() as nursery:
             for player in self._players:
-                nursery.start_soon(player.finish_first_round)
+                nursery.start_soon(player.finish_first_round, client)
         with suppress(*CLIENT_ERRORS):
             await _acting(self.service.client(0), self.cast[ADMIN]).set_registration(True)
 
@@ -208,21 +208,21 @@ class _Player:
                 await self._try_on_any_node(Step(rng.choice(CAST), rng.choice(RANDOM_CALLS), rng.choice(CAST)))
 
             step = self._steps[position]
-            await self._complete(step)
+            await self._complete(step, [caller.client for caller in self._scenarios.service.callers])
             shown_by = ALL_CALLS[step.call].shown_by
             if shown_by in ALL_CALLS and ALL_CALLS[shown_by].route.startswith("GET "):
                 await self._try_on_any_node(step._replace(call=shown_by))
 
-    async def finish_first_round(self) -> None:
+    async def finish_first_round(self, client: Client) -> None:
         for step in self._steps[self._done :]:
-            await self._complete(step)
+            await self._complete(step, [client])
 
-    async def _complete(self, step: Step) -> None:
+    async def _complete(self, step: Step, clients: Sequence[Client]) -> None:
         """Repeat a call under one transaction id until it is answered."""
         arguments = replace(self._arguments(step), txn={"txn_id": f"{self._name}-{self._done}"})
         while True:
             with suppress(NotDone, OutcomeUnknown, httpx2.HTTPError):
-                await self._call(step, self._rng.choice(self._scenarios.service.callers).client, arguments)
+                await self._call(step, self._rng.choice(clients), arguments)
                 self._done += 1
                 return
             await trio.sleep(RETRY_PAUSE_S)

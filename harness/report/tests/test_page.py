@@ -222,3 +222,17 @@ def test_on_narrow_screens_a_row_of_faults_is_not_labeled_as_a_node() -> None:
 
 def test_the_script_writes_texts_and_never_markup() -> None:
     assert not re.search(r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\(|new Function", script())
+
+
+def test_evidence_and_checked_commands_are_shown_as_text(tmp_path: Path) -> None:
+    file = everything(tmp_path, "invalid") / "verdict.json"
+    replayed = {
+        "core": [],
+        "evidence": ["GET /<i>"],
+        "fault_context": "During a kill.",
+        "coverage": {"<u>": {"checked": 4321}},
+    }
+    file.write_text(json.dumps(json.loads(file.read_text()) | replayed))
+    text = write_report(tmp_path).read_text()
+    checked(text)
+    assert all(shown in text for shown in ("GET /&lt;i&gt;", "During a kill.", "&lt;u&gt;", "4,321"))

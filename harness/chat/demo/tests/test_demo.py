@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 
 from harness.chat.node_main import main as start_node
+from harness.run.checker_process import check_history
 from harness.simulation.core.seed_search import first_found, seeds_from
 from model_checks.mutants.demo_bug_names import DEMONSTRATED
 
@@ -51,6 +52,9 @@ def test_a_short_run_is_recorded_checked_and_reported(tmp_path: Path) -> None:
         assert (run_dir / name).stat().st_size > 0, name
     assert {path.name for path in (run_dir / "nodes").glob("*.log")} == {"1.log", "2.log", "3.log"}
     assert "chatting under faults" in words
+    assert all(record["coverage"][name]["checked"] for name in ("Send", "ListBans", "CloseAccount", "UseSession"))
+    assert "ListBans" in (run_dir / "report.html").read_text()
+    assert check_history(run_dir / "history.jsonl", PATIENCE_S, "chat").coverage == record["coverage"]
     again = json.loads((run_dir / "verdict.json").read_text())
     assert again == record
 
@@ -76,9 +80,9 @@ def test_each_injected_bug_is_found_within_three_seeds(tmp_path: Path, bug: str)
     for seed in (1, 2, 3):
         code, record, _ = demo(tmp_path, "--seed", str(seed), "--duration", "15", "--bug", bug, "--no-report")
         if code == 1:
-            words = {"late-log-out": "session [0-9]+ was used", "kept-chat": "node [0-9] showed chat [0-9]+"}
-            expected = words.get(bug, "received message [0-9]+ of chat [0-9]+")
-            assert 1 <= len(record["core"]) <= 4 or re.search(expected, record["reason"])
+            side_checks = "session [0-9]+ was used|chat [0-9]+ was delivered|received message [0-9]+ of chat [0-9]+"
+            is_replayed = record["evidence"] or record["class"] == "unrequested-write"
+            assert 1 <= len(record["core"]) <= 4 or is_replayed or re.search(side_checks, record["reason"])
             return
     pytest.fail(f"{bug} was not found: {record}")
 

@@ -10,12 +10,13 @@ import pytest
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from harness.chat.oracle.tests.chat_histories import PRIVATE, Simulator, changed, logged, perturbed, simulate
 from harness.chat.oracle.tests.chat_script import judged
-from linearizability import HistoryError, Verdict
+from linearizability import Verdict
 from spec import chat as spec
 
 WEIGHTS = (("make_private", 1), ("invite", 4), ("manage", 4), ("decline", 3), ("join", 2), ("leave", 2), ("read", 1))
 SEEDS = 50
 ADMISSION = replace(PRIVATE, users=2, operations=14, weights=WEIGHTS)
+BANS = replace(ADMISSION, weights=(*WEIGHTS, ("join", 5), ("list_chats", 2)), manage=("ban", "ban", "unban"))
 
 
 def scripted(*steps, reads=True):
@@ -31,6 +32,7 @@ def scripted(*steps, reads=True):
     return simulator.operations
 
 
+BANNED_MEMBER = (spec.Invite, 0, 1), (spec.Join, 1), (spec.Manage, 0, "ban", 1)
 RACE = (spec.Invite, 0, 1), (spec.Join, 1), (spec.Leave, 1), (spec.Manage, 0, "remove", 1)
 
 
@@ -40,6 +42,8 @@ RACE = (spec.Invite, 0, 1), (spec.Join, 1), (spec.Leave, 1), (spec.Manage, 0, "r
     "steps",
     [
         (*RACE, (spec.Join, 1)),
+        (*BANNED_MEMBER, (spec.Join, 1), (spec.Leave, 1), (spec.Manage, 0, "unban", 1), *BANNED_MEMBER),
+        (*BANNED_MEMBER[:2], (spec.Manage, 0, "owner", 1), (spec.Manage, 1, "ban", 0)),
         ((spec.Invite, 0, 1), (spec.Decline, 1), (spec.Decline, 1), (spec.Decline, 0), (spec.Join, 1)),
         ((spec.Manage, 0, "ban", 1), (spec.Invite, 0, 1), (spec.Manage, 0, "unban", 1), (spec.Invite, 0, 1)),
     ],
@@ -54,25 +58,41 @@ def test_a_removal_that_leaves_the_right_to_rejoin_is_invalid():
     assert judged([*before, ignored]).verdict is Verdict.INVALID
 
 
-@pytest.mark.parametrize(
-    "steps",
-    [[(spec.Manage, 0, "ban", 1)], [(spec.Manage, 0, "owner", 1), (spec.Manage, 1, "ban", 0)]],
-    ids=["joined", "creator"],
-)
-def test_the_ban_of_a_member_is_refused_rather_than_misjudged(steps):
-    with pytest.raises(HistoryError, match="bans a user who also joins"):
-        judged(scripted((spec.Invite, 0, 1), (spec.Join, 1), *steps))
+@pytest.mark.parametrize("fast", [True, False])
+def test_banned_member_who_still_sends_is_invalid(fast):
+    *before, ban, send = scripted(*BANNED_MEMBER, (spec.Send, 1, "hello"), reads=False)
+    seq = ban.output["seq"] + 1
+    posted = changed(send, type="posted", seq=seq, as_of=seq, message_id=str(int(ban.output["message_id"]) + 1))
+    assert judged([*before, ban, posted], fast=fast).verdict is Verdict.INVALID
+
+
+def test_ban_of_a_member_without_its_removal_is_invalid():
+    *before, ban = scripted(*BANNED_MEMBER, reads=False)
+    seq = ban.output["seq"] - 1
+    assert judged([*before, changed(ban, seq=seq, as_of=seq)]).verdict is Verdict.INVALID
+
+
+@pytest.mark.parametrize("reusing", [spec.Leave, spec.Decline, spec.MakePrivate])
+def test_transaction_id_of_a_join_reused_by_another_command_is_valid(reusing):
+    simulator = Simulator(0, replace(PRIVATE, operations=0))
+    now = simulator.run()[-1].ret + 1
+    for kind in (spec.Join, reusing):
+        now = simulator._alone(now, kind(simulator.world.users[1], simulator.world.chats[0], "same"))
+    assert simulator.operations[-1].output["reason"] == "transaction-reused"
+    assert judged(simulator.operations, fast=False).verdict is Verdict.VALID
 
 
 @pytest.mark.parametrize("hides_lengths", [True, False])
 @pytest.mark.parametrize("last_reads", [True, False])
-def test_generated_histories_are_valid(hides_lengths, last_reads):
+@pytest.mark.parametrize("mix", [ADMISSION, BANS], ids=["removals", "bans"])
+def test_generated_histories_are_valid(mix, hides_lengths, last_reads):
     for seed in range(SEEDS):
-        history = simulate(seed, replace(ADMISSION, hides_lengths=hides_lengths, last_reads=last_reads))
+        history = simulate(seed, replace(mix, hides_lengths=hides_lengths, last_reads=last_reads))
         assert judged(history, fast=bool(seed % 2)).verdict is Verdict.VALID, seed
 
 
-def test_falsified_histories_get_the_verdict_of_the_definition():
+@pytest.mark.parametrize("mix", [ADMISSION, BANS], ids=["removals", "bans"])
+def test_falsified_histories_get_the_verdict_of_the_definition(mix):
     for seed in range(SEEDS):
-        history = logged(perturbed(simulate(seed, replace(ADMISSION, operations=6)), random.Random(seed)))
+        history = logged(perturbed(simulate(seed, replace(mix, operations=6)), random.Random(seed)))
         assert (judged(history).verdict is Verdict.VALID) == is_linearizable(history), seed

@@ -9,7 +9,7 @@ from harness.chat.workloads.deletions import PROBES, DeletionLog, Deletions
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import DeleteChat, Done
+from impl.chat.commands import CatchUp, DeleteChat, Done
 from impl.chat.rules import dispatch
 from impl.client.client import Client
 
@@ -69,6 +69,14 @@ async def test_what_is_deleted_is_not_shown(service, autojump_clock):
 
 
 async def test_delivery_from_a_deleted_chat_is_a_violation(service, monkeypatch, autojump_clock):
+    execute = Client.execute
+
+    async def with_catch_up(client, command, **options):  # this server has no subscription endpoints
+        if isinstance(command, CatchUp):
+            return service.machine.query(CatchUp(command.actor, command.position, 100))
+        return await execute(client, command, **options)
+
+    monkeypatch.setattr(Client, "execute", with_catch_up)
     monkeypatch.setitem(dispatch.HANDLERS, DeleteChat, lambda *_: Done())
     chat, _ = await deleted(service)
     assert "had acknowledged its deletion" in chat.violation

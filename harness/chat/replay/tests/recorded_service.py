@@ -1,0 +1,93 @@
+"""Records a run folder from the production API and state machine, in memory and in virtual time."""
+
+from functools import partial
+from itertools import count
+from random import Random
+
+import httpx2
+
+from harness.chat.cluster import ENTRIES_SUFFIX
+from harness.chat.node_main import copy_entries
+from harness.chat.replay.recording import Recording
+from harness.chat.workloads.client_calls import PASSWORD, Service
+from harness.chat.workloads.scenarios import Scenarios
+from harness.chat.workloads.sessions import ADMINISTRATOR
+from harness.recorder import Recorder
+from harness.run.checker_process import check_history
+from harness.run.recorded_calls import RecordedCaller
+from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from impl.api.app import create_app
+from impl.api.tests.fake_service import FakeCluster
+from impl.api.tests.in_memory_service import InMemoryService
+from impl.chat.commands import AskForSessions
+from impl.chat.rules.accounts import USE_STEP_MS
+from impl.chat.secrets import digest_of
+from impl.client.client import Client
+from impl.node.environment import Environment
+
+URLS = {1: "http://127.0.0.1:1"}
+CLAIM = "the secret of the first administrator"
+
+
+async def _inline(function, *arguments):
+    return function(*arguments)
+
+
+class _Node(InMemoryService):
+    async def execute(self, command, **options):
+        self.now_ms += 1
+        return await super().execute(command, **options)
+
+
+class RecordedService:
+    """``client`` is recorded, ``caller`` also in the history, and ``guest`` nowhere."""
+
+    def __init__(self, folder, recorder):
+        self.node = _Node()
+        copy_entries(self.node.machine, folder / "nodes" / f"1{ENTRIES_SUFFIX}")
+        environment = Environment(password_cost=(1, 8), low_priority_thread=_inline, entropy=Random(0))
+        network = httpx2.ASGITransport(create_app(self.node, cluster=FakeCluster(), environment=environment))
+
+        self.recording = Recording(folder, recorder)
+        self.service = Service(URLS, 1, seed=0, transports=[self.recording.recorded(network, URLS)])
+        self.client = self.service.client(0)
+        self.caller = RecordedCaller(self.service.caller_of(0), recorder, 0)
+        self.guest = Client(URLS, transport=network)
+
+    async def call(self, f, **request):
+        return (await self.caller.call(f, request, timeout_s=5)).reply
+
+
+def record(folder, script, *, needs_login=False):
+    """Run ``script`` with a ``RecordedService``, and leave the files of a run in ``folder``."""
+
+    async def main(recorder):
+        run = RecordedService(folder, recorder)
+        if needs_login:
+            await run.node.execute(AskForSessions(digest_of(CLAIM)), timeout_s=1)
+            await run.client.create_user(ADMINISTRATOR, password=PASSWORD)
+            administrator = await run.client.log_in(ADMINISTRATOR, PASSWORD)
+            await administrator.claim_administration(CLAIM)
+            run.service.caller_of(0).client = administrator
+        await run.call("find_user", username="nobody", open_directory=True)
+        run.service.caller_of(0).client = run.client
+        await script(run)
+        run.recording.finish()
+
+    (folder / "nodes").mkdir()
+    (folder / "params.json").write_text("{}")
+    with (folder / "history.jsonl").open("wb") as stream:
+        recorder = Recorder(stream, lanes=1, clock_ns=count(0, 1_000_000).__next__)
+        run_deterministically(partial(main, recorder), VirtualClock(), 0)
+        recorder.end()
+
+
+async def play_scenarios(run):
+    scenarios = Scenarios(run.service, 0, needs_login=run.node.machine.needs_sessions)
+    await scenarios.set_up()
+    run.node.now_ms += USE_STEP_MS
+    await scenarios.finish()
+
+
+def checked(folder):
+    return check_history(folder / "history.jsonl", 60, "chat")

@@ -1,0 +1,327 @@
+"""A log is only a proposal: no change to it, or to the requests, that misstates the run gives the verdict valid."""
+
+import json
+
+import pytest
+
+from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, RecordWriter
+from harness.chat.replay.tests.recorded_service import CLAIM, checked, record
+from harness.chat.workloads.client_calls import PASSWORD
+from impl.chat.secrets import digest_of
+from impl.http.header_formats import read_token
+from linearizability.command import Arguments, run
+
+# The positions of the script's requests and entries.
+READ_BEFORE, MUTE, READ_AFTER, READ_AGAIN, UNMUTE, PROFILE, BATCH = range(3, 10)
+MUTE_ENTRY, UNMUTE_ENTRY, PROFILE_ENTRY = range(2, 5)
+
+
+async def script(run):
+    ann = run.client.as_user((await run.client.create_user("ann")).user_id)
+    chat = (await ann.create_chat("tea")).chat_id
+    await ann.chat(chat)
+    await ann.set_muted(chat)
+    await ann.chat(chat)
+    await ann.chat(chat)
+    await ann.set_muted(chat, False)
+    await ann.set_profile(name="Ann")
+    await ann.send_many([(chat, "one"), (chat, "two")])
+
+
+@pytest.fixture
+def folder(tmp_path):
+    record(tmp_path, script)
+    return tmp_path
+
+
+def forge(folder, change):
+    """Change the entries and the requests as a faulty cluster would: the files stay well-formed."""
+    header, *log, _ = map(json.loads, (folder / LOG_FILE).read_bytes().splitlines())
+    _, *requests, _ = map(json.loads, (folder / REQUESTS_FILE).read_bytes().splitlines())
+    change(log, requests)
+    numbered = [entry | {"index": index} for index, entry in enumerate(log, 1)]
+    for name, records in ((LOG_FILE, numbered), (REQUESTS_FILE, requests)):
+        writer = RecordWriter(folder / name, header["run"])
+        for one in records:
+            writer.write(one)
+        writer.close()
+
+
+def fields(entry):
+    return entry["commands"][0]["fields"]
+
+
+def stale_read(log, requests):
+    requests[READ_AGAIN]["response"]["muted"] = False
+
+
+def stale_read_on_request(log, requests):
+    stale_read(log, requests)
+    requests[READ_AGAIN]["target"] = requests[READ_AGAIN]["target"].replace("linearizable", "stale")
+
+
+def stale_read_after_a_read_of_an_unanswered_write(log, requests):
+    requests[MUTE]["status"] = 0
+    stale_read(log, requests)
+
+
+def unanswered_write_that_takes_effect_late(log, requests):
+    requests[MUTE]["status"] = 0
+    requests[READ_AFTER]["response"]["muted"] = False
+
+
+def unanswered_write_without_effect(log, requests):
+    requests[PROFILE]["status"] = 504
+    del log[PROFILE_ENTRY]
+
+
+def swapped_writes(log, requests):
+    log.insert(UNMUTE_ENTRY, log.pop(PROFILE_ENTRY))
+
+
+def swapped_concurrent_writes(log, requests):
+    swapped_writes(log, requests)
+    requests[PROFILE]["begin_ns"] = requests[UNMUTE]["begin_ns"]
+
+
+def unanswered_write_applied_twice(log, requests):
+    requests[MUTE]["status"] = 0
+    log.append(log[MUTE_ENTRY])
+
+
+def write_proposed_again_by_a_node(log, requests):
+    log.insert(PROFILE_ENTRY, log[PROFILE_ENTRY])
+
+
+def reversed_batch(log, requests):
+    requests[BATCH]["body"]["messages"].reverse()
+    requests[BATCH]["response"]["outcomes"].reverse()
+
+
+def appended(kind, **values):
+    return lambda log, _: log.append({"term": 1, "commands": [{"type": kind, "fields": values}]})
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        stale_read_on_request,
+        unanswered_write_that_takes_effect_late,
+        unanswered_write_without_effect,
+        swapped_concurrent_writes,
+        write_proposed_again_by_a_node,
+    ],
+)
+def test_other_legal_execution_is_valid(folder, change):
+    forge(folder, change)
+    assert checked(folder).verdict == "valid"
+
+
+VIOLATIONS = {
+    "stale-read": stale_read,
+    "stale-read: non-monotonic": stale_read_after_a_read_of_an_unanswered_write,
+    "query-response: from the future": lambda _, requests: requests[READ_BEFORE]["response"].update(muted=True),
+    "write-response": lambda _, requests: requests[BATCH]["response"]["outcomes"][0].update(seq=9),
+    "write-response: missing outcome": lambda _, requests: requests[BATCH]["response"]["outcomes"].pop(),
+    "batch-order": reversed_batch,
+    "order-inverted": swapped_writes,
+    "uncommitted-write: dropped": lambda log, _: log.pop(PROFILE_ENTRY),
+    "uncommitted-write: shortened log": lambda log, _: log.pop(),
+    "uncommitted-write: empty log": lambda log, _: log.clear(),
+    "uncommitted-write: one entry for two": lambda _, requests: requests.append(requests[PROFILE]),
+    "false-not-done": lambda _, requests: requests[PROFILE].update(status=503),
+    "false-not-done: never sent": lambda _, requests: requests[PROFILE].update(status=0, was_sent=False),
+    "unrequested-write: altered": lambda log, _: fields(log[PROFILE_ENTRY]).update(name="Eve"),
+    "unrequested-write: user": appended("CreateUser", txn_id="t", username="eve"),
+    "unrequested-write: use of a session": appended("UseSession", session_id=5),
+    "unrequested-write: bootstrap": appended("AskForSessions", claim="c"),
+    "repeated-write": lambda log, _: log.append(log[MUTE_ENTRY]),
+    "repeated-write: unanswered": unanswered_write_applied_twice,
+    "invalid-request": lambda _, requests: requests[READ_AFTER].update(headers={"Authorization": "Bearer made-up"}),
+}
+
+
+@pytest.mark.parametrize("name", VIOLATIONS)
+def test_log_that_does_not_explain_the_requests_is_invalid(folder, name):
+    forge(folder, VIOLATIONS[name])
+    result = checked(folder)
+    assert (result.verdict, result.anomaly) == ("invalid", name.partition(":")[0]), result.reason
+
+
+DAMAGE = {
+    "is empty": lambda data: b"",
+    "is truncated": lambda data: data[: len(data) // 2],
+    "does not end with its digest": lambda data: b"\n".join(data.splitlines()[:-1]),
+    "belongs to another run": lambda data: data.replace(b'"run":"', b'"run":"0'),
+    "format version 2": lambda data: data.replace(b'"version":1', b'"version":2'),
+    "line 2": lambda data: data.replace(b"\n", b"\n\xff", 1),
+    "UTF-16": lambda data: data.decode().encode("utf-16"),
+    "was changed after the run": lambda data: data.replace(b'"term":1', b'"term":2').replace(b'"node":1', b'"node":2'),
+}
+
+
+@pytest.mark.parametrize("name", [LOG_FILE, REQUESTS_FILE])
+def test_damaged_or_missing_file_gives_unknown_and_is_named(folder, name):
+    intact = (folder / name).read_bytes()
+    for cause, damage in DAMAGE.items():
+        (folder / name).write_bytes(damage(intact))
+        result = checked(folder)
+        assert result.verdict == "unknown"
+        assert name in result.reason
+        assert cause in result.reason
+    (folder / name).unlink()
+    assert f"{name} cannot be read" in checked(folder).reason
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        appended("Shout"),
+        appended("FindUser", username="ann"),
+        appended("CreateUser", txn_id="t", username=5),
+        appended("CreateUser"),
+        lambda _, requests: requests[MUTE].update(target="/nowhere"),
+        lambda _, requests: requests[MUTE].update(response=[]),
+        lambda log, requests: (log.clear(), requests.clear()),
+    ],
+)
+def test_malformed_or_empty_records_give_unknown(folder, change):
+    forge(folder, change)
+    assert checked(folder).verdict == "unknown"
+
+
+def test_files_saved_with_bom_and_crlf_stay_valid(folder):
+    for name in (LOG_FILE, REQUESTS_FILE):
+        (folder / name).write_bytes(b"\xef\xbb\xbf" + (folder / name).read_bytes().replace(b"\n", b"\r\n\r\n"))
+    assert checked(folder).verdict == "valid"
+
+
+@pytest.mark.parametrize(
+    ("second_copy", "verdict", "reason"),
+    [
+        (lambda lines: [lines[2][:9], *lines[1:]], "valid", "explains"),
+        (lambda lines: lines[3:], "unknown", "entry 4 in place of entry 3"),
+        (lambda lines: [lines[1].replace(b"[2,1,", b"[2,7,"), *lines[2:]], "invalid", "different entries at index 2"),
+    ],
+    ids=["torn line and overlap", "gap", "divergence"],
+)
+def test_partial_copies_of_nodes_are_merged(tmp_path, second_copy, verdict, reason):
+    async def split_copy(run):
+        await script(run)
+        first = tmp_path / "nodes" / "1.entries"
+        lines = first.read_bytes().split()
+        first.write_bytes(b"\n".join(lines[:2]))
+        first.with_stem("2").write_bytes(b"\n".join(second_copy(lines)))
+
+    record(tmp_path, split_copy)
+    result = checked(tmp_path)
+    assert result.verdict == verdict
+    assert reason in result.reason
+
+
+def command_result(history, capsys, **options):
+    code = run(Arguments(history, "chat", as_json=True, **options))
+    return code, json.loads(capsys.readouterr().out)
+
+
+@pytest.mark.parametrize("follow", [False, True])
+def test_check_command_repeats_the_verdict(folder, capsys, follow):
+    code, printed = command_result(folder / "history.jsonl", capsys, follow=follow)
+    assert code == 0
+    assert printed["coverage"]["SetMuted"] == {"checked": 2, "rejected": 0, "under_faults": 0}
+
+    forge(folder, stale_read)
+    code, printed = command_result(folder / "history.jsonl", capsys, follow=follow, out=folder / "page.html")
+    assert (code, printed["class"]) == (1, "stale-read")
+    assert printed["evidence"] == checked(folder).evidence
+    assert f"{REQUESTS_FILE}:{READ_AGAIN + 2})" in (folder / "page.html").read_text()
+
+
+def test_history_outside_its_run_folder_is_searched_with_a_warning(folder, capsys):
+    (folder / LOG_FILE).unlink()
+    (folder / REQUESTS_FILE).unlink()
+    assert checked(folder).verdict == "unknown"
+
+    code, printed = command_result((folder / "history.jsonl").rename(folder / "nodes" / "alone.jsonl"), capsys)
+    assert code == 0
+    assert "coverage" not in printed
+    assert "only this history was checked" in printed["warnings"][0]
+
+
+GUEST_REQUEST = b"POST /v1/users HTTP/1.1\r\nUser-Agent: a browser\r\n\r\n"
+
+
+@pytest.mark.parametrize(
+    ("seen", "acts_as_client", "verdict"),
+    [
+        (GUEST_REQUEST, False, "valid"),
+        (GUEST_REQUEST, True, "invalid"),
+        (GUEST_REQUEST.replace(b"POST", b"GET"), False, "invalid"),
+        (GUEST_REQUEST.replace(b"a browser", b"telegraft-harness"), False, "invalid"),
+    ],
+)
+def test_unrequested_writes_are_accepted_only_from_guests_that_a_proxy_saw(tmp_path, seen, acts_as_client, verdict):
+    async def with_guest(run):
+        actor = (await run.call("create_user", username="ann", txn_id="a"))["user_id"]
+        chat = (await run.call("create_chat", actor=actor, name="tea", txn_id="b"))["chat_id"]
+        run.recording.watch_for_guests(seen)
+        guest = (await run.guest.create_user("guest")).user_id
+        await run.guest.as_user(int(actor) if acts_as_client else guest).join(int(chat))
+        await run.call("read", actor=actor, chat=chat, after=0, limit=9)
+
+    record(tmp_path, with_guest)
+    result = checked(tmp_path)
+    assert result.verdict == verdict
+    assert ("not checked: 2 writes" in result.reason) == (verdict == "valid")
+
+
+def test_closed_accounts_outside_the_history_leave_it_valid(tmp_path):
+    async def with_closed_account(run):
+        other = (await run.client.create_user("other")).user_id
+        actor = (await run.call("create_user", username="ann", txn_id="a"))["user_id"]
+        await run.client.as_user(other).close_account("")
+        assert (await run.call("list_chats", actor=actor))["as_of"] == 1
+        await run.call("create_user", username="ann", txn_id="b")
+        await run.call("create_user", username="bob", txn_id="c")
+
+    record(tmp_path, with_closed_account)
+    assert checked(tmp_path).verdict == "valid"
+
+    history = tmp_path / "history.jsonl"
+    history.write_bytes(history.read_bytes().replace(b'"open_directory":true', b'"open_directory":false'))
+    assert checked(tmp_path).verdict == "invalid"
+
+
+def test_registration_closed_outside_the_history_leaves_it_valid(tmp_path):
+    async def with_closed_registration(run):
+        administrator = await run.client.log_in("administrator", PASSWORD)
+        await run.client.create_user("ann", password=PASSWORD)
+        await administrator.set_registration(False)
+        run.service.caller_of(0).client = await run.client.log_in("ann", PASSWORD)
+        assert (await run.call("create_user", username="bob", txn_id="b"))["reason"] == "registration-closed"
+
+    record(tmp_path, with_closed_registration, needs_login=True)
+    assert checked(tmp_path).verdict == "valid"
+
+
+def test_run_folder_holds_no_password_hash_token_or_code(tmp_path):
+    new_password = "what a person might really use"
+    secrets = [PASSWORD, CLAIM, new_password, "argon2"]
+
+    async def with_secrets(run):
+        session = await run.client.log_in("administrator", PASSWORD)
+        await session.set_password(PASSWORD, new_password)
+        code = (await session.issue_reset_code(session.user_id)).code
+        await session.redeem_reset_code("administrator", code, PASSWORD)
+        run.recording.admit_guests()
+        await run.guest.create_user("guest", password=new_password + "!")
+        guest = await run.guest.log_in("guest", new_password + "!")
+        secrets.extend(
+            [code, read_token(session.token)[1], read_token(guest.token)[1], digest_of(new_password + "!")[:20]]
+        )
+
+    record(tmp_path, with_secrets, needs_login=True)
+    assert checked(tmp_path).verdict == "valid"
+    files = [path for path in tmp_path.rglob("*") if path.is_file()]
+    assert {path.name for path in files} == {LOG_FILE, REQUESTS_FILE, "history.jsonl", "params.json"}
+    assert not [secret for secret in secrets for path in files if secret in path.read_text()]

@@ -1,0 +1,59 @@
+"""The scenarios reach every command and query of the specification, and expose bugs in them."""
+
+import re
+from typing import get_args
+
+import pytest
+
+from harness.chat.replay import specified_log
+from harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
+from harness.chat.run import coverage_rows
+from model_checks.mutants import injected
+from model_checks.mutants.node import BUGS
+from spec.chat import account_types
+
+
+def test_every_command_and_query_of_the_specification_is_accepted_and_checked(tmp_path):
+    """If this fails for a new command, add it to ``api_model``, ``api_calls`` and ``scenarios``."""
+    record(tmp_path, play_scenarios, needs_login=True)
+    result = checked(tmp_path)
+    assert result.verdict == "valid", result
+    accepted = {name for name, counts in result.coverage.items() if counts["checked"] > counts["rejected"]}
+    assert accepted == {kind.__name__ for kind in get_args(account_types.Command)} - {"InSession"}
+
+
+def test_run_without_logins_checks_all_but_the_bootstrap(tmp_path):
+    record(tmp_path, play_scenarios)
+    coverage = checked(tmp_path).coverage
+    assert all(row.ok for row in coverage_rows(coverage, is_secured=False))
+    unmet = [row.advice for row in coverage_rows(coverage, is_secured=True) if not row.ok]
+    assert unmet == ["not checked: AskForSessions"]
+
+
+def test_evicted_states_are_replayed_with_the_same_result(tmp_path, monkeypatch):
+    record(tmp_path, play_scenarios)
+    monkeypatch.setattr(specified_log, "BLOCK_ENTRIES", 7)
+    monkeypatch.setattr(specified_log, "CACHED_BLOCKS", 1)
+    assert checked(tmp_path).verdict == "valid"
+
+
+@pytest.mark.parametrize(
+    ("bug", "explanation"),
+    [
+        ("ignored-ban", "but the specification requires .* Manage admission-3"),
+        ("hidden-invitation", "invitations with items.0 = absent.* Invite"),
+        ("kept-sessions", "success, but the specification requires the error session-ended.* SetPassword"),
+        ("kept-after-erasure", "search with items.0 = .* ForgetTexts"),
+        ("reused-name", "CreateUser .* success, but the specification requires the error username-taken"),
+        ("stuck-mute", "muted = True, but the specification requires False.* SetMuted"),
+        ("kept-chat", "DeleteChat"),
+    ],
+)
+def test_injected_bug_is_invalid_with_its_cause_and_two_requests(tmp_path, bug, explanation):
+    with injected(BUGS[bug]):
+        record(tmp_path, play_scenarios)
+    result = checked(tmp_path)
+    assert result.verdict == "invalid"
+    assert re.search(explanation, result.reason)
+    assert len(result.reason) < 300
+    assert len(result.evidence) == 2
