@@ -85,6 +85,8 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
     replay = replay_command(folder, params, schedule)
     partition = f" --partition {shlex.quote(params.partition_by)}" if params.partition_by else ""
     options = "".join(f" --{name} {shlex.quote(value)}" for name, value in params.check_options.items())
+    if params.duration_s > params.check_deadline_s:
+        options += f" --deadline {params.duration_s:g}"
     (path / "replay.txt").write_text(
         f"{replay}\n\n"
         f"This command repeats the run with the same fault schedule and client choices; process\n"

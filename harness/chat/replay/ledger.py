@@ -42,6 +42,11 @@ class Part:
     outcome: Outcome = "unknown"
     response: Json = field(default_factory=dict)  # the body and "status"
 
+    @property
+    def has_txn_id(self) -> bool:
+        """Whether the client chose a transaction id."""
+        return bool(self.commands) and getattr(self.commands[0], "txn_id", ANY) is not ANY
+
     def allows(self, write: CommittedWrite) -> bool:
         """Return whether what the client was told, if anything, leaves room for this committed write."""
         if self.outcome in ("done", "unknown"):
@@ -168,7 +173,7 @@ class Ledger(Generic[P]):
 
     def earlier_attempts(self, part: P) -> list[P]:
         """Return the earlier requests with the same transaction id."""
-        if not part.commands or getattr(part.commands[0], "txn_id", ANY) is ANY:
+        if not part.has_txn_id:
             return []
         command = part.commands[0]
         same = (other for other in self._asked[_key(command)] if other.commands[0][0] == command[0])

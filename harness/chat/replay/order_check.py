@@ -10,7 +10,8 @@ given to any request that had ended when it began.
 
 * A query gets the lowest index from its floor on whose state gives its response.
 * A write gets the first command above its floor that it asked for, that gives its response, and that no other request
-  has taken. A node refuses some writes without proposing them; those are placed like queries.
+  has taken. Requests with one transaction id may share a command, since a retry just after it gets the same response.
+  A node refuses some writes without proposing them; those are placed like queries.
 * Every other command needs a request whose floor is below it, and whose response leaves room for it. If the command
   changed something, that request must have no other effect.
 
@@ -23,7 +24,6 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate
@@ -44,6 +44,7 @@ from impl.chat.store.logical_state import NEVER_AN_ID
 from linearizability import Operation
 from spec import chat
 from spec.chat import account_types as account
+from spec.chat.sessions import USE_STEP_MS
 
 FIRST_LINE = 2
 """The line of the first request in its file."""
@@ -98,7 +99,6 @@ class OrderCheck:
         self._askers: list[list[_Part]] = []  # by the position of a write
         self._possible_from_ns: list[float] = []  # by index: when all commands up to it had been requested
         self._recorded_users: set[int] = set()
-        self._first_uses: dict[int, RequestRecord] = {}  # by session
         self._looked_up: set[tuple[int, int]] = set()  # session and node
         self._taken: set[int] = set()  # positions of writes
         self._floors: list[tuple[int, int, _Part]] = []  # each rise: the time, the index and the request
@@ -152,11 +152,6 @@ class OrderCheck:
                 _respond(parts, msgspec.json.decode(record.response, type=Json) | {"status": record.status})
         except (*Question.INVALID, httpx2.InvalidURL) as error:
             raise UnusableFile(f"{REQUESTS_FILE}, line {line}: {error}") from None
-
-        with suppress(*Question.INVALID):
-            first = self._first_uses.setdefault(question.session_id, record)
-            if record.begin_ns < first.begin_ns:
-                self._first_uses[question.session_id] = record
         return parts
 
     def _pair(self, parts: Iterable[_Part]) -> None:
@@ -225,7 +220,7 @@ class OrderCheck:
         found = part.response_with_digests()
         asked = sorted(self._ledger.writes_of(part), key=lambda write: write.position)
         final = [write for write in asked if not isinstance(write.reply, account.DoneInPart)]
-        free = [write for write in final if write.position not in self._taken]
+        free = [write for write in final if part.has_txn_id or write.position not in self._taken]
         matching = [write for write in free if matches(found, api_model.response_to_write(part.question, write))]
         after = _position_of_predecessor(part)
         write = next((one for one in matching if low < one.log_index <= high and one.position > after), None)
@@ -264,8 +259,9 @@ class OrderCheck:
             self.guest_writes.append(write)
             return
         if self._is_by_node(write):
-            use = self._first_uses.get(getattr(write.command, "session_id", -1))
-            is_under_fault = use is not None and self._meets_fault(use)
+            # It has no interval of its own, so that of the first request to see it counts.
+            rise = bisect_left(self._floors, write.log_index, key=lambda rise: rise[1])
+            is_under_fault = any(self._meets_fault(first.record) for _, _, first in self._floors[rise : rise + 1])
             is_rejected = isinstance(write.reply, chat.Rejected)
             self.coverage.add([type(write.command)], is_rejected=is_rejected, is_under_fault=is_under_fault)
             return
@@ -297,16 +293,16 @@ class OrderCheck:
             return False
         if command.session_id == NEVER_AN_ID:  # it only advances log time
             return True
-        use = self._first_uses.get(command.session_id)
-        return use is not None and self._precedes(use.begin_ns, write)
+        # A subscription may have presented the token, and those are not recorded.
+        session = self._ledger.sessions.get(command.session_id)
+        now_ms = self._log.states[write.log_index].chat.time_ms
+        return session is not None and now_ms - session.opened_ms > USE_STEP_MS
 
     def _is_by_guest(self, write: CommittedWrite) -> bool:
-        if self._guests_since_ns == math.inf or self._askers[write.position]:
+        command = write.command
+        if self._guests_since_ns == math.inf or self._askers[write.position] or isinstance(command, PROPOSED_BY_NODES):
             return False
-        subject = write.command
-        if isinstance(subject, account.UseSession):
-            subject = self._ledger.sessions.get(subject.session_id)
-        user_id = getattr(subject, "actor", getattr(subject, "user_id", 0))
+        user_id = getattr(command, "actor", getattr(command, "user_id", 0))
         return user_id not in self._recorded_users and self._precedes(self._guests_since_ns, write)
 
     # --- explanations ------------------------------------------------------------------------------------------------

@@ -210,13 +210,16 @@ def _with_responses(state: State, responses: tuple[chat.StoredResponse, ...]) ->
 def _is_effective(before: State, after: State, reply: Any) -> bool:
     if isinstance(reply, chat.Rejected | DoneInPart):
         return False
-    return after.chat.last_id > before.chat.last_id or _contents(after) != _contents(before)
+    if after.chat.last_id > before.chat.last_id or after.personal.markers != before.personal.markers:  # most writes
+        return True
+    return _contents(after) != _contents(before)
 
 
 def _contents(state: State) -> State:
-    """Return a state without what even a no-op may change: log time, stored responses and the order of rows."""
+    """Return a state without what even a no-op may change: times, stored responses and the order of rows."""
     return state._replace(
         chat=state.chat._replace(time_ms=0, stamp_ms=0, responses=()),
+        sessions=tuple(session._replace(used_ms=0) for session in state.sessions),
         passwords=tuple(sorted(state.passwords)),
         personal=state.personal._replace(profiles=tuple(sorted(state.personal.profiles))),
     )

@@ -1,12 +1,15 @@
 """A log is only a proposal: no change to it, or to the requests, that misstates the run gives the verdict valid."""
 
 import json
+from copy import deepcopy
 
 import pytest
 
 from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, RecordWriter
 from harness.chat.replay.tests.recorded_service import CLAIM, checked, record
 from harness.chat.workloads.client_calls import PASSWORD
+from impl.chat.commands import UseSession
+from impl.chat.rules.accounts import USE_STEP_MS
 from impl.chat.secrets import digest_of
 from impl.http.header_formats import read_token
 from linearizability.command import Arguments, run
@@ -93,6 +96,15 @@ def write_proposed_again_by_a_node(log, requests):
     log.insert(PROFILE_ENTRY, log[PROFILE_ENTRY])
 
 
+def retry_that_overtakes_the_response_to_its_batch(log, requests):
+    retry = deepcopy(requests[BATCH])
+    retry["end_ns"] -= 1
+    retry["body"]["messages"].pop()
+    retry["response"]["outcomes"].pop()
+    requests.append(retry)
+    log.append(log[-2])
+
+
 def reversed_batch(log, requests):
     requests[BATCH]["body"]["messages"].reverse()
     requests[BATCH]["response"]["outcomes"].reverse()
@@ -110,6 +122,7 @@ def appended(kind, **values):
         unanswered_write_without_effect,
         swapped_concurrent_writes,
         write_proposed_again_by_a_node,
+        retry_that_overtakes_the_response_to_its_batch,
     ],
 )
 def test_other_legal_execution_is_valid(folder, change):
@@ -302,6 +315,18 @@ def test_registration_closed_outside_the_history_leaves_it_valid(tmp_path):
 
     record(tmp_path, with_closed_registration, needs_login=True)
     assert checked(tmp_path).verdict == "valid"
+
+
+@pytest.mark.parametrize(("age_ms", "verdict"), [(0, "invalid"), (USE_STEP_MS, "valid")])
+def test_node_may_record_the_use_of_an_old_session_without_a_recorded_request(tmp_path, age_ms, verdict):
+    async def with_subscriber(run):
+        token = await run.client.as_user((await run.client.create_user("ann")).user_id).make_token("subscriber")
+        run.node.now_ms += age_ms
+        await run.client.create_user("bob")
+        await run.node.execute(UseSession(read_token(token)[0]), timeout_s=1)
+
+    record(tmp_path, with_subscriber)
+    assert checked(tmp_path).verdict == verdict
 
 
 def test_run_folder_holds_no_password_hash_token_or_code(tmp_path):
