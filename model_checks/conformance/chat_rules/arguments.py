@@ -32,6 +32,7 @@ TYPICAL: Values = {
     "Describe.kind": chat.DESCRIBE,
     "seq": [2],
     "text": ["hello @bob"],
+    "Describe.text": ["@bob", ""],
     "remark": ["indeed"],
     "name": ["coffee"],
     "about": ["likes tea"],

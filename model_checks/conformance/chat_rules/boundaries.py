@@ -228,10 +228,10 @@ def delete_limit(driver: Driver) -> None:
 def erase_scan_limit(driver: Driver) -> None:
     ann, bob = driver.create_users("ann", "bob")
     chat_id = driver.create_chat(ann, bob)
-    driver.take(steps.Preload(bob, chat_id, "hi", erasure.ERASE_SCAN_LIMIT - 4))
+    driver.take(steps.Preload(bob, chat_id, "hi", erasure.ERASE_SCAN_LIMIT - 3))
     for _ in range(4):
         driver.send(ann, chat_id)
-        driver.do(account.ForgetTexts(ann, ann, 0))
+        driver.do(account.ForgetTexts(ann, ann, after=chat_id))
         driver.do(user_views.ListOwnTexts(ann, EVERYTHING))
 
 
@@ -323,7 +323,7 @@ def units_of_work(driver: Driver) -> None:
 
 def stored_registrations(driver: Driver) -> None:
     """Close an account whose name has stored responses in several periods, before and after the first ones expire."""
-    ann, _anna = driver.create_users("ann", "anna")
+    ann, *_ = driver.create_users("ann", "anna", "ana", "any")
     for wait_ms, txn_id in ((0, "zzz"), (erasure.PERIOD_MS - 1, "y"), (1, "x"), (0, "aa"), (erasure.PERIOD_MS, "b")):
         driver.wait(wait_ms)
         driver.do(chat.CreateUser(txn_id, "ann"))
@@ -354,6 +354,7 @@ def extreme_ids(driver: Driver) -> None:
     (ann,) = driver.register("ann")
     chat_id = driver.do(chat.CreateChat(ann, driver.unique(), "tea", private=True)).chat_id
     driver.send(ann, chat_id)
+    driver.do(chat.Send(chat_id, ann, driver.unique(), "ids in the wrong order"))
     usual = {"actor": [ann], "user_id": [ann], "chat_id": [chat_id]}
     extremes = [-1, 0, 1, chat.ID_MAX, chat.ID_MAX + 1]
     for field in ("actor", "user_id", "chat_id", "session_id", "seq", "after", "before", "limit"):

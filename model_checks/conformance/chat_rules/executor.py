@@ -11,7 +11,8 @@ from typing import assert_never
 from impl.chat import commands as impl
 from impl.chat.search_index import SearchIndex
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import IN_MEMORY
+from impl.chat.store.database import IN_MEMORY, mark_format_2
+from impl.chat.store.epochs import Epoch, save_epoch
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, expect, request_of
 from model_checks.conformance.chat_rules import plugin, reads, side_effects, steps
@@ -39,6 +40,7 @@ class Executor:
         self.lockstep = Lockstep(ChatStateMachine.open(IN_MEMORY))
         self.lockstep.machine.changes.is_enabled = True
         self._plugin_state = PluginState()
+        self._epoch: Epoch | None = None
         self._limits = DEFAULT_LIMITS
         self._index = self._new_index()
 
@@ -72,7 +74,7 @@ class Executor:
             case steps.Batch():
                 return self._batch(step)
             case steps.CatchUp():
-                return reads.catch_up(self.lockstep, step)
+                return reads.catch_up(self.lockstep, step, self._epoch)
             case steps.Search():
                 return reads.find(self.lockstep, self._index, step)
             case steps.CallPlugin():
@@ -84,6 +86,8 @@ class Executor:
                 self._wait(step)
             case steps.Preload():
                 self._preload(step)
+            case steps.Restore():
+                self._restore(step)
             case _:
                 self._handle(step)
         return None
@@ -147,6 +151,20 @@ class Executor:
             machine.cache.add_message((message.message_id, step.chat_id, message.seq, *message[2:]))
         machine.progress.last_id = last_id
         machine.commit()
+
+    def _restore(self, step: steps.Restore) -> None:
+        machine = self.lockstep.machine
+        machine.commit()
+        self._epoch = Epoch(machine.last_id, step.first_id)
+        with machine.database.conn as connection:
+            save_epoch(connection, self._epoch._replace(first_id=0))
+            mark_format_2(connection)
+        self._use(ChatStateMachine(machine.database))
+
+        # The first stamp names the epoch, and counts as an assigned id.
+        self.lockstep.apply([account_types.UseSession(0, step.first_id)])
+        state = self.lockstep.state
+        self.lockstep.state = state._replace(chat=state.chat._replace(last_id=step.first_id))
 
     def _handle(self, event: Event) -> None:
         machine = self.lockstep.machine

@@ -81,6 +81,8 @@ def _specified(lockstep: Lockstep, state: plugin.State, step: CallPlugin) -> tup
     stand_in = chat.CreateChat(step.actor, step.txn_id, "") if step.txn_id else chat.ListChats(step.actor)
     if rejection := session_rejection(lockstep.state, step.session_id, stand_in):
         return state, rejection
+    if not step.is_installed:
+        return state, NODE_STOPS if step.txn_id else chat.Rejected("no-state-machine", 0)
     if step.actor and not chat.user_exists(service, step.actor):
         return state, chat.Rejected("unknown-user", len(service.users))
 
@@ -100,7 +102,7 @@ def _specified(lockstep: Lockstep, state: plugin.State, step: CallPlugin) -> tup
 def _implemented(lockstep: Lockstep, step: CallPlugin) -> object:
     machine = lockstep.machine
     machine.commit()
-    machine.plugin = InlineProcess(step.crashes)
+    machine.plugin = InlineProcess(step.crashes) if step.is_installed else None
     request = json.dumps(step.operations)
     if not step.txn_id:
         query = impl.CustomQuery(step.actor, request)

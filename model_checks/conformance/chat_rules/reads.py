@@ -9,6 +9,7 @@ import msgspec
 from impl.chat import commands as impl
 from impl.chat import text as impl_text
 from impl.chat.search_index import SearchIndex, SearchQuery
+from impl.chat.store.epochs import Epoch
 from model_checks.conformance.chat_lockstep import Lockstep, attempt, expect, to_spec
 from model_checks.conformance.chat_rules.steps import CatchUp, Search, Tokenize
 from spec import chat
@@ -28,19 +29,23 @@ def session_rejection(
     return None
 
 
-def catch_up(lockstep: Lockstep, step: CatchUp) -> object:
+def catch_up(lockstep: Lockstep, step: CatchUp, epoch: Epoch | None) -> object:
     """Compare the events that a subscriber has missed, and the chats that it is told to follow."""
-    wanted = _specified_catch_up(lockstep.state, step)
+    wanted = _specified_catch_up(lockstep.state, step, epoch)
     what = "the missed events and the subscriber's chats"
     expect(what, wanted, attempt(what, wanted, lambda: _implemented_catch_up(lockstep, step)))
     return wanted
 
 
-def _specified_catch_up(state: account_types.State, step: CatchUp) -> object:
+def _specified_catch_up(state: account_types.State, step: CatchUp, epoch: Epoch | None) -> object:
     if rejection := session_rejection(state, step.session_id, chat.ListMembers(step.actor, step.only_chat)):
         return rejection
     if not chat.user_exists(state.chat, step.actor):
         return chat.Rejected("unknown-user", len(state.chat.users))
+    if epoch is not None and step.position != chat.ID_MAX:  # which means "from now on"
+        is_in_backup = step.position <= epoch.after_id
+        if not is_in_backup and not epoch.first_id - 1 <= step.position <= state.chat.last_id:
+            return chat.Rejected("cluster-restored", 0)
 
     events = subscriptions.events_after(state.chat, step.actor, step.position, step.only_chat or None)
     chats = [c.chat_id for c in state.chat.chats if step.actor in c.members and step.only_chat in (0, c.chat_id)]

@@ -15,9 +15,9 @@ from typing import NamedTuple
 
 from model_checks.conformance.chat_rules import steps
 from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests
-from model_checks.conformance.chat_rules.driver import Driver, Scenario
+from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
 from spec import chat
-from spec.chat import account_types, permissions
+from spec.chat import account_types, permissions, user_views
 from spec.chat.permissions import Action
 
 USERS = (1, 2, 3)
@@ -114,10 +114,53 @@ def _write_and_react(driver: Driver, member: int, chat_id: int) -> list[int]:
 
 
 def caller_scenarios() -> Iterator[Scenario]:
+    yield _try_neighboring_chats
     yield _try_direct_chats
     yield _try_unclaimed_cluster
     for administrators in (1, 0, 2):
         yield partial(_try_sessions, administrators=administrators)
+
+
+def _try_neighboring_chats(driver: Driver) -> None:
+    """Give the same users roles in several chats, so that a rule which reads or changes the wrong chat shows."""
+    users = driver.create_users(*NAMES, "dan", "eve", "fay")
+    chats = []
+    for order, step_limit in ((users, 0), (users, 1), (users[::-1], 0)):
+        driver.step_limit = step_limit  # a chat with more members than this stores its guests differently
+        chats.append(_create_chat_with_all_roles(driver, order))
+    chats.append(driver.create_chat(*users[:3]))
+    for chat_id in (chats[0], chats[-1]):
+        on_chat = [kind for kind in REQUESTS if "chat_id" in kind._fields and "user_id" not in kind._fields]
+        driver.try_each(all_requests(driver, {"actor": users, "chat_id": [chat_id]}, on_chat))
+        driver.try_each(all_requests(driver, {"actor": users[:2], "user_id": users, "chat_id": [chat_id]}))
+
+    driver.step_limit = 1
+    for chat_id in (chats[-1], chats[0]):
+        driver.finish(account_types.DeleteChat(users[0], chat_id))
+
+
+def _create_chat_with_all_roles(driver: Driver, users: Sequence[int]) -> int:
+    owner, moderator, member, guest, invited, banned = users
+    chat_id = driver.create_chat(member)
+    seq = driver.send(member, chat_id, "@ann @fay")
+    writes: list[chat.WriteOnChat] = [
+        chat.SendAbout(member, chat_id, "", "edit", seq, f"edited in {chat_id}"),
+        *(chat.Join(user, chat_id, "") for user in (owner, moderator, guest)),
+        chat.Manage(member, chat_id, "", "owner", owner),
+        chat.Manage(owner, chat_id, "", "moderator", moderator),
+        chat.Manage(owner, chat_id, "", "ban", banned),
+        chat.Manage(owner, chat_id, "", "ban", UNKNOWN_ID),
+        chat.Describe(owner, chat_id, "", "topic", f"topic of {chat_id}"),
+        chat.MakePrivate(owner, chat_id, ""),
+        chat.Invite(member, chat_id, "", invited),
+        chat.Leave(guest, chat_id, ""),
+    ]
+    for write in writes:
+        driver.do(write._replace(txn_id=driver.unique()))
+    for user in (moderator, member):
+        driver.do(user_views.SetMuted(user, chat_id, True))
+        driver.do(user_views.MoveMarker(user, chat_id, user))
+    return chat_id
 
 
 def _try_direct_chats(driver: Driver) -> None:
@@ -145,13 +188,13 @@ def _try_unclaimed_cluster(driver: Driver) -> None:
     for _ in ("before the claim", "after it"):
         driver.try_each(all_requests(driver, values))
         driver.try_each(account_types.InSession(session, request) for request in all_requests(driver, values))
-        driver.do(account_types.InSession(session, account_types.ClaimAdministration(ann, "claim")))
-        driver.do(account_types.InSession(session, account_types.ClaimAdministration(ann, "claim")))
-        driver.do(account_types.InSession(session, account_types.MayOperate(ann)))
+        for request in (account_types.MayOperate(ann), account_types.ClaimAdministration(ann, "claim")) * 2:
+            driver.do(account_types.InSession(session, request))
 
 
 def _try_sessions(driver: Driver, administrators: int) -> None:
-    ann, bob, cat = driver.register(*NAMES)
+    ann, bob, cat, closed = driver.register(*NAMES, "dan")
+    driver.do(account_types.CloseAccount(closed, closed, PASSWORD))
     chat_id = driver.create_chat(bob, ann)
     seq = driver.send(bob, chat_id)
     login = driver.log_in(ann)

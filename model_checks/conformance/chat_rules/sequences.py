@@ -99,6 +99,8 @@ def succession(driver: Driver) -> None:
     for user in (cat, bob):
         driver.do(chat.SendAbout(ann, chats[0], driver.unique(), "edit", seq, "edited"))
         driver.do(chat.Manage(owner, chats[0], driver.unique(), "moderator", user))
+    for actor, user in ((owner, ann), (ann, owner)):  # an owner by transfer is stored differently from a creator
+        driver.do(chat.Manage(actor, chats[0], driver.unique(), "owner", user))
     for chat_id in chats:
         driver.do(chat.Leave(owner, chat_id, driver.unique()))
         driver.do(user_views.MoveMarker(ann, chat_id, 1))
@@ -133,6 +135,23 @@ def departures(driver: Driver) -> None:
                 driver.do(chat.MakePrivate(user, chat_id, f"attempt {attempt}"))
             driver.do(chat.ListMembers(user, chat_id))
             driver.take(steps.CatchUp(user, position=0, limit=2))
+
+    other_chat = driver.create_chat(owner)
+    for write in writes:
+        driver.do(write._replace(chat_id=other_chat, txn_id=driver.unique()))
+    for user, position in product(users, range(driver.stamp())):
+        driver.take(steps.CatchUp(user, position, limit=2))
+
+
+def restored_cluster(driver: Driver) -> None:
+    """Catch up from positions before a backup, from the history that the restore abandoned, and from the new one."""
+    (ann,) = driver.create_users("ann")
+    chat_id = driver.create_chat(ann)
+    driver.send(ann, chat_id)
+    driver.take(steps.Restore(driver.stamp() + 3))
+    driver.send(ann, chat_id)
+    for position in (*range(driver.stamp() + 2), chat.ID_MAX):
+        driver.take(steps.CatchUp(ann, position, limit=100))
 
 
 def mentions(driver: Driver) -> None:
@@ -188,9 +207,21 @@ def plugin_requests(driver: Driver) -> None:
     for ending in (("refuse", "no"), *sizes):
         for txn_id in (*[driver.unique()] * 2, ""):
             driver.take(steps.CallPlugin(ann, txn_id, (change, ending)))
+    for txn_id in (driver.unique(), ""):
+        driver.take(steps.CallPlugin(ann, txn_id, (change,), is_installed=False))
     for crashes in range(1, plugin.COMMAND_ATTEMPTS + 1):
         for txn_id in (driver.unique(), ""):
             driver.take(steps.CallPlugin(ann, txn_id, (change,), crashes=crashes))
 
 
-SCENARIOS = (retries, batches, stale_caches, succession, departures, mentions, searches, plugin_requests)
+SCENARIOS = (
+    retries,
+    batches,
+    stale_caches,
+    succession,
+    departures,
+    restored_cluster,
+    mentions,
+    searches,
+    plugin_requests,
+)

@@ -25,6 +25,7 @@ _NEEDED_VERSION = "SELECT max({})".format(
 _LEFTOVERS = " UNION ".join(
     [
         "SELECT 'mentions' FROM mentions LEFT JOIN messages USING (message_id) WHERE NOT instr(ifnull(text, ''), '@')",
+        "SELECT 'guests' FROM guests WHERE chat_id NOT IN (SELECT chat_id FROM private_chats)",
         *(
             f"SELECT '{table.name}' FROM {table.name} WHERE chat_id NOT IN (SELECT chat_id FROM chats)"
             for table in (*LOGICAL_TABLES, *FORMAT_2_TABLES)
@@ -41,7 +42,7 @@ def check_database(machine: ChatStateMachine) -> None:
     version = read_pragma(connection, "user_version")
     if version < needed:
         raise Divergence("the version of the database", f"at least {needed}", version)
-    expect("the tables with rows of deleted chats or texts", [], connection.execute(_LEFTOVERS).fetchall())
+    expect("the tables with rows that belong to no chat or text", [], connection.execute(_LEFTOVERS).fetchall())
 
 
 def commit(machine: ChatStateMachine) -> None:

@@ -60,6 +60,7 @@ class CallPlugin(NamedTuple):
     operations: tuple[tuple[str, str], ...]
     session_id: int = 0
     crashes: int = 0  # the number of attempts that fail
+    is_installed: bool = True
 
 
 class WaitUntil(NamedTuple):
@@ -77,6 +78,12 @@ class Preload(NamedTuple):
     copies: int
 
 
+class Restore(NamedTuple):
+    """Continue as a cluster that was restored from a backup of this state, and whose first stamp is ``first_id``."""
+
+    first_id: int
+
+
 class Event(Enum):
     """A step that must not change the chat."""
 
@@ -91,7 +98,9 @@ class Event(Enum):
     UNSUBSCRIBE = "stop recording changes for subscribers"
 
 
-Step: TypeAlias = Write | Batch | Query | CatchUp | Search | Tokenize | CallPlugin | WaitUntil | Preload | Event
+Step: TypeAlias = (
+    Write | Batch | Query | CatchUp | Search | Tokenize | CallPlugin | WaitUntil | Preload | Restore | Event
+)
 
 
 def describe(step: Step) -> str:
