@@ -9,7 +9,7 @@ A guard is a condition that decides what a server does. Its name is its function
     unclamped X    one argument of ``min`` or ``max`` is dropped
     ... fsync      a message, an entry or a vote does not wait for the disk
 
-Conditions that only test the model's features are not guards. ``guard_table`` classifies all others.
+Conditions that only test the model's features are not guards. A test classifies all others (``docs/guards.md``).
 """
 
 from __future__ import annotations

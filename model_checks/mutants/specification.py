@@ -379,6 +379,18 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         action("Transfer", change_after(lambda step, j: {"round_age": -1})),
     ),
     mutant(
+        "asks for votes before the fsync",
+        "unsynced-terms",
+        "promises are backed",
+        wrap(Step, "outcome", sends_before_fsync),
+    ),
+    mutant(
+        "a deposed leader keeps its reads",
+        "deposed-reads",
+        "servers are well formed",
+        wrap(replication, "follow", change_after(lambda step, term, leader: {"reads": step.before.reads})),
+    ),
+    mutant(
         "a follower takes requests",
         "late-votes",
         "forbidden actions are disabled",

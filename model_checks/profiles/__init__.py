@@ -185,9 +185,11 @@ PROFILES: dict[str, Profile] = {
             "election",
             "three servers elect leaders in two terms; messages are reordered",
             ELECTION,
-            ELECTION._replace(max_messages=4),
+            ELECTION._replace(
+                max_messages=4, reaches=("two candidates in one term", "vote of an earlier term arrives")
+            ),
             "202,461 states in about 50 s",
-            reaches=("leader elected", "two candidates in one term", "vote of an earlier term arrives"),
+            reaches=("leader replaced",),
         ),
         raft_profile(
             "replication",
@@ -334,7 +336,14 @@ PROFILES: dict[str, Profile] = {
     )
 }
 
-DEFAULT_PROFILES = (*DIRECTED, "liveness-elections", "liveness-repair", "liveness-membership", "chat-permissions")
+DEFAULT_PROFILES = (
+    "chat-permissions",
+    *DIRECTED,
+    "liveness",
+    "liveness-elections",
+    "liveness-repair",
+    "liveness-membership",
+)
 """The profiles of the default ``telegraft verify``. Together they notice the removal of every safety guard."""
 
 

@@ -1,6 +1,6 @@
 """Directed models of Raft: each starts just before a hard case, and explores every behavior from there.
 
-``spec.raft.prefix`` explains the scripts. ``model_checks.mutants.guard_table`` lists the guards that each model checks.
+``spec.raft.prefix`` explains the scripts. ``docs/guards.md`` says how these models are tested.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ def script(*lines: str) -> str:
 
 
 ONE_LEADS = "Timeout 1; 1>2>1; 1>3>1"
-"""Server 1 leads term 2, and both others know the term."""
+"""Server 1 is elected by both others."""
 
 FIGURE_8 = Constants(
     prefix=script(
@@ -30,7 +30,7 @@ FIGURE_8 = Constants(
 )
 
 LATE_VOTES = Constants(
-    prefix="Timeout 1; 1>2; 1x3",  # the vote of server 2 is in flight
+    prefix="Timeout 1; 1>2; 1>3; 3x1; Timeout 1; 1x2; 1x3",  # the vote of server 2 in term 2 is still in flight
     standing=(1, 3),
     values=0,
     max_term=3,
@@ -71,6 +71,21 @@ LATE_APPENDS = Constants(
     ),
 )
 
+LOGS_DIVERGE = script(
+    f"{ONE_LEADS}; ClientRequest 1 1; ClientRequest 1 1",  # only server 1 has two entries of term 2
+    "Timeout 2; 2>3>2; 2x1; ClientRequest 2 1; AppendEntries 2 3 0 1; 2>3>2",  # server 2 commits one of term 3
+)
+
+LONGER_LOG = Constants(
+    prefix=script(LOGS_DIVERGE, "AppendEntries 1 3 0 1; 1>3>1"),  # server 1 learns that it is deposed
+    standing=(1,),
+    links=((2, 1),),
+    max_term=4,
+    max_log=2,
+    max_messages=2,
+    reaches=("longer log of an older term refused", "uncommitted entry truncated"),
+)
+
 LATE_RESPONSES = Constants(
     servers=5,  # of three servers, a leader and one follower are a quorum, so their entries are never replaced
     prefix=script(
@@ -96,24 +111,40 @@ UNSYNCED_VOTES = Constants(
     reaches=("two candidates in one term", "unsynced write lost", "leader elected"),
 )
 
+UNSYNCED_TERMS = Constants(
+    servers=2,
+    prefix="Timeout 1; Fsync 1 1; 1>2; Fsync 2 1; 2>1",
+    features=Features(fsync=True, restarts=True),
+    standing=(2,),
+    values=0,
+    max_term=4,
+    max_log=0,
+    max_messages=2,
+    max_writes=2,
+    reaches=("unsynced write lost",),
+)
+
 UNSYNCED_ENTRIES = Constants(
     servers=2,
     prefix="Timeout 1; Fsync 1 1; 1>2; Fsync 2 1; 2>1",
     features=Features(fsync=True, restarts=True, pipelining=True),
     standing=(1,),
     max_log=2,
+    max_messages=2,
     max_writes=2,
     reaches=("unsynced write lost", "entry committed"),
 )
 
 UNSYNCED_SNAPSHOT = Constants(
     prefix=script(
-        "Timeout 1; Fsync 1 1; 1>2; Fsync 2 1; 2>1; 1x3",  # server 3 does not know the term
+        "Timeout 3; Fsync 3 1; 3>1; Fsync 1 1; 1>3; 3x2; ClientRequest 3 1; Fsync 3 1",
+        "Timeout 1; Fsync 1 1; 1>2; Fsync 2 1; 2>1; 1x3",  # server 3 has another entry, and does not know the term
         "ClientRequest 1 1; Fsync 1 1; AppendEntries 1 2 0 1; 1>2; Fsync 2 1; 2>1",
-        "AppendEntries 1 2 1 0; 1>2>1; Compact 2 1 1; Fsync 2 1",
     ),
     features=Features(fsync=True, restarts=True, pipelining=True, snapshots=True, chunks=True),
     standing=(1,),
+    links=((1, 3),),
+    max_term=3,
     reaches=("unsynced write lost", "snapshot installed", "piece of a snapshot acknowledged"),
 )
 
@@ -123,21 +154,19 @@ LATE_SNAPSHOT = Constants(
         "AppendEntries 1 3 0 1; 1>3; 3x1; AppendEntries 1 3 1 1; 1>3; 3x1; AppendEntries 1 2 0 1; 1>2>1",
         "Compact 1 1 1; SendSnapshot 1 3; 1>3",  # server 3 holds a snapshot of entries that it has
     ),
-    features=Features(snapshots=True, pipelining=True),
-    links=((1, 3), (3, 2)),
+    features=Features(snapshots=True, pipelining=True, chunks=True),
+    links=((1, 3),),
     standing=(3,),
     max_term=3,
     max_log=2,
-    max_messages=2,
+    max_messages=3,
     reaches=("snapshot keeps later entries", "obsolete snapshot discarded"),
 )
 
 CONFLICTING_SNAPSHOT = Constants(
-    prefix=script(
-        f"{ONE_LEADS}; ClientRequest 1 1; ClientRequest 1 1",  # only server 1 has two entries of term 2
-        "Timeout 2; 2>3>2; 2x1; ClientRequest 2 1; AppendEntries 2 3 0 1; 2>3>2",  # server 2 commits another
-    ),
-    features=Features(snapshots=True, pipelining=True),
+    prefix=LOGS_DIVERGE,
+    features=Features(snapshots=True, pipelining=True, chunks=True, restarts=True),
+    links=((2, 1),),
     standing=(2,),
     max_term=3,
     max_log=2,
@@ -145,8 +174,9 @@ CONFLICTING_SNAPSHOT = Constants(
 )
 
 RETRIES = Constants(
-    prefix=ONE_LEADS,
-    features=Features(sessions=True, snapshots=True, restarts=True),
+    prefix=f"{ONE_LEADS}; ClientRequest 1 1; AppendEntries 1 2 0 1; 1>2>1",
+    features=Features(sessions=True, snapshots=True, chunks=True, restarts=True),
+    links=((1, 3),),
     standing=(1,),
     max_log=2,
     reaches=("command repeated", "snapshot installed"),
@@ -156,15 +186,30 @@ NO_OP_COMMITTED = f"{ONE_LEADS}; AppendEntries 1 2 0 1; 1>2>1; AppendEntries 1 3
 """All have the no-op of term 2, and server 2 does not know that it is committed."""
 
 JOINT_QUORUMS = Constants(
-    prefix=NO_OP_COMMITTED,
+    prefix=script(NO_OP_COMMITTED, "ClientRequest 1 1; AppendEntries 1 3 1 1; 1>3"),  # about to commit an entry
     features=Features(membership=True, no_op=True),
     groups=((1,), (2,)),
     standing=(3,),
     values=0,
     max_term=3,
-    max_log=3,
+    max_log=4,
     max_messages=2,
     reaches=("candidate in a joint configuration", "configuration changed"),
+)
+
+JOINT_MINORITY = Constants(
+    prefix=script(
+        f"{NO_OP_COMMITTED}; Reconfigure 1 (1,) ()",  # only server 1 knows that it is to be the only voter
+        "Timeout 2; 2>3>2; 2x1; AppendEntries 2 3 1 1; 2>3>2",  # the others commit an entry without it
+    ),
+    features=Features(membership=True, no_op=True, reads=True, check_quorum=True),
+    standing=(1,),
+    links=((2, 1),),
+    values=0,
+    max_term=3,
+    max_log=4,
+    max_messages=2,
+    reaches=("candidate in a joint configuration", "read at a deposed leader", "uncommitted entry truncated"),
 )
 
 DEPOSED_READS = Constants(
@@ -181,22 +226,23 @@ TIMEOUTS_PASS = script(*["Tick 1; Tick 2; Tick 3"] * 3)
 
 LEASES = Constants(election_timeout=3, standing=(1,), links=((1, 2),), values=0, max_term=3, max_log=0)
 
-RIVAL_STANDS = script(TIMEOUTS_PASS, "Timeout 3; 3x1; 3x2; Timeout 1; 1>2>1; 1x3", TIMEOUTS_PASS, "Timeout 3; 3x1")
+RIVAL_STANDS = script(TIMEOUTS_PASS, "Timeout 3; 3x1; 3x2", TIMEOUTS_PASS, "Timeout 3; 3x1; Timeout 1; 1>2>1; 1x3")
 """Server 1 leads term 2, and server 3 asks server 2 for its vote in term 3."""
 
 LEASE_RENEWAL = LEASES._replace(
-    prefix=script(RIVAL_STANDS, "AppendEntries 1 2 0 0; 1>2; BeginRound 1"),  # the response is of the previous round
+    prefix=script(RIVAL_STANDS, "AppendEntries 1 2 0 0; 1>2"),  # the response is in flight
     features=Features(leases=True),
     standing=(3,),
     max_messages=2,
     max_rounds=2,
-    reaches=("leader replaced",),
+    reaches=("lease held", "leader replaced"),
 )
 
 LEASE_EXPIRY = LEASES._replace(
-    prefix=script(RIVAL_STANDS, "AppendEntries 1 2 0 0; 1>2>1; BeginRound 1; AppendEntries 1 2 0 0; 1>2>1"),
+    prefix=script(RIVAL_STANDS, "AppendEntries 1 2 0 0; 1>2>1"),
     features=Features(leases=True, restarts=True),
     standing=(3,),
+    max_rounds=1,
     reaches=("lease held", "leader replaced"),
 )
 
@@ -224,6 +270,21 @@ LEASE_TRANSFER = LEASES._replace(
     reaches=("leader replaced",),
 )
 
+LATE_TRANSFER = LEASES._replace(
+    prefix=script(
+        TIMEOUTS_PASS,
+        f"{ONE_LEADS}; Transfer 1 2; StepDown 1",  # the request to take over is overtaken by all later messages
+        TIMEOUTS_PASS,
+        f"{ONE_LEADS}; AppendEntries 1 2 0 0; 1>2>1",  # server 1 leads term 3, with a lease
+    ),
+    features=Features(leases=True, transfer=True, check_quorum=True, reordering=True),
+    max_term=4,
+    max_messages=2,
+    max_requests=0,
+    max_rounds=1,
+    reaches=("lease held", "transfer of an earlier term arrives"),
+)
+
 DIRECTED: dict[str, tuple[str, Constants]] = {
     "figure-8": ("an entry of an older term is on a quorum and is still replaced (Raft paper, figure 8)", FIGURE_8),
     "late-votes": ("votes arrive after their election", LATE_VOTES),
@@ -232,18 +293,22 @@ DIRECTED: dict[str, tuple[str, Constants]] = {
         "appends are lost, repeated and reordered, and arrive after their leader is deposed",
         LATE_APPENDS,
     ),
+    "longer-log": ("a candidate has more entries than its voters, but older ones", LONGER_LOG),
     "late-responses": ("a reelected leader gets a response about entries that it no longer has", LATE_RESPONSES),
     "unsynced-votes": ("voters and candidates crash before their vote is durable", UNSYNCED_VOTES),
+    "unsynced-terms": ("a candidate stands again before its previous term is durable", UNSYNCED_TERMS),
     "unsynced-entries": ("leaders and followers crash before their entries are durable", UNSYNCED_ENTRIES),
     "unsynced-snapshot": ("a server crashes while it receives a snapshot", UNSYNCED_SNAPSHOT),
     "late-snapshot": ("a server moves on before it installs a snapshot", LATE_SNAPSHOT),
     "conflicting-snapshot": ("a snapshot meets a log with other entries", CONFLICTING_SNAPSHOT),
     "retries": ("a command is retried across snapshots and restarts", RETRIES),
     "joint-quorums": ("an election overlaps a change to voters that share no quorum with the old ones", JOINT_QUORUMS),
+    "joint-minority": ("a deposed leader is a majority of the new voters, but not of the old ones", JOINT_MINORITY),
     "deposed-reads": ("ReadIndex at a deposed leader and at its successor", DEPOSED_READS),
     "lease-renewal": ("a candidate asks for votes while a leader renews its lease", LEASE_RENEWAL),
     "lease-expiry": ("a voter restarts or times out while a lease depends on it", LEASE_EXPIRY),
     "first-lease": ("a new leader has a lease before it knows what is committed", FIRST_LEASE),
     "lease-transfer": ("a leader with a lease transfers its leadership", LEASE_TRANSFER),
+    "late-transfer": ("a request to take over arrives after its sender is reelected", LATE_TRANSFER),
 }
 """Each model's description and constants, by profile name."""

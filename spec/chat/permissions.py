@@ -22,7 +22,7 @@ from spec import chat
 from spec.chat import RULES_V6, accounts, user_views
 from spec.chat.account_types import CloseAccount, Command, Reply
 from spec.chat.account_types import State as Service
-from spec.language import Always, Disabled, EachStep, Property, Sometimes
+from spec.language import Always, Disabled, EachStep, Property, Sometimes, Terminal
 
 CHAT_ID = 100
 CACHED_STEPS = 4096
@@ -284,6 +284,7 @@ def properties(c: Constants) -> Sequence[Property]:
         Always("ChatCanBeAdministered", "a chat with members has an owner who can act", chat_can_be_administered),
         EachStep("OwnerIsStable", "only the owner's own command changes the owner", only_the_owner_gives_up_the_chat),
         EachStep("JoiningIsVoluntary", "nobody is made a member by someone else", only_joining_makes_a_member),
+        Terminal("NoDeadlock", "somebody can act until all accounts are closed", lambda c, state: not state.accounts),
         *(Sometimes(f"told {told}", "coverage", _is_told(told)) for told in (INVITED, LEFT, REMOVED, BANNED)),
         Sometimes("old entries leave members without an owner", "coverage", _is_orphaned_by_old_rules),
     )

@@ -115,7 +115,7 @@ def candidates(
     """Yield the actions that server ``i`` might take; the caller must still check whether each is enabled.
 
     The ``Restart`` actions yielded here reset the commit index to the end of the compacted part of the log. An
-    implementation may recover a higher commit index, which ``server_step`` also accepts.
+    implementation may recover a higher commit index, which ``server_step`` also accepts and directed models try.
     """
     features = constants.features
     leads = server.role == LEADER
@@ -134,6 +134,9 @@ def candidates(
         for image in range(max(len(server.disk), 1)):
             base_index = server.disk[image].base_index if features.fsync else server.base_index
             yield Action("Restart", i, (image, base_index))
+            known = max(server.commit_index, server.snapshot_index)
+            if constants.prefix and known > base_index:
+                yield Action("Restart", i, (image, known))
     for writes in range(1, len(server.disk)):
         yield Action("Fsync", i, (writes,))
     if features.snapshots and server.commit_index > server.snapshot_index:

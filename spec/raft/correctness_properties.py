@@ -48,14 +48,18 @@ from spec.raft.state import (
     CANDIDATE,
     LEADER,
     NOBODY,
+    PRE_CANDIDATE,
     Action,
+    AppendEntriesResponse,
     Command,
     Configuration,
     Entry,
     Id,
     Image,
+    InstallSnapshotResponse,
     Log,
     Machine,
+    RequestVoteRequest,
     Server,
     State,
     Value,
@@ -245,6 +249,48 @@ def next_above_match(constants: Constants, i: Id, server: Server) -> Problems:
     for j, (next_, match) in enumerate(zip(server.next_index, server.match_index, strict=False), 1):
         if next_ <= match:
             yield f"server {i} is to send entry {next_} to server {j}, and knows that it has those up to {match}"
+
+
+@no_violations
+def well_formed(constants: Constants, i: Id, server: Server) -> Problems:
+    """Votes, reads and leases end with the role that they belong to, and timers stay in their ranges."""
+    if server.votes and server.role not in (PRE_CANDIDATE, CANDIDATE):
+        yield f"server {i} is {server.role} and counts votes"
+    if server.role != LEADER and (server.waiting or server.reads or server.lease):
+        yield f"server {i} is {server.role} and holds reads or a lease"
+    if server.elapsed > constants.election_timeout or server.lease < 0 or server.round_age > constants.lease:
+        yield f"a timer of server {i} has run past its end"
+
+
+@no_violations
+def promises_backed(constants: Constants, state: State) -> Problems:
+    """Terms, votes and acknowledged entries are "updated on stable storage before responding" (figure 2), and only the
+    entries of a term's leader are acknowledged. A broken promise shows here long before it loses an entry."""
+    for i, server in enumerate(state.servers, 1):
+        has_own_vote = server.role == LEADER or (server.role == CANDIDATE and i in server.votes)
+        if has_own_vote and server.disk and server.disk[0].current_term < server.current_term:
+            yield f"server {i} counts its own vote in term {server.current_term} before it is durable"
+    for message in state.messages:
+        disk = state.servers[message.source - 1].disk
+        is_proposal = isinstance(message, RequestVoteRequest) and message.pre_vote
+        if disk and disk[0].current_term < message.term and not is_proposal:
+            yield f"server {message.source} has sent a message of term {message.term} before that term is durable"
+        match message:
+            case AppendEntriesResponse(success=True) | InstallSnapshotResponse():
+                yield from _false_acknowledgement(constants, state, message)
+
+
+def _false_acknowledgement(
+    constants: Constants, state: State, message: AppendEntriesResponse | InstallSnapshotResponse
+) -> Problems:
+    follower = state.servers[message.source - 1]
+    leader = state.servers[message.dest - 1]
+    index = message.match_index
+    if (message.term, message.dest) not in state.history.elections:
+        yield f"server {message.source} confirms server {message.dest} in term {message.term}, which it never led"
+    is_current = leader.role == LEADER and leader.current_term == follower.current_term == message.term
+    if is_current and common_length([durable_log(constants, follower), leader.log]) < index:
+        yield f"server {message.source} has acknowledged the leader's entry {index}, which is not on its disk"
 
 
 # --- safety: numbers that never go back ------------------------------------------------------------------------------
@@ -478,6 +524,11 @@ def _checks_refinement(constants: Constants) -> bool:
     return constants.refinement
 
 
+def _is_directed(constants: Constants) -> bool:
+    """Directed models end soon after their hard case, so they also check the causes of later violations."""
+    return bool(constants.prefix)
+
+
 def _progress(name: str, source: str, after: Callable[..., bool], holds: Callable[..., bool]) -> Eventually:
     """Return a liveness property. Traffic, requests and faults may pause at their bounds, but terms may not run out."""
     capacities = ("max_messages", "max_copies", "max_writes", "max_rounds", "max_log", "max_requests")
@@ -506,7 +557,9 @@ PROPERTIES: tuple[tuple[ModelFilter, Property], ...] = (
     (with_feature("leases"), EachPair("leases exclude other leaders", "dissertation 6.4.1", leases_exclude_leaders)),
     (with_feature("sessions"), Always("machines follow the one log", "the atomic log", machine_follows_atomic_log)),
     (with_feature("sessions"), EachServer("exactly once", "dissertation 6.3", exactly_once)),
-    (_checks_refinement, EachServer("forbidden actions are disabled", "paper figure 2", forbidden_actions_disabled)),
+    (_is_directed, Always("promises are backed", "paper figure 2", promises_backed)),
+    (_is_directed, EachServer("servers are well formed", "paper figure 2", well_formed)),
+    (_is_directed, EachServer("forbidden actions are disabled", "paper figure 2", forbidden_actions_disabled)),
     (_checks_liveness, _progress("a leader emerges", "paper 5.2", has_term_to_spare, has_leader)),
     (
         _checks_liveness,

@@ -52,6 +52,8 @@ def restart(step: Step, image: int, commit_index: int) -> None:
         commit_index <= max(kept.base_index, min(known, len(kept.log))),
         "only committed entries on the disk can have been applied",
     )
+    applied = min(commit_index, server.commit_index)
+    require(kept.log[:applied] == server.log[:applied], "the disk still has entries that committed ones replace")
     snapshot = server.snapshot
     machine = None
     if snapshot is not None and commit_index >= server.snapshot_index:

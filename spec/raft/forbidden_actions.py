@@ -23,8 +23,8 @@ Forbidden = Iterator[tuple[Action, str]]
 def forbidden_actions_disabled(constants: Constants, i: Id, server: Server) -> Iterator[str]:
     """No server can take an action that its role, its log or its disk rules out."""
     peer = i % constants.servers + 1
-    by_role = _as_leader(i, server, peer) if server.role == LEADER else _as_non_leader(i, server, peer)
-    for action, reason in (*by_role, *_compactions(i, server), *_recoveries(i, server)):
+    by_role = _as_leader(i, server, peer) if server.role == LEADER else _as_non_leader(constants, i, server, peer)
+    for action, reason in (*by_role, *_compactions(i, server), *_transfers(i, server), *_recoveries(i, server)):
         try:
             apply_action(constants, i, server, action, 0)
         except Disabled:
@@ -32,7 +32,7 @@ def forbidden_actions_disabled(constants: Constants, i: Id, server: Server) -> I
         yield f"{action} is enabled, although {reason}"
 
 
-def _as_non_leader(i: Id, server: Server, peer: Id) -> Forbidden:
+def _as_non_leader(constants: Constants, i: Id, server: Server, peer: Id) -> Forbidden:
     reason = f"server {i} is {server.role}"
     yield Action("ClientRequest", i, (1,)), reason
     yield Action("AppendEntries", i, (peer, len(server.log), 0)), reason
@@ -41,6 +41,8 @@ def _as_non_leader(i: Id, server: Server, peer: Id) -> Forbidden:
     yield Action("Transfer", i, (peer,)), reason
     for name in ("ReadRequest", "BeginRound", "LeaseRead", "StepDown"):
         yield Action(name, i), reason
+    if constants.features.leases and server.elapsed < constants.election_timeout:
+        yield Action("Timeout", i), "a lease may still depend on this server"
 
 
 def _as_leader(i: Id, server: Server, peer: Id) -> Forbidden:
@@ -72,6 +74,15 @@ def _compactions(i: Id, server: Server) -> Forbidden:
     yield Action("Compact", i, (server.snapshot_index, server.base_index)), "that snapshot exists"
     if server.disk:
         yield Action("Compact", i, (stable_index(server.disk) + 1, server.base_index)), "that entry is not durable"
+
+
+def _transfers(i: Id, server: Server) -> Forbidden:
+    snapshot = server.receiving
+    if snapshot is None:
+        for name in ("Install", "Store", "Acknowledge"):
+            yield Action(name, i), "no snapshot was received"
+    elif snapshot.last_included_index <= server.snapshot_index:
+        yield Action("Store", i), "the stored snapshot is at least as new"
 
 
 def _recoveries(i: Id, server: Server) -> Forbidden:

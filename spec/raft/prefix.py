@@ -22,7 +22,7 @@ from spec.language import Disabled
 from spec.raft.cluster_steps import cluster_step
 from spec.raft.constants import Constants
 from spec.raft.server_actions import new_server
-from spec.raft.state import NOBODY, Action, History, Message, State
+from spec.raft.state import NOBODY, Action, Command, History, Message, State
 
 
 def empty_cluster(constants: Constants) -> State:
@@ -44,7 +44,7 @@ def prefix_steps(constants: Constants) -> list[tuple[State, Action, State]]:
     steps = []
     for number, text in enumerate(_single_steps(constants.prefix), 1):
         try:
-            action = _action(text, state)
+            action = _action(constants, text, state)
             after = cluster_step(unrestricted, state, action)
         except Disabled as guard:
             raise Disabled(f"step {number} of the prefix, {text}, is not enabled: {guard}") from None
@@ -61,14 +61,17 @@ def _single_steps(script: str) -> Iterator[str]:
             yield text
 
 
-def _action(text: str, state: State) -> Action:
+def _action(constants: Constants, text: str, state: State) -> Action:
     if ">" in text:
         message = _first_message(state, *text.split(">"))
         return Action("Receive", message.dest, (message,))
     if text[0].isdigit():
         return Action("DropMessage", NOBODY, (_first_message(state, *text.split("x")),))
     name, server, *arguments = text.split()
-    return Action(name, int(server), tuple(map(literal_eval, arguments)))
+    values = tuple(map(literal_eval, arguments))
+    if name == "ClientRequest" and constants.features.sessions:
+        values = tuple(Command(1, number) for number in values)
+    return Action(name, int(server), values)
 
 
 def _first_message(state: State, source: str, dest: str) -> Message:

@@ -155,6 +155,20 @@ def late_response(constants: Constants, i: Id, before: Server, action: Action, a
     return False
 
 
+def late_transfer(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    match action:
+        case Action("Receive", server, (TimeoutNow(term=term, source=source),)):
+            return server == i and before.leader == source and term < before.current_term
+    return False
+
+
+def longer_log_refused(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    match action:
+        case Action("Receive", server, (RequestVoteRequest(last_log_index=index),)):
+            return server == i and index > len(after.log) and not after.voted_for
+    return False
+
+
 def shorter_log_refused(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
     match action:
         case Action("Receive", server, (RequestVoteRequest(last_log_term=term, last_log_index=index),)):
@@ -245,6 +259,8 @@ HARD_CASES: tuple[Sometimes | SometimesStep, ...] = (
     SometimesStep("vote of an earlier term arrives", "paper 5.1", late_vote),
     SometimesStep("append of an earlier term arrives", "paper 5.1", late_append),
     SometimesStep("response of an earlier term arrives", "paper 5.1", late_response),
+    SometimesStep("transfer of an earlier term arrives", "dissertation 3.10", late_transfer),
+    SometimesStep("longer log of an older term refused", "paper 5.4.1", longer_log_refused),
     SometimesStep("shorter log refused", "paper 5.4.1", shorter_log_refused),
     SometimesStep("obsolete snapshot discarded", "paper figure 13", snapshot_discarded),
     SometimesStep("snapshot replaces conflicting entries", "paper figure 13", snapshot_replaces_conflict),

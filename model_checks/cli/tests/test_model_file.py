@@ -150,7 +150,9 @@ for in_worker in (lambda: True, lambda: "text", lambda: 1 / 0):
 
 def test_workers_share_a_files_states_and_report_its_errors():
     Path("tank.py").write_text(TANK, "utf-8")
-    printed = subprocess.run([sys.executable, "-c", WITH_WORKERS], capture_output=True, text=True, check=True).stdout
+    printed = subprocess.run(
+        [sys.executable, "-P", "-c", WITH_WORKERS], capture_output=True, text=True, check=True
+    ).stdout
     assert "2 22 2 Tank(level=20)" in printed
     assert "must return a bool" in printed
     assert "ZeroDivisionError" in printed

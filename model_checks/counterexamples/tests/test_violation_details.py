@@ -151,6 +151,12 @@ CASES: dict[str, tuple[State, State, str]] = {
         of(Server(2, log=(Entry(2, ORDER),), commit_index=1, machine=Machine((ORDER, ORDER)))),
         "server 1 has applied 2 times: command 1 of client 1",
     ),
+    "promises are backed": (
+        of(F),
+        of(Server(3, 1, role=CANDIDATE, votes=(1,), disk=image(2, 0))),
+        "server 1 counts its own vote in term 3 before it is durable",
+    ),
+    "servers are well formed": (of(F), of(Server(2, lease=1)), "server 1 is Follower and holds reads or a lease"),
     "forbidden actions are disabled": (of(F), of(F), "StepDown(1) is enabled, although server 1 is Follower"),
     "a leader emerges": (
         of(F),
