@@ -33,15 +33,27 @@ from spec.raft import (
     reads,
     replication,
     rules,
+    server_actions,
     snapshots,
     step_builder,
 )
 
-MODULES = (elections, replication, commitment, reads, snapshots, durability, rules, step_builder, cluster_steps)
+MODULES = (
+    elections,
+    replication,
+    commitment,
+    reads,
+    snapshots,
+    durability,
+    rules,
+    step_builder,
+    server_actions,
+    cluster_steps,
+)
 
 FEATURE_TEST = re.compile(r"(not )?(step\.|self\.)?(features\.\w+|constants\.(has_rounds|tracks_leader))")
 
-NOT_RULES = ("require", "campaigns_in_model")
+NOT_RULES = ("apply_action", "require", "campaigns_in_model")
 """Functions that belong to the model, not to the protocol."""
 
 Edit = tuple[str, ast.expr, ast.expr]

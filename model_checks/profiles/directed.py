@@ -148,6 +148,19 @@ UNSYNCED_SNAPSHOT = Constants(
     reaches=("unsynced write lost", "snapshot installed", "piece of a snapshot acknowledged"),
 )
 
+SOLE_VOTER = Constants(
+    servers=2,
+    voters=(1,),
+    prefix=script(
+        "Timeout 1; Fsync 1 1; Fsync 1 1; Reconfigure 1 (1,) (2,); Fsync 1 1",  # server 2 becomes a learner
+        "AppendEntries 1 2 0 2; 1>2; Fsync 2 1; 2x1",
+    ),
+    features=Features(fsync=True, membership=True, no_op=True, pipelining=True, snapshots=True),
+    max_entries=2,
+    max_log=3,
+    reaches=("follower syncs before its leader", "append overlaps a snapshot"),
+)
+
 LATE_SNAPSHOT = Constants(
     prefix=script(
         f"{ONE_LEADS}; ClientRequest 1 1; ClientRequest 1 1",
@@ -299,6 +312,7 @@ DIRECTED: dict[str, tuple[str, Constants]] = {
     "unsynced-terms": ("a candidate stands again before its previous term is durable", UNSYNCED_TERMS),
     "unsynced-entries": ("leaders and followers crash before their entries are durable", UNSYNCED_ENTRIES),
     "unsynced-snapshot": ("a server crashes while it receives a snapshot", UNSYNCED_SNAPSHOT),
+    "sole-voter": ("a learner syncs and compacts ahead of the only voter", SOLE_VOTER),
     "late-snapshot": ("a server moves on before it installs a snapshot", LATE_SNAPSHOT),
     "conflicting-snapshot": ("a snapshot meets a log with other entries", CONFLICTING_SNAPSHOT),
     "retries": ("a command is retried across snapshots and restarts", RETRIES),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from spec.language import Sometimes, SometimesStep
 from spec.raft.constants import Constants
-from spec.raft.correctness_properties import ModelFilter, always, atomic_log, newest_leaders, with_feature
+from spec.raft.correctness_properties import ModelFilter, always, atomic_log, durable_log, newest_leaders, with_feature
 from spec.raft.rules import configuration_of, is_quorum, last_term, quorum_index
 from spec.raft.state import (
     CANDIDATE,
@@ -176,6 +176,18 @@ def shorter_log_refused(constants: Constants, i: Id, before: Server, action: Act
     return False
 
 
+def follower_syncs_first(constants: Constants, state: State) -> bool:
+    durable = [len(durable_log(constants, server)) for server in state.servers]
+    return any(durable[i - 1] < max(durable) for i, _ in newest_leaders(state))
+
+
+def append_overlaps_snapshot(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    match action:
+        case Action("Receive", server, (AppendEntriesRequest(prev_log_index=index, entries=entries),)):
+            return server == i and index < before.base_index < index + len(entries)
+    return False
+
+
 def snapshot_discarded(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
     return (action.name, action.server) == ("Install", i) and after.base_index == before.base_index
 
@@ -262,6 +274,8 @@ HARD_CASES: tuple[Sometimes | SometimesStep, ...] = (
     SometimesStep("transfer of an earlier term arrives", "dissertation 3.10", late_transfer),
     SometimesStep("longer log of an older term refused", "paper 5.4.1", longer_log_refused),
     SometimesStep("shorter log refused", "paper 5.4.1", shorter_log_refused),
+    Sometimes("follower syncs before its leader", "dissertation 10.2.1", follower_syncs_first),
+    SometimesStep("append overlaps a snapshot", "paper section 7", append_overlaps_snapshot),
     SometimesStep("obsolete snapshot discarded", "paper figure 13", snapshot_discarded),
     SometimesStep("snapshot replaces conflicting entries", "paper figure 13", snapshot_replaces_conflict),
     SometimesStep("snapshot keeps later entries", "paper figure 13", snapshot_keeps_suffix),

@@ -8,12 +8,15 @@ from model_checks import profiles
 from model_checks.explorer.explore import explore
 from model_checks.explorer.result import Verdict
 from model_checks.profiles import PROFILES, Profile
+from model_checks.profiles.directed import DIRECTED
 from spec import raft
 from spec.raft.constants import Constants, Features
 from spec.raft.state import State
 
 QUICK = (
     "lease-reads",
+    "lease-transfer",
+    "unsynced-snapshot",
     "liveness-repair",
     "liveness-membership",
 )
@@ -32,8 +35,10 @@ def check(profile: Profile) -> None:
     assert result.verdict == Verdict.VALID, result.reason
     assert result.exhaustive
     assert all(witness.reached for witness in result.sometimes)
-    assert result.idle_actions == IDLE.get(profile.name, ())
+    if profile.name not in DIRECTED:  # those take some actions only in their prefix
+        assert result.idle_actions == IDLE.get(profile.name, ())
     assert result.sometimes
+    assert not result.deadlocks
 
 
 @pytest.mark.long

@@ -1,0 +1,65 @@
+"""Every guard of ``spec.raft`` is needed by a default profile, or documented as not needed for safety."""
+
+from __future__ import annotations
+
+import ast
+import re
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from model_checks.explorer.explore import explore
+from model_checks.mutants import injected
+from model_checks.mutants.guards import MODULES, edits, guard_removals
+from model_checks.profiles import DEFAULT_PROFILES, PROFILES
+from spec import raft
+from spec.raft.server_actions import RECEIVERS, RULES
+
+REMOVALS = guard_removals()
+
+CAUGHT = [
+    (guard, profile, outcome)
+    for profile, outcomes in tomllib.loads(Path(__file__).with_name("caught_guards.toml").read_text("utf-8")).items()
+    for outcome, guards in outcomes.items()
+    for guard in guards
+]
+
+PAGE = Path(__file__).parents[3] / "docs" / "guards.md"
+
+
+def test_every_guard_is_classified_exactly_once():
+    page = PAGE.read_text("utf-8")
+    not_needed = re.findall(r"`(\w+: [^`]+)`", page)
+    assert sorted([*not_needed, *(guard for guard, _, _ in CAUGHT)]) == sorted(REMOVALS)
+    assert {profile for _, profile, _ in CAUGHT} <= set(DEFAULT_PROFILES)
+    assert f"derives {len(REMOVALS)} edits" in page
+    assert f"fails for {len(CAUGHT)} of them" in page
+
+
+def test_every_module_with_a_rule_is_searched_for_guards():
+    assert {rule.__module__ for rule in (*RULES.values(), *RECEIVERS.values())} <= {each.__name__ for each in MODULES}
+
+
+def test_each_conjunct_and_clamp_is_a_guard_but_a_feature_test_is_not():
+    source = "require(step.features.reads, ''); require(a and b < min(c, d), '')"
+    found = [description for description, _, _ in edits(ast.parse(source))]
+    assert found == ["require a ...", "without a", "without b < min(c, d)", "unclamped c", "unclamped d"]
+
+
+def test_figure_8_loses_an_entry_only_while_the_own_term_rule_is_removed():
+    model = PROFILES["figure-8"].ci
+    with injected(REMOVALS["next_commit_index: without agreed_term == current_term"]):
+        assert explore(raft, model).violated == "leader completeness"
+    assert explore(raft, model).verdict == "valid"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("guard", "profile", "outcome"), CAUGHT)
+def test_default_profile_fails_without_the_guard(guard, profile, outcome):
+    with injected(REMOVALS[guard]):
+        if outcome == "crash":
+            with pytest.raises((AssertionError, AttributeError, IndexError, TypeError, ValueError)):
+                explore(raft, PROFILES[profile].ci)
+        else:
+            assert explore(raft, PROFILES[profile].ci).verdict == outcome
