@@ -51,7 +51,7 @@ MODULES = (
     cluster_steps,
 )
 
-FEATURE_TEST = re.compile(r"(not )?(step\.|self\.)?(features\.\w+|constants\.(has_rounds|tracks_leader))")
+FEATURE_TEST = re.compile(r"(not )?(step\.|self\.|constants\.)?(features\.\w+|constants\.(has_rounds|tracks_leader))")
 
 NOT_RULES = ("apply_action", "require", "campaigns_in_model")
 """Functions that belong to the model, not to the protocol."""

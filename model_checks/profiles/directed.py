@@ -153,7 +153,7 @@ SOLE_VOTER = Constants(
     voters=(1,),
     prefix=script(
         "Timeout 1; Fsync 1 1; Fsync 1 1; Reconfigure 1 (1,) (2,); Fsync 1 1",  # server 2 becomes a learner
-        "AppendEntries 1 2 0 2; 1>2; Fsync 2 1; 2x1",
+        "AppendEntries 1 2 0 2; 1>2; Fsync 2 1; 2x1; Compact 2 1 1; Fsync 2 1",  # the leader will send both again
     ),
     features=Features(fsync=True, membership=True, no_op=True, pipelining=True, snapshots=True),
     max_entries=2,

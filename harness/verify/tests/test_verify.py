@@ -91,9 +91,9 @@ def test_full_runs_all_profiles_and_every_command_exists(tmp_path):
         [c for s in checks.stages(full=each, seed=1, folder=tmp_path) for c in s] for each in (False, True)
     )
     assert {check.command for check in default} < {check.command for check in full}
-    assert sum("model check --profile" in check.command for check in full) == 37
+    assert sum("model check --profile" in check.command for check in full) == 42
     assert len({check.name for check in full}) == len(full)
-    assert [mistake_in(check.command) for check in full if check.command.startswith("telegraft")] == [""] * 43
+    assert [mistake_in(check.command) for check in full if check.command.startswith("telegraft")] == [""] * 48
 
 
 BUGS = {
