@@ -38,6 +38,7 @@ from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow, success_row
 from impl.chat.node.auth_bootstrap import CLAIM_FILE
+from impl.chat.store.logical_state import UnusableEntry
 from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
 from impl.client.client import Client
 from impl.client.connections import Transport, open_http, status_of
@@ -151,7 +152,7 @@ class ChatRun(Run[Cluster]):
         if self.recording is not None:
             try:
                 self.recording.finish()
-            except OSError as error:
+            except (OSError, UnusableEntry) as error:
                 self.problems.append(f"the requests and the log could not be stored: {error}")
 
     @property

@@ -128,8 +128,8 @@ def evidence(run: RecordedRun) -> str:
     """Render the requests outside the history that show the violation, or return "" if the verdict names none."""
     if not run.verdict.evidence:
         return ""
-    rows = [[line] for line in run.verdict.evidence]
-    return section("evidence", "Evidence", table([Column("request and response", "words mono")], rows))
+    items = "".join(f"<li><code>{escaped(line)}</code></li>" for line in run.verdict.evidence)
+    return section("evidence", "Evidence", f'<ol class="steps">{items}</ol>')
 
 
 def checked_commands(run: RecordedRun) -> str:

@@ -129,7 +129,6 @@ class CommittedLog(SpecifiedLog):
         specified = cache(self._specified_state)
         for node_id, node in self._cluster.nodes.items() if self.is_specified else ():
             index, found = await node.raft.applier.between_batches(partial(_read_state, self._cluster, node_id))
-            found = found._replace(responses=tuple(sorted(found.responses)))
             wanted = specified(index, self.last_index)
             if index < self.last_index:  # the responses that were stored by then are not known
                 wanted = wanted._replace(responses=found.responses)
@@ -140,8 +139,7 @@ class CommittedLog(SpecifiedLog):
     def _specified_state(self, index: int, _last_index: int) -> LogicalState:
         """``_last_index`` is part of the cache key: the stored responses change if the log grows between two nodes."""
         state = self.with_stored_responses(self.states[index])
-        logical = specified_state(state._replace(chat=chat.advance_time(state.chat, 0)))  # drops expired responses
-        return logical._replace(responses=tuple(sorted(logical.responses)))
+        return specified_state(state._replace(chat=chat.advance_time(state.chat, 0)))  # drops expired responses
 
 
 def _read_state(cluster: SimulatedCluster, node_id: int, machine: Any) -> tuple[int, LogicalState]:
