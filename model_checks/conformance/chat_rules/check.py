@@ -21,7 +21,7 @@ from model_checks.conformance.chat_rules.arguments import REQUESTS
 from model_checks.conformance.chat_rules.branches import BranchCoverage
 from model_checks.conformance.chat_rules.counterexample import Counterexample
 from model_checks.conformance.chat_rules.driver import Driver, Scenario
-from model_checks.conformance.chat_rules.steps import Event
+from model_checks.conformance.chat_rules.steps import Event, Step
 from spec import chat
 
 
@@ -107,11 +107,13 @@ def first_failure(
 ) -> Counterexample | None:
     """Run each scenario on a new state machine, up to the first difference."""
     for scenario in scenarios:
-        with closing(Driver(coverage, counts)) as driver:
-            try:
+        trace: list[Step] = []
+        try:
+            with closing(Driver(coverage, counts)) as driver:
+                trace = driver.trace
                 scenario(driver)
                 for event in (Event.COMMIT, Event.COMPARE_STATES, Event.COMPARE_CONSTANTS):
                     driver.take(event)
-            except Divergence as divergence:
-                return Counterexample(driver.trace, [], divergence)
+        except Divergence as divergence:
+            return Counterexample(trace, [], divergence)
     return None

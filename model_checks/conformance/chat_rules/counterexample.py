@@ -52,12 +52,12 @@ class Counterexample(NamedTuple):
 def replay(trace: Sequence[Step]) -> Counterexample | None:
     """Execute a trace on a new state machine, up to the first difference."""
     responses: list[object] = []
-    with closing(Executor()) as executor:
-        for step in trace:
-            try:
+    try:
+        with closing(Executor()) as executor:
+            for step in trace:
                 responses.append(executor.execute(step))
-            except Divergence as divergence:
-                return Counterexample(trace[: len(responses) + 1], responses, divergence)
+    except Divergence as divergence:
+        return Counterexample(trace[: len(responses) + 1], responses, divergence)
     return None
 
 

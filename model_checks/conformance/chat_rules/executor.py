@@ -14,7 +14,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import IN_MEMORY, mark_format_2
 from impl.chat.store.epochs import Epoch, save_epoch
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, expect, request_of
+from model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, attempt, expect, request_of
 from model_checks.conformance.chat_rules import plugin, reads, side_effects, steps
 from model_checks.conformance.chat_rules.steps import Event, Step
 from spec import chat
@@ -37,7 +37,7 @@ class Executor:
     """Both sides of one trace. It must be closed."""
 
     def __init__(self) -> None:
-        self.lockstep = Lockstep(ChatStateMachine.open(IN_MEMORY))
+        self.lockstep = Lockstep(attempt("the start", "succeeds", lambda: ChatStateMachine.open(IN_MEMORY)))
         self.lockstep.machine.changes.is_enabled = True
         self._plugin_state = PluginState()
         self._epoch: Epoch | None = None

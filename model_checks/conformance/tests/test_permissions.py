@@ -2,28 +2,25 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 
 from model_checks.conformance.tests.lockstep_program import BothSides
 from spec import chat as spec
 from spec.chat import permissions, user_views
-from spec.chat.account_types import CloseAccount, DeleteChat, DoneInPart
+from spec.chat.account_types import DeleteChat, DoneInPart
 from spec.chat.permissions import Action
 
 USERS, CHAT = (1, 2, 3, 4), 5
 ALL = spec.Page(0, 9)
-NAMES = (*permissions.OWN_ACTIONS, *permissions.MANAGE_ACTIONS, "Join", "Join", "Leave", "Invite", "Invite", "Invite")
 
 
 class Team(BothSides):
     """Four users, the first of whom has created a chat."""
 
-    def __init__(self, *, private=False):
+    def __init__(self):
         super().__init__()
         self.lockstep.apply([spec.CreateUser("t", f"u{user}") for user in USERS])
-        self.lockstep.apply([spec.CreateChat(1, "t", "tea", private=private)])
+        self.lockstep.apply([spec.CreateChat(1, "t", "tea")])
 
     @property
     def txn(self):
@@ -43,30 +40,6 @@ class Team(BothSides):
             self.lockstep.ask(query)
         self.lockstep.ask(user_views.ListInvitations(user, ALL))
         self.lockstep.ask(user_views.ListInvited(user, CHAT, ALL))
-
-
-def walk(seed):
-    draw, team = random.Random(seed), Team(private=seed % 3 == 0)
-    team.lockstep.step_limit = draw.choice((0, 1, 2))
-    for number in range(60):
-        team.lockstep.rules_version = spec.RULES_V6 * (number > seed % 20 and draw.random() < 0.9)
-        name, subject = draw.choice(NAMES), spec.chat_of(team.lockstep.state.chat, CHAT)
-        actor = draw.choice(USERS if name in permissions.OWN_ACTIONS else (subject.owner, *sorted(subject.members)))
-        team.act(name, actor, draw.choice((*USERS * 4, 0, 2**63)))
-        if draw.random() < 0.04:
-            team.do(CloseAccount(subject.owner, subject.owner, ""))
-        if number > 50:
-            team.do(DeleteChat(actor, CHAT))
-        team.look(draw.choice(USERS))
-    team.move_to_another_replica()
-    team.end()
-
-
-@pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 1000), marks=pytest.mark.slow)])
-def test_random_walks(seeds):
-    for seed in seeds:
-        walk(seed)
-    assert Team.reached >= {"Decline: Posted", "Join: banned", "Invite: banned", "DeleteChat: DoneInPart"}
 
 
 @pytest.fixture

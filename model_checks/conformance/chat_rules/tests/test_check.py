@@ -13,6 +13,7 @@ from typer.testing import CliRunner
 
 from impl.chat import commands, text
 from impl.chat.rules import accounts, admission, chats, dispatch, erasure, idempotency, plugin, steps, user_views
+from impl.chat.state_machine import ChatStateMachine
 from model_checks.cli import model_app
 from model_checks.conformance.chat_rules import boundaries, counterexample, roles, sequences, texts, walks
 from model_checks.conformance.chat_rules.branches import BranchCoverage
@@ -104,6 +105,13 @@ def test_a_crash_of_the_state_machine_is_invalid_and_shrunk(edit):
     assert len(failure.trace) <= 5
     assert "specification: Unchanged(" in failure.text()
     assert "state machine: raises IntegrityError" in failure.text()
+
+
+def test_a_state_machine_that_cannot_start_is_invalid(monkeypatch):
+    monkeypatch.setattr(ChatStateMachine, "open", lambda path: 1 / 0)
+    result = check({"some": [sequences.mentions]})
+    assert result.verdict == "invalid"
+    assert "state machine: raises ZeroDivisionError" in result.details
 
 
 def test_a_crash_of_the_specification_is_not_blamed_on_the_state_machine(edit):
