@@ -237,5 +237,8 @@ class Ledger(Generic[P]):
         """Return the class, description and evidence of a write that none of its ``askers`` allows."""
         if askers:
             return "false-not-done", f"{write} is committed, but its client was told that it had failed", askers[-2:]
+        similar = self._asked.get(_key(write.command), [])
         detail = f"entry {write.log_index} commits {shortened(write.command)}, which no client had asked for"
-        return "unrequested-write", detail, self._asked.get(_key(write.command), [])[-1:]
+        if similar and not write.session_id and all(part.question.session_id for part in similar):
+            detail = f"{write} is committed without the session in which it was requested, so a logout cannot stop it"
+        return "unrequested-write", detail, similar[-1:]

@@ -57,3 +57,9 @@ def test_injected_bug_is_invalid_with_its_cause_and_two_requests(tmp_path, bug, 
     assert re.search(explanation, result.reason)
     assert len(result.reason) < 300
     assert len(result.evidence) == 2
+
+
+def test_write_that_loses_its_session_is_explained_as_such(tmp_path):
+    with injected(BUGS["late-log-out"]):
+        record(tmp_path, play_scenarios, needs_login=True)
+    assert "without the session in which it was requested" in checked(tmp_path).reason
