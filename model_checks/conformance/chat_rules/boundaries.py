@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import product
 
+from impl.chat.rules.erasure import MAX_FORGOTTEN_MEMBERSHIPS
 from model_checks.conformance.chat_rules import steps
 from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests
 from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
@@ -29,7 +30,7 @@ def scenarios() -> Iterator[Scenario]:
         for scenario in (closing_in_steps, deleting_in_steps, erasing_in_steps):
             yield partial(_with_step_limit, scenario=scenario, step_limit=step_limit)
     yield from (units_of_work, stored_registrations, unread_window, mention_scan_limit, delete_limit)
-    yield from (idle_timeout, session_lifetime, erase_scan_limit, unread_segments)
+    yield from (idle_timeout, session_lifetime, erase_scan_limit, unread_segments, many_direct_chats)
 
 
 def _with_step_limit(driver: Driver, scenario: Scenario, step_limit: int) -> None:
@@ -214,6 +215,23 @@ def mention_scan_limit(driver: Driver) -> None:
     for _ in range(3):
         driver.send(ann, elsewhere, "@bob")
         driver.do(user_views.ListMentions(bob, chat.ID_MAX, 2))
+
+
+def many_direct_chats(driver: Driver) -> None:
+    """Close an account with more direct chats than the state machine drops from its cache one by one."""
+    (ann,) = driver.create_users("ann")
+    driver.take(Event.UNSUBSCRIBE)  # its subscribers are not told of each chat either
+    while len(driver.state.chat.chats) <= MAX_FORGOTTEN_MEMBERSHIPS:
+        registrations = tuple(chat.CreateUser("t", driver.unique()) for _ in range(50))
+        users = driver.take(steps.Batch(registrations, driver.stamp()))
+        openings = tuple(chat.OpenDirect(ann, driver.unique(), user.user_id) for user in users)
+        driver.take(steps.Batch(openings, driver.stamp()))
+        driver.wait(chat.RETENTION_MS + 1)  # the specification scans all stored responses
+
+    newest = driver.state.chat.chats[-1].chat_id
+    driver.send(ann, newest)
+    driver.do(account.CloseAccount(ann, ann, ""))
+    driver.do(chat.Send(ann, newest, driver.unique(), "hello"))
 
 
 def delete_limit(driver: Driver) -> None:

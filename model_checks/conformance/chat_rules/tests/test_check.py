@@ -99,6 +99,11 @@ def test_a_difference_that_no_response_shows_is_found(edit, function, old, new, 
     assert what in failure_of(sequences.departures, sequences.retries).divergence.what
 
 
+def test_a_closed_account_that_stays_cached_in_its_newest_direct_chat_is_found(edit):
+    edit(erasure.delete_user, "state.cache.forget_user(user_id)", "pass")
+    assert failure_of(boundaries.many_direct_chats).divergence.wanted.reason == "unknown-user"
+
+
 def test_a_crash_of_the_state_machine_is_invalid_and_shrunk(edit):
     edit(chats.join, "if membership.is_member:", "if False:")
     failure = counterexample.shrink(failure_of(partial(walks.walk, seed="1")))
