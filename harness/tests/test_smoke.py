@@ -29,8 +29,8 @@ from impl.cli.app import build
 TIMEOUT_S = 240.0
 PASSWORD = "a long password\n"
 
-RUN_BY_THE_GATE = {"verify"}
-"""``.ci/run`` runs these itself."""
+RUN_BY_THE_GATE = {"verify", "model chat", "model prove"}
+"""``.ci/run`` runs ``verify``, which runs the other two."""
 
 
 class Shell:
@@ -181,12 +181,6 @@ def test_model_checks(shell):
     assert "votes twice" in shell.run("model mutants --name 'votes twice'")
     assert len(shell.json("model contracts --target up_to_date")["contracts"]) == 1
     assert shell.json("model cover --model restarts")["models"][0]["covered"] > 0
-
-
-@pytest.mark.smoke("model chat")
-def test_chat_rules(shell):
-    result = shell.json("model chat")
-    assert result["branches_taken"] == result["branches"] > 0
 
 
 @pytest.mark.smoke("model explore", "model replay", "model why")

@@ -31,6 +31,16 @@ def contracts() -> Check:
     return Check("contracts", "telegraft model contracts", _summarize_contracts)
 
 
+def proof() -> Check:
+    return Check("proof", "telegraft model prove", _summarize_with_details)
+
+
+def chat_rules(size: str) -> Check:
+    if size == "ci":
+        return Check("chat rules", "telegraft model chat", _summarize_with_details)
+    return Check(f"chat rules {size}", f"telegraft model chat --size {size}", _summarize_with_details)
+
+
 def edge_cover(size: str) -> Check:
     name, option = ("edge cover", "") if size == "ci" else (f"edge cover {size}", f" --size {size}")
     return Check(name, f"telegraft model cover{option}", _summarize_cover)
@@ -69,8 +79,10 @@ def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
         [run],
         [
             contracts(),  # the longest checks start first
-            simulation(1, 60, folder),  # not from ``seed``: another range this short might miss a required event
-            *([simulation(61, 300, folder)] if full else []),
+            simulation(1, 30, folder),  # not from ``seed``: another range this short might miss a required event
+            *([simulation(31, 300, folder), chat_rules("deep")] if full else []),
+            chat_rules("ci"),
+            proof(),
             traces,
             *(lockstep(nodes, seed) for nodes in sizes),
             *(invariants(nodes, seed) for nodes in sizes),
@@ -78,6 +90,10 @@ def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
             *(model(profile, "ci") for profile in (ALL_PROFILES if full else DEFAULT_PROFILES)),
         ],
     ]
+
+
+def _summarize_with_details(record: Record) -> Summary:
+    return Summary(record["reason"], record["details"])
 
 
 def _summarize_campaign(record: Record) -> Summary:

@@ -13,6 +13,7 @@ from model_checks.cli.common import with_exit_codes
 from model_checks.cli.conformance import contracts_command, cover_command, trace_command
 from model_checks.cli.explore import explore_command
 from model_checks.cli.mutants import mutants_command
+from model_checks.cli.prove import prove_command
 from model_checks.cli.saved_paths import replay_command, why_command
 
 model_app = typer.Typer(
@@ -31,6 +32,7 @@ COMMANDS: dict[str, Callable[..., None]] = {
     "contracts": contracts_command,
     "cover": cover_command,
     "chat": chat_command,
+    "prove": prove_command,
 }
 for name, command in COMMANDS.items():
     model_app.command(name)(with_exit_codes(command))

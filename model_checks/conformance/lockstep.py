@@ -3,7 +3,8 @@
 ``Lockstep`` receives each step of each core: the event, the effects and the observable state afterward. It derives the
 matching action (``step_check``), takes it in a shadow state of the specification (``shadow_state``) and compares the
 observable state, disk writes, sent messages, entries released for applying, and client responses (``client_replies``).
-It also evaluates the specification's properties. Its cost is linear in the run, so it can always be on.
+It also evaluates the specification's properties, and follows the action in the proved protocol (``proof.refinement``).
+Its cost is linear in the run, so it can always be on.
 
 A mismatch raises ``NotRefined``, which names the event, the expected action, and the failed guard or first difference.
 """
@@ -20,6 +21,7 @@ from model_checks.conformance import client_replies
 from model_checks.conformance import refinement_mapping as refinement
 from model_checks.conformance.shadow_state import FEATURES, NotRefined, ShadowState, chunk_message, is_contiguous
 from model_checks.conformance.step_check import StepCheck
+from model_checks.proof.refinement import LeavesProtocol, Refinement
 from spec.language import Disabled
 from spec.raft import state as values
 from spec.raft.state import Action
@@ -32,6 +34,12 @@ class Lockstep(ShadowState):
     """Checks each step of a cluster's Raft cores by taking the same step in the specification."""
 
     hidden: dict[NodeId, HiddenState] = field(init=False, default_factory=dict)  # of each core, after its last step
+    protocol: Refinement | None = field(init=False, default=None)
+
+    def __post_init__(self) -> None:
+        ShadowState.__post_init__(self)
+        if self.checks_properties:
+            self.protocol = Refinement(self.constants)
 
     def step(
         self, node_id: NodeId, event: events.Event, effects: events.Effects, after: Observed, hidden: HiddenState
@@ -41,10 +49,11 @@ class Lockstep(ShadowState):
             after, hidden = refinement.without_rounds(after, hidden)
         step = StepCheck(self, node_id, event, effects, after, self.hidden.get(node_id, HiddenState()))
         before = self.saved(node_id)
-        self.path = []
+        self.steps = []
         try:
             step.run()
             self.check_properties(node_id, event, before.state)
+            self._follow_protocol(node_id, event)
         except Disabled as guard:
             self.restore(node_id, before)
             raise NotRefined(node_id, event, f"{step.current_action} is not enabled: {guard}") from guard
@@ -82,13 +91,14 @@ class Lockstep(ShadowState):
     ) -> None:
         """Check a node's restart from this disk against the specification. On ``NotRefined``, nothing is changed."""
         before = self.saved(node_id)
-        self.path = []
+        self.steps = []
         try:
             if not is_contiguous(entries, after.base_index):
                 raise NotRefined(node_id, "restart", f"the entries on its disk do not follow entry {after.base_index}")
             self._restart(node_id, hard_state, refinement.log(entries), after)
             self.compare(node_id, "restart", after)
             self.check_properties(node_id, "restart", before.state)
+            self._follow_protocol(node_id, "restart")
         except Disabled as guard:
             self.restore(node_id, before)
             raise NotRefined(node_id, "restart", f"it is not enabled: {guard}") from guard
@@ -101,6 +111,17 @@ class Lockstep(ShadowState):
         self.released[node_id] = after.commit_index
         self.pending[node_id] = client_replies.NOTHING  # clients of the old process retry
         self.taken.update(action.name for action in self.path)
+
+    def _follow_protocol(self, node_id: NodeId, event: object) -> None:
+        """Follow the core's step in the proved protocol. This cannot be undone, so it is the last check of a step."""
+        if self.protocol is None:
+            return
+        for step in self.steps:
+            try:
+                self.protocol.follow(step)
+            except LeavesProtocol as problem:
+                self.protocol = None  # the run is invalid, and a half-taken step must not put blame on other nodes
+                raise NotRefined(node_id, event, f"{step.action!r} leaves the proved protocol: {problem}") from None
 
     def _restart(self, node_id: NodeId, hard_state: HardState, suffix: values.Log, after: Observed) -> None:
         disk = self.server(node_id).disk

@@ -17,6 +17,7 @@ from impl.raft.messages import Entry as CoreEntry
 from impl.raft.messages import InstallSnapshot, Message, NodeId
 from impl.raft.observation import Observed
 from model_checks.conformance import client_replies, refinement_mapping
+from model_checks.proof.refinement import ServerStep
 from spec import raft
 from spec.language import Always, EachPair, EachServer, EachServerStep, Property
 from spec.raft import state as values
@@ -179,7 +180,7 @@ class ShadowState:
     These properties are about history, so a violation is still visible later.
     """
     features: Features = FEATURES
-    checks_properties: bool = True  # whether to evaluate the specification's properties
+    checks_properties: bool = True  # whether to evaluate the specification's properties and follow the proved protocol
     constants: Constants = field(init=False)
     state: State = field(init=False)
     sent: set[values.Message] = field(init=False, default_factory=set)
@@ -189,7 +190,7 @@ class ShadowState:
     pending: dict[NodeId, client_replies.Pending] = field(init=False, default_factory=dict)
     committed: LongLog = field(init=False)  # the cluster's committed log
     taken: Counter[str] = field(init=False, default_factory=Counter)  # actions, by name; "stutter" for none
-    path: list[Action] = field(init=False, default_factory=list)  # the actions of the last step, in order
+    steps: list[ServerStep] = field(init=False, default_factory=list)  # those that match the core's last step
     properties: tuple[Property, ...] = field(init=False)
     global_checks: int = field(init=False, default=0)  # number of evaluations of the global properties
     _steps_unchecked: int = field(init=False, default=0)  # steps since the last one
@@ -219,6 +220,11 @@ class ShadowState:
 
     # --- actions ----------------------------------------------------------------------------------------------------
 
+    @property
+    def path(self) -> list[Action]:
+        """The actions that match the core's last step, in order."""
+        return [step.action for step in self.steps]
+
     def server(self, node_id: NodeId) -> Server:
         return self.state.servers[node_id - 1]
 
@@ -234,7 +240,7 @@ class ShadowState:
         if len(history.committed) > len(self.committed):
             self.committed += tuple(one.entry for one in history.committed[len(self.committed) :])
         self.replace(node_id, outcome.server)
-        self.path.append(action)
+        self.steps.append(ServerStep(server, action, outcome))
         self.state = self.state._replace(history=history._replace(restarts=0, losses=0, requests=0))
         return outcome
 

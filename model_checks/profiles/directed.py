@@ -176,6 +176,19 @@ LATE_SNAPSHOT = Constants(
     reaches=("snapshot keeps later entries", "obsolete snapshot discarded"),
 )
 
+CANDIDATE_SNAPSHOT = Constants(
+    prefix=script(
+        f"{ONE_LEADS}; ClientRequest 1 1; AppendEntries 1 2 0 1; 1>2>1",
+        "Compact 1 1 1; SendSnapshot 1 3; 1>3; Timeout 3",  # server 3 campaigns with an empty log
+    ),
+    features=Features(snapshots=True),
+    links=((1, 3),),
+    standing=(3,),
+    max_term=3,
+    max_messages=2,
+    reaches=("snapshot installed",),
+)
+
 CONFLICTING_SNAPSHOT = Constants(
     prefix=LOGS_DIVERGE,
     features=Features(snapshots=True, pipelining=True, chunks=True, restarts=True),
@@ -314,6 +327,7 @@ DIRECTED: dict[str, tuple[str, Constants]] = {
     "unsynced-snapshot": ("a server crashes while it receives a snapshot", UNSYNCED_SNAPSHOT),
     "sole-voter": ("a learner syncs and compacts ahead of the only voter", SOLE_VOTER),
     "late-snapshot": ("a server moves on before it installs a snapshot", LATE_SNAPSHOT),
+    "candidate-snapshot": ("a candidate installs a snapshot of an earlier term", CANDIDATE_SNAPSHOT),
     "conflicting-snapshot": ("a snapshot meets a log with other entries", CONFLICTING_SNAPSHOT),
     "retries": ("a command is retried across snapshots and restarts", RETRIES),
     "joint-quorums": ("an election overlaps a change to voters that share no quorum with the old ones", JOINT_QUORUMS),

@@ -33,7 +33,7 @@ def test_the_seed_decides_the_checks_and_their_order():
 
 def test_all_shares_models_and_folders_are_covered_by_commands_that_exist():
     found = commands(1)
-    assert [len(set(found[name])) for name in ("slow tier", "large models", "mutation testing")] == [48, 86, 6]
+    assert [len(set(found[name])) for name in ("slow tier", "large models", "mutation testing")] == [48, 88, 6]
     assert {mistake_in(line) for lines in found.values() for line in lines if line.startswith("telegraft")} == {""}
 
 

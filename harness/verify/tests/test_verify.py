@@ -91,9 +91,10 @@ def test_full_runs_all_profiles_and_every_command_exists(tmp_path):
         [c for s in checks.stages(full=each, seed=1, folder=tmp_path) for c in s] for each in (False, True)
     )
     assert {check.command for check in default} < {check.command for check in full}
-    assert sum("model check --profile" in check.command for check in full) == 42
+    assert sum("model check --profile" in check.command for check in full) == 43
     assert len({check.name for check in full}) == len(full)
-    assert [mistake_in(check.command) for check in full if check.command.startswith("telegraft")] == [""] * 48
+    assert [mistake_in(check.command) for check in full if check.command.startswith("telegraft")] == [""] * 52
+    assert {"telegraft model chat", "telegraft model prove"} < {check.command for check in default}
 
 
 BUGS = {

@@ -1,0 +1,81 @@
+"""Bugs of the specification leave the proved protocol, and the command and lockstep report that."""
+
+import json
+import sys
+
+import pytest
+from typer.testing import CliRunner
+
+from harness.simulation.campaigns.lockstep import LOCKSTEP_CAMPAIGNS
+from harness.simulation.core.invariants import Violation
+from model_checks.cli import model_app, prove
+from model_checks.mutants import injected
+from model_checks.mutants.specification import SPECIFICATION_BUGS
+from model_checks.profiles import PROFILES
+from model_checks.proof.model_refinement import check_model
+from spec.raft_protocol import actions
+
+BUGS = {bug.name: bug for bug in SPECIFICATION_BUGS}
+
+
+@pytest.mark.parametrize(
+    ("name", "action"),
+    [
+        ("votes twice in a term", "vote"),
+        ("half of the voters are a majority", "become_leader"),
+        ("leader counts itself before its fsync", "commit"),
+        ("changes the voters at once", "append"),
+        ("reads without an entry of its term", "start_round"),
+        ("reads without asking a quorum", "serve_reads"),
+    ],
+)
+def test_injected_bug_fails_a_guard_of_the_protocol(name, action):
+    bug = BUGS[name]
+    constants = PROFILES[bug.profile].ci
+    if "half" in name:
+        constants = constants._replace(servers=2)
+    with injected(bug):
+        result = check_model(constants)
+    assert result.verdict == "invalid"
+    assert result.problem.startswith(f"{action} requires")
+
+
+def run(*options):
+    result = CliRunner().invoke(model_app, ["prove", "--json", *options])
+    return result.exit_code, json.loads(result.stdout)
+
+
+@pytest.fixture
+def no_solver(monkeypatch):
+    monkeypatch.setitem(sys.modules, "z3", None)
+
+
+def test_missing_solver_is_unknown(no_solver):
+    exit_code, record = run("--profile", "liveness-repair")
+    assert (exit_code, record["proof"], record["refinement"]) == (3, "unknown", "valid")
+    assert "z3-solver is not installed" in record["reason"]
+
+
+def test_command_names_the_guard_that_figure_8_fails(no_solver):
+    with injected(BUGS["commits entries of older terms by counting"]):
+        exit_code, record = run("--profile", "figure-8")
+    assert exit_code == 1
+    assert record["reason"].endswith("a leader counts replicas only for entries of its own term")
+    assert record["details"].startswith("  1  Timeout")
+
+
+def test_action_that_no_default_profile_takes_is_unknown(no_solver, monkeypatch):
+    monkeypatch.setattr(prove, "DEFAULT_PROFILES", ["liveness-repair"])
+    _, record = run()
+    assert record["refinement"] == "unknown"
+    assert "serve_reads" in record["reason"]
+
+
+def test_profile_of_another_specification_is_a_usage_error():
+    assert run("--profile", "chat-permissions")[0] == 2
+
+
+def test_lockstep_runs_the_guards_of_the_protocol(monkeypatch):
+    monkeypatch.setattr(actions, "overlaps_previous_configuration", lambda s, log: len(log) < 3)
+    with pytest.raises(Violation, match="leaves the proved protocol: append requires"):
+        LOCKSTEP_CAMPAIGNS["membership"](1, 3).run()
