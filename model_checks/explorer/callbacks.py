@@ -1,7 +1,7 @@
 """Refuses functions of a model whose results Python would silently misread.
 
 A generator, a coroutine, a message and a list of conditions are all true, so a property that returns one would always
-hold. A function without a ``return`` would never hold.
+hold. Other values keep Python's meaning, as in ``state.leader and state.leader.term > 1``.
 """
 
 from __future__ import annotations
@@ -69,10 +69,12 @@ def _predicate(subject: str, function: Callable[..., Any]) -> Callable[..., bool
 
 
 def _has_clear_truth(result: Any) -> bool:
-    """Return whether the result is a count or a collection of the state, as in ``lambda c, state: state.messages``."""
-    if isinstance(result, tuple | frozenset | set):
+    """Return whether the result is plain data, as in ``lambda c, state: state.messages``."""
+    if isinstance(result, tuple | list | frozenset | set):
         return not any(isinstance(element, bool) for element in result)  # ``(condition, "message")`` is always true
-    return isinstance(result, int) or getattr(result, "shape", None) == ()  # NumPy's scalars
+    if isinstance(result, str):
+        return not result  # so is ``condition or "message"``
+    return not isinstance(result, Iterator | AsyncIterator | Awaitable) and not callable(result)
 
 
 def _fairness(subject: str, function: Callable[..., Any]) -> Callable[..., Hashable | None]:

@@ -93,7 +93,6 @@ AMBIGUOUS = [
     *LAZY,
     lambda *_: map(bool, [0]),
     lambda *_: "a violation",
-    lambda *_: None,
     lambda *_: [False],
     lambda *_: (False, "a violation"),
     lambda *_: generator,
@@ -131,9 +130,15 @@ def test_bare_function_among_the_properties_is_refused():
 
 @pytest.mark.parametrize(
     "predicate",
-    [lambda c, n: 2 - n, lambda c, n: frozenset(range(n, 2)), no_violations(lambda c, n: iter([None] * (n == 2)))],
+    [
+        lambda c, n: 2 - n,
+        lambda c, n: n < 2 or None,
+        lambda c, n: list(range(n, 2)),
+        lambda c, n: frozenset(range(n, 2)),
+        no_violations(lambda c, n: iter([None] * (n == 2))),
+    ],
 )
-def test_counts_sets_and_decorated_generators_are_evaluated(predicate):
+def test_plain_data_and_decorated_generators_are_evaluated(predicate):
     assert explore(Walk(LINE, judged=(Always("below two", "", predicate),)), None).path.states == (0, 1, 2)
 
 
