@@ -27,6 +27,7 @@ DISTRIBUTIONS = {
     "nats": "nats-py",
     "quickjs": "quickjs-ng",
     "yaml": "pyyaml",
+    "z3": "z3-solver",
 }
 """The distribution of each module that has a different name."""
 

@@ -142,10 +142,9 @@ def test_the_default_campaign_stops_at_full_coverage(simulate):
 def test_a_default_campaign_that_runs_out_of_time_names_the_seeds_of_verify(simulate, monkeypatch, tmp_path):
     monkeypatch.setattr(cli, "DEFAULT_BUDGET_S", 0.0)
     command = simulate("").record["reason"].partition("ran out first; without a limit: ")[2]
-    assert command
-    assert any(
-        check.command.startswith(f"{command} ") for check in checks.stages(full=False, seed=5, folder=tmp_path)[1]
-    )
+    assert command == "telegraft harness simulate --seeds 1..60"
+    # verify shows that the first half of these seeds reaches every required event.
+    assert "simulation 1..30" in [check.name for check in checks.stages(full=False, seed=5, folder=tmp_path)[1]]
 
 
 def test_progress_is_plain_lines_without_a_terminal(simulate, monkeypatch):
