@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sys
 import traceback
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.util import module_from_spec
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -50,7 +52,8 @@ def _run(file: Path) -> ModuleType:
     if b"\0" in source:
         raise ExplorerError(f"{file} is binary or UTF-16; save it as Python source in UTF-8")
 
-    module = ModuleType(MODEL_FILE)
+    loader = SourceFileLoader(MODEL_FILE, str(file.absolute()))  # tracebacks expect a module to have one
+    module = module_from_spec(ModuleSpec(MODEL_FILE, loader))
     module.__file__ = str(file.absolute())
     sys.modules[MODEL_FILE] = module  # dataclasses and the workers' pickles look classes up there
     folder = str(file.resolve().parent)
