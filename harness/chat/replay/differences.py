@@ -58,5 +58,6 @@ def contrast(found: Any, wanted: Any) -> tuple[str, Callable[[Any], str]]:
     label = ""
     if outcome_of(found) == outcome_of(wanted):
         path = _path_to_difference(found, wanted)
-        show, label = partial(_value_at, path), ".".join(map(str, path)) + " = " * bool(path)
+        show = partial(_value_at, path)
+        label = ".".join(map(str, path)) + " = " if path else ""
     return f"{label}{show(found)}, but the specification requires {show(wanted)}", show

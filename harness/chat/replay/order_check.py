@@ -3,7 +3,7 @@
 Theory of operation
 -------------------
 The log is not trusted. It supplies an order, and the values that a server may choose: ids, times, salts and secrets.
-Every reply comes from ``spec.chat``. An order that passes proves the requests linearizable, whoever made it up.
+Every reply comes from ``spec.chat``. An order that passes proves the requests linearizable, whatever its source.
 
 The answered requests are placed in the log in the order in which they ended. A request's *floor* is the highest index
 given to any request that had ended when it began.

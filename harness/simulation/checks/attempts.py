@@ -301,7 +301,8 @@ class AttemptChecker:
     def _check_write(self, part: _Part, positions: dict[int, int]) -> None:
         attempt = part.attempt
         found = part.response_with_digests()
-        writes, chat_id = self._ledger.writes_of(part), getattr(part.commands[0], "chat_id", 0)
+        writes = self._ledger.writes_of(part)
+        chat_id = getattr(part.commands[0], "chat_id", 0)
         steps = [write for write in writes if isinstance(write.reply, account.DoneInPart)]
         writes = [write for write in writes if write not in steps]  # only the last step may be reported
         self._journal.coverage["write done in several steps"] += bool(steps and part.outcome == "done")

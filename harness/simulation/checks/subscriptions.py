@@ -283,7 +283,8 @@ class SubscriptionChecks:
 
     def _check_end(self, watch: _Watch, reason: str) -> None:
         self._journal.coverage[f"subscription ended: {reason}"] += 1
-        states, chat_id = self._log.states.since(watch.first_index), watch.subscription.only_chat
+        states = self._log.states.since(watch.first_index)
+        chat_id = watch.subscription.only_chat
         if reason in ("session-ended", "session-needed", "unknown-user"):
             is_true = not watch.has_access(states[-1]) or not user_exists(states[-1].chat, watch.user_id)
         elif reason == "not-a-member":
