@@ -1,13 +1,15 @@
 """Refuses functions of a model whose results Python would silently misread.
 
 A generator, a coroutine, a message and a list of conditions are all true, so a property that returns one would always
-hold. Other values keep Python's meaning, as in ``state.leader and state.leader.term > 1``.
+hold. Other values keep Python's meaning, as in ``state.leader and state.leader.term > 1``. So does any part of the
+state, such as a leader's name or a queue of bits.
 """
 
 from __future__ import annotations
 
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterable, Iterator, Mapping, ValuesView
+from dataclasses import fields, is_dataclass
 from functools import wraps
 from typing import Any
 
@@ -15,6 +17,8 @@ from model_checks.explorer.transition_system import ExplorerError
 from spec.language import Eventually, Property
 
 FUNCTIONS = ("initial", "actions", "step", "properties", "within")
+
+COLLECTIONS = (tuple, list, frozenset, set, Mapping, ValuesView)
 
 GENERATOR_HINT = "use all() or any(), or decorate a generator of violations with telegraft.spec.language.no_violations"
 
@@ -60,7 +64,7 @@ def _predicate(subject: str, function: Callable[..., Any]) -> Callable[..., bool
         result = function(*arguments)
         if result is True or result is False:
             return result
-        if _has_clear_truth(result):
+        if _has_clear_truth(result) or _is_part_of(result, arguments):
             return bool(result)
         hint = f": {GENERATOR_HINT}" if isinstance(result, Iterator | list) else ""
         raise _refusal(subject, result, f"a bool{hint}")
@@ -70,11 +74,24 @@ def _predicate(subject: str, function: Callable[..., Any]) -> Callable[..., bool
 
 def _has_clear_truth(result: Any) -> bool:
     """Return whether the result is plain data, as in ``lambda c, state: state.messages``."""
-    if isinstance(result, tuple | list | frozenset | set):
-        return not any(isinstance(element, bool) for element in result)  # ``(condition, "message")`` is always true
+    if isinstance(result, COLLECTIONS):
+        return not any(isinstance(part, bool) for part in _parts(result))  # ``(condition, "message")`` is always true
     if isinstance(result, str):
         return not result  # so is ``condition or "message"``
     return not isinstance(result, Iterator | AsyncIterator | Awaitable) and not callable(result)
+
+
+def _is_part_of(result: Any, whole: Any) -> bool:
+    """Return whether the result was selected from a value. A computed one is another object, even if it is equal."""
+    return result is whole or any(_is_part_of(result, part) for part in _parts(whole))
+
+
+def _parts(value: Any) -> Iterable[Any]:
+    if is_dataclass(value) and not isinstance(value, type):
+        return (getattr(value, field.name) for field in fields(value))
+    if isinstance(value, Mapping):
+        return value.values()
+    return value if isinstance(value, COLLECTIONS) else ()
 
 
 def _fairness(subject: str, function: Callable[..., Any]) -> Callable[..., Hashable | None]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from fractions import Fraction
 from types import SimpleNamespace
 
@@ -94,6 +95,8 @@ AMBIGUOUS = [
     lambda *_: map(bool, [0]),
     lambda *_: "a violation",
     lambda *_: [False],
+    lambda *_: {"is safe": False},
+    lambda *_: {"is safe": False}.values(),
     lambda *_: (False, "a violation"),
     lambda *_: generator,
 ]
@@ -140,6 +143,25 @@ def test_bare_function_among_the_properties_is_refused():
 )
 def test_plain_data_and_decorated_generators_are_evaluated(predicate):
     assert explore(Walk(LINE, judged=(Always("below two", "", predicate),)), None).path.states == (0, 1, 2)
+
+
+@dataclass(frozen=True)
+class Holder:
+    parts: tuple
+
+
+@pytest.mark.parametrize(("full", "empty"), [("ann", ""), ("ann", None), ((False, True), ())])
+def test_name_or_bits_from_the_state_keep_their_truth_value(full, empty):
+    first = Holder((full,))
+    last = Holder((empty,))
+    model = SimpleNamespace(
+        initial=lambda c: [first],
+        actions=lambda c, state: ["release"],
+        step=lambda c, state, action: last,
+        properties=lambda c: [Always("is held", "", lambda c, state: state.parts[0])],
+        within=lambda c, state: None,
+    )
+    assert explore(model, None).path.states == (first, last)
 
 
 FORK = {0: (("go", 1), ("go", 2), ("go", 4), ("go", 5)), 2: (("go", 3),), 4: (("go", 9),), 5: (("stay", 5),)}
