@@ -12,6 +12,7 @@ from model_checks.profiles import DEFAULT_PROFILES as DEFAULT_PROFILES
 from model_checks.profiles import PROFILES
 
 ALL_PROFILES = (*PROFILES, "two-phase-5")
+DEEP_PROFILES = tuple(name for name, profile in PROFILES.items() if profile.deep != profile.ci)
 
 
 def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:

@@ -77,7 +77,8 @@ def groups(seed: int, folder: Path) -> list[Group]:
         "large models": [
             Check("spec mutants", "telegraft model mutants"),
             checks.edge_cover("deep"),
-            *(checks.model(profile, size) for profile in checks.ALL_PROFILES for size in ("ci", "deep")),
+            *(checks.model(profile, "ci") for profile in checks.ALL_PROFILES),
+            *(checks.model(profile, "deep") for profile in checks.DEEP_PROFILES),
         ],
         "mutation testing": [
             Check(f"mutation {path}", f"{mutation} --changes 60 --floor 50 {path}", None, LONG_TIMEOUT_S)

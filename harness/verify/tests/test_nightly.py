@@ -12,6 +12,7 @@ from harness.verify.nightly import Group
 from harness.verify.runner import Check
 from linearizability.ci_report import CheckResult
 from linearizability.verdict import Verdict
+from model_checks.profiles import PROFILES
 
 ROOT = Path(__file__).parents[3]
 
@@ -33,8 +34,14 @@ def test_the_seed_decides_the_checks_and_their_order():
 
 def test_all_shares_models_and_folders_are_covered_by_commands_that_exist():
     found = commands(1)
-    assert [len(set(found[name])) for name in ("slow tier", "large models", "mutation testing")] == [48, 88, 6]
+    assert [len(set(found[name])) for name in ("slow tier", "mutation testing")] == [48, 6]
     assert {mistake_in(line) for lines in found.values() for line in lines if line.startswith("telegraft")} == {""}
+
+
+def test_each_distinct_size_of_a_profile_runs_once():
+    found = commands(1)["large models"]
+    for name, profile in PROFILES.items():
+        assert sum(name in command.split() for command in found) == len({profile.ci, profile.deep}), name
 
 
 async def test_groups_share_the_budget_and_the_last_check_is_stopped(tmp_path, monkeypatch, autojump_clock):

@@ -15,6 +15,7 @@ from harness.cli import register
 from harness.tests.test_docs import mistake_in
 from harness.verify import checks
 from harness.verify.runner import run_check
+from model_checks.profiles import PROFILES
 
 app = typer.Typer(rich_markup_mode=None)
 register(app)
@@ -91,9 +92,9 @@ def test_full_runs_all_profiles_and_every_command_exists(tmp_path):
         [c for s in checks.stages(full=each, seed=1, folder=tmp_path) for c in s] for each in (False, True)
     )
     assert {check.command for check in default} < {check.command for check in full}
-    assert sum("model check --profile" in check.command for check in full) == 43
+    assert {f"telegraft model check --profile {name}" for name in PROFILES} < {check.command for check in full}
     assert len({check.name for check in full}) == len(full)
-    assert [mistake_in(check.command) for check in full if check.command.startswith("telegraft")] == [""] * 52
+    assert {mistake_in(check.command) for check in full if check.command.startswith("telegraft")} == {""}
     assert {"telegraft model chat", "telegraft model prove"} < {check.command for check in default}
 
 
