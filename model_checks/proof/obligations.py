@@ -7,6 +7,7 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
@@ -59,6 +60,7 @@ class Obligation:
 
 def all_obligations() -> list[Obligation]:
     """Return the whole proof. Raises ``Untranslatable``."""
+    _require_complete_protocol()
     obligations = list(initiation())
 
     established = facts_of(values, invariants)
@@ -69,6 +71,14 @@ def all_obligations() -> list[Obligation]:
     for action in actions.ACTIONS:
         obligations += preservation(action, established)
     return obligations
+
+
+def _require_complete_protocol() -> None:
+    """Refuse to skip an action, which the refinement could still take, or a theorem, which would look proved."""
+    for module, remedy in ((actions, "list it in ACTIONS"), (theorems, "decorate it with @fact")):
+        for name, function in inspect.getmembers(module, inspect.isfunction):
+            if function.__module__ == module.__name__ and function not in actions.ACTIONS:
+                raise Untranslatable(f"{module.__name__}.{name} is left out of the proof; {remedy}")
 
 
 def initiation() -> Iterator[Obligation]:

@@ -108,6 +108,16 @@ def test_circular_proof_is_refused(monkeypatch):
         all_obligations()
 
 
+@pytest.mark.parametrize(
+    ("module", "name", "value"),
+    [(actions, "ACTIONS", actions.ACTIONS[:-1]), (theorems, "durability", theorems.durability.holds)],
+)
+def test_action_or_theorem_that_is_left_out_is_refused(monkeypatch, module, name, value):
+    monkeypatch.setattr(module, name, value)
+    with pytest.raises(Untranslatable, match="left out of the proof"):
+        all_obligations()
+
+
 def branches(s: State, server: Server) -> None:
     if s.term[server] == 0:
         s.log[server] = EMPTY
