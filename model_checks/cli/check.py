@@ -292,7 +292,13 @@ def report_lines(name: str, constants: Any, result: Result) -> list[str]:
     if result.collision_probability:
         lines.append(f"probability that a state was missed: {result.collision_probability:.1e}")
     lines += [f"bound {each.bound} cut {each.steps:,} steps" for each in result.cut]
-    lines += [f"{'reached' if each.reached else 'NEVER REACHED'}: {each.name}" for each in result.sometimes]
+
+    situations = {each.name for each in result.sometimes}
+    checked = [each for each in result.properties if each not in situations]
+    lines.append(f"properties: {'; '.join(checked) or 'NONE about safety or liveness'}")
+    missed = "NEVER REACHED" if result.exhaustive else "not reached before the search ended"
+    lines += [f"{'reached' if each.reached else missed}: {each.name}" for each in result.sometimes]
+
     width = max((len(each.name) for each in result.actions), default=0)
     lines.append(f"{'action':{width}}  {'generated':>12}  {'first to find':>13}")
     for each in result.actions:

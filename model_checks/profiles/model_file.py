@@ -39,8 +39,10 @@ def describe_error(file: Path, error: BaseException) -> str:
     # Python has no exception types for the two most common mistakes. Only the hint depends on its wording.
     if "unhashable" in str(error):
         return f"{message}; states and actions must be immutable: use tuples, named tuples and frozen sets"
-    if "NoneType" in str(error) and default_constants(sys.modules.get(MODEL_FILE)) is None:
-        return f"{message}; if the model needs constants, define CONSTANTS in the file or pass --constants"
+    if "NoneType" in str(error):  # None is a valid state, so it cannot be refused where it is returned
+        message += "; check that step returns a state for every action"
+        if default_constants(sys.modules.get(MODEL_FILE)) is None:
+            message += "; if the model needs constants, define CONSTANTS in the file or pass --constants"
     return message
 
 

@@ -15,7 +15,7 @@ from model_checks.cli import model_app
 
 TANK = """
 from dataclasses import dataclass
-from telegraft.spec.language import Always, Terminal
+from telegraft.spec.language import Always, Sometimes, Terminal
 
 @dataclass(frozen=True)
 class Size:
@@ -81,6 +81,17 @@ def test_counterexample_is_saved_and_replayed_by_the_printed_command(source, opt
     assert "int(1) is enabled" in run("why path.json 'int(1)' --at 0 --model queue.py").stdout
 
 
+def test_report_names_the_properties_that_were_checked():
+    assert "properties: no <overflow>\n" in check(TANK).stdout
+    assert "properties: NONE" in check(TANK.replace("[Always", "[Sometimes")).stdout
+
+
+def test_only_an_exhaustive_search_says_that_a_situation_is_never_reached():
+    source = TANK + "def properties(c): yield Sometimes('full', '', lambda c, tank: tank.level == 9)"
+    assert "NEVER REACHED: full" in check(source).stdout
+    assert "not reached before the search ended: full" in check(source, "--max-depth 1").stdout
+
+
 def test_path_file_alone_does_not_run_the_model_file():
     check(TANK, "--save path.json")
     result = run("replay path.json")
@@ -103,6 +114,7 @@ def test_path_file_alone_does_not_run_the_model_file():
         ("def properties(c): return []", 3, "has no properties"),
         ("def step(c, tank, liters): raise SystemExit(0)", 3, "line 21, in step: SystemExit"),
         ("def step(c, tank, liters): return [liters]", 3, "must be immutable"),
+        ("def step(c, tank, liters): pass", 3, "check that step returns a state"),
         ("del CONSTANTS", 3, "define CONSTANTS"),
     ],
 )
