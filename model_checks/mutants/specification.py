@@ -32,6 +32,8 @@ from spec.raft.state import (
     NOBODY,
     AppendEntriesRequest,
     AppendEntriesResponse,
+    InstallSnapshot,
+    InstallSnapshotResponse,
     RequestVoteRequest,
     RequestVoteResponse,
 )
@@ -101,6 +103,13 @@ def copies_commit_index(step: Step, message: AppendEntriesRequest) -> dict[str, 
     if not isinstance(response, AppendEntriesResponse) or not response.success:
         return {}
     return {"commit_index": min(message.commit_index, response.match_index)}
+
+
+def acknowledges_whole_log(original: Original, step: Step, message: InstallSnapshot) -> None:
+    server = step.server
+    step.gated.append(
+        InstallSnapshotResponse(step.id, message.source, server.current_term, len(server.log), message.round)
+    )
 
 
 def on_response(handle: Callable[[Step, AppendEntriesResponse], dict[str, object]], *, success: bool) -> Replacement:
@@ -471,6 +480,12 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         in_turn=True,
         max_term=3,
         max_entries=1,
+    ),
+    mutant(
+        "acknowledges entries after a snapshot",
+        "obsolete-snapshot",
+        "promises are backed",
+        wrap(snapshots, "respond_to_snapshot", acknowledges_whole_log),
     ),
     mutant(
         "a lease answers from before the last commit",

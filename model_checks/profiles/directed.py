@@ -199,6 +199,19 @@ CONFLICTING_SNAPSHOT = Constants(
     reaches=("snapshot replaces conflicting entries",),
 )
 
+OBSOLETE_SNAPSHOT = Constants(
+    prefix=script(
+        f"{ONE_LEADS}; ClientRequest 1 1; AppendEntries 1 2 0 1; 1>2>1; AppendEntries 1 2 1 0; 1>2>1",  # both commit
+        "ClientRequest 1 1; Timeout 2; 2>3>2; 2x1; ClientRequest 2 1",  # their second entries differ
+    ),
+    features=Features(snapshots=True),
+    links=((2, 1),),
+    standing=(2,),
+    max_term=3,
+    max_log=2,
+    reaches=("obsolete snapshot arrives", "uncommitted entry truncated"),
+)
+
 RETRIES = Constants(
     prefix=f"{ONE_LEADS}; ClientRequest 1 1; AppendEntries 1 2 0 1; 1>2>1",
     features=Features(sessions=True, snapshots=True, chunks=True, restarts=True),
@@ -329,6 +342,7 @@ DIRECTED: dict[str, tuple[str, Constants]] = {
     "late-snapshot": ("a server moves on before it installs a snapshot", LATE_SNAPSHOT),
     "candidate-snapshot": ("a candidate installs a snapshot of an earlier term", CANDIDATE_SNAPSHOT),
     "conflicting-snapshot": ("a snapshot meets a log with other entries", CONFLICTING_SNAPSHOT),
+    "obsolete-snapshot": ("a server has committed a snapshot's entries, and conflicts after them", OBSOLETE_SNAPSHOT),
     "retries": ("a command is retried across snapshots and restarts", RETRIES),
     "joint-quorums": ("an election overlaps a change to voters that share no quorum with the old ones", JOINT_QUORUMS),
     "joint-minority": ("a deposed leader is a majority of the new voters, but not of the old ones", JOINT_MINORITY),

@@ -13,6 +13,7 @@ from spec.raft.state import (
     AppendEntriesRequest,
     AppendEntriesResponse,
     Id,
+    InstallSnapshot,
     Log,
     RequestVoteRequest,
     RequestVoteResponse,
@@ -188,6 +189,13 @@ def append_overlaps_snapshot(constants: Constants, i: Id, before: Server, action
     return False
 
 
+def obsolete_snapshot(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    match action:
+        case Action("Receive", server, (InstallSnapshot(last_included_index=index),)):
+            return server == i and index <= before.commit_index < len(before.log)
+    return False
+
+
 def snapshot_discarded(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
     return (action.name, action.server) == ("Install", i) and after.base_index == before.base_index
 
@@ -276,6 +284,7 @@ HARD_CASES: tuple[Sometimes | SometimesStep, ...] = (
     SometimesStep("shorter log refused", "paper 5.4.1", shorter_log_refused),
     Sometimes("follower syncs before its leader", "dissertation 10.2.1", follower_syncs_first),
     SometimesStep("append overlaps a snapshot", "paper section 7", append_overlaps_snapshot),
+    SometimesStep("obsolete snapshot arrives", "paper figure 13", obsolete_snapshot),
     SometimesStep("obsolete snapshot discarded", "paper figure 13", snapshot_discarded),
     SometimesStep("snapshot replaces conflicting entries", "paper figure 13", snapshot_replaces_conflict),
     SometimesStep("snapshot keeps later entries", "paper figure 13", snapshot_keeps_suffix),
