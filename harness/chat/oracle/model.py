@@ -70,7 +70,7 @@ class ChatModel(Model[State]):
             return result
         from harness.chat.replay.run_check import check_run  # it loads the API's routes, which takes time
 
-        return check_run(history, mark.get("run"), result, deadline_s)
+        return check_run(self, history, mark.get("run"), result, deadline_s)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         return length_claims(run_side_checks(operations)[1])

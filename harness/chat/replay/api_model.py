@@ -445,16 +445,38 @@ EXPORTS = {"export_chat": _chat_records, "export_account": _account_records}
 
 
 def _export(q: Question, state: State, earlier: Sequence[State], found: Json) -> Iterator[Json]:
-    """A complete export has only records of states that the caller may read, and all that those have in common."""
+    """A complete export has only records of states that the caller may read, and one for all that those share."""
     checks: list[Any] = [account.ListSessions(q.actor), chat.LookUpUsers(q.actor, ())]
     checks = [views.FindOwnChat(q.actor, q.chat)] if "chat" in q.path else checks
     yield from filter(None, (_permission(q, state, check) for check in checks))
     records = found.get("records", [])[:-1]
     readable = (one for one in earlier if not any(_permission(q, one, check) for check in checks))
     if versions := [EXPORTS[q.operation.endpoint](q, one, records) for one in readable]:
-        kept = [record for record in records if any(record in version for version in versions)]
-        kept += [one for one in versions[0] if one not in kept and all(one in version for version in versions)]
+        kept = _corrected(records, versions)
         yield {"records": [*kept, {"type": "end", "records": len(kept)}]}
+
+
+def _corrected(records: list[Json], versions: Sequence[list[Json]]) -> list[Json]:
+    """Return an export's records without wrong or repeated ones, with missing ones, and with the messages in order."""
+    by_subject = [{_subject_of(record): record for record in version} for version in versions]
+    kept = {}
+    for record in records:
+        subject = _subject_of(record)
+        if any(version.get(subject) == record for version in by_subject):
+            kept[subject] = record
+
+    for subject, record in by_subject[0].items():
+        if all(subject in version for version in by_subject):
+            kept.setdefault(subject, record)
+
+    messages = [record for record in kept.values() if record["type"] == "message"]
+    in_order = iter(sorted(messages, key=lambda message: int(message["message_id"])))
+    return [next(in_order) if record["type"] == "message" else record for record in kept.values()]
+
+
+def _subject_of(record: Json) -> tuple[object, ...]:
+    """Return what an export's record describes, which is the same in every state."""
+    return tuple(record.get(key) for key in ("type", "user_id", "session_id", "chat_id", "message_id"))
 
 
 QUERIES: dict[str, Callable[[Question, State], Json]] = {

@@ -179,6 +179,7 @@ class OrderCheck:
 
     def _place(self, part: _Part) -> None:
         """Give an answered request its index."""
+        _check_status(part)
         record = part.record
         low = self._floor_at(record.begin_ns)
         high = max(bisect_right(self._possible_from_ns, record.end_ns) - 1, low)
@@ -359,6 +360,16 @@ def _respond(parts: Sequence[_Part], found: Json) -> None:
     set_responses(parts, found)
     if parts[0].commands and len(found.get("outcomes", parts)) != len(parts):
         raise Violation("write-response", f"{len(parts)} messages get {len(found['outcomes'])} outcomes", parts[:1])
+
+
+def _check_status(part: _Part) -> None:
+    """Clients tell a rejection from a success by the status, but the specification is compared with the body."""
+    is_problem = bool(part.response.get("type"))
+    if is_problem != (part.outcome == "refused"):
+        anomaly = "write-response" if part.commands else "query-response"
+        body = "a rejection" if is_problem else "a success"
+        reason = f"node {part.record.node} answers with status {part.response['status']}, but with the body of {body}"
+        raise Violation(anomaly, reason, [part])
 
 
 def _position_of_predecessor(part: _Part) -> int:

@@ -7,13 +7,16 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
+import linearizability
+from harness.chat.replay.guests import changed_chats, erases_an_actor, without_chats
 from harness.chat.replay.log_file import EntryRecord
 from harness.chat.replay.order_check import OrderCheck, Violation
 from harness.chat.replay.request_file import RequestRecord
 from harness.chat.replay.run_files import GUESTS_MARK, LOG_FILE, REQUESTS_FILE, UnusableFile, read_records
 from harness.chat.replay.specified_log import CommittedWrite
-from linearizability import Result, Verdict
+from linearizability import Model, Result, Verdict
 from linearizability.history import History
 from linearizability.limits import Exhausted, Limits
 from linearizability.report.formatting import plural
@@ -26,14 +29,14 @@ ALONE = (
 )
 
 
-def check_run(history: History, run_id: object, searched: Result, deadline_s: float | None) -> Result:
+def check_run(model: Model[Any], history: History, run_id: object, searched: Result, deadline_s: float | None) -> Result:
     """Return the verdict on a run, given the result of the search for an order of its history."""
     folder = Path(history.source).resolve().parent
     if not any((folder / name).exists() for name in (REQUESTS_FILE, LOG_FILE, "params.json")):
         return replace(searched, warnings=(*searched.warnings, ALONE))
 
     guests_since_ns = next((one.time for one in history.observations if one.f == GUESTS_MARK), math.inf)
-    if searched.verdict is Verdict.INVALID and guests_since_ns == math.inf:
+    if searched.verdict is Verdict.INVALID and _precedes(searched, guests_since_ns):
         return searched
 
     limits = Limits(time.monotonic, deadline_s, max_bytes=None)
@@ -41,15 +44,38 @@ def check_run(history: History, run_id: object, searched: Result, deadline_s: fl
     check = OrderCheck(limits.tick, _fault_intervals(history), guests_since_ns)
     replayed = _replay(check, folder, run_id, Result(Verdict.UNKNOWN, searched.model, searched.operations, 0.0))
 
-    if _concern(check.guest_writes, history):
-        result = replayed  # the search cannot know what guests did in the history's chats
-    elif searched.verdict is not Verdict.INVALID and replayed.verdict is not Verdict.VALID:
-        result = replayed
-    elif searched.verdict is Verdict.VALID:
-        result = replace(searched, reason=f"{searched.reason}; {replayed.reason}", coverage=replayed.coverage)
-    else:
-        result = searched
-    return replace(result, seconds=limits.elapsed_s())
+    if replayed.verdict is not Verdict.VALID:
+        return replace(replayed, seconds=limits.elapsed_s())
+
+    if searched.verdict is not Verdict.VALID and check.guest_writes:
+        remaining_s = None if deadline_s is None else max(deadline_s - limits.elapsed_s(), 0)
+        searched = _search_without_guests(model, history, searched, check.guest_writes, remaining_s)
+    if searched.verdict is Verdict.VALID:
+        searched = replace(searched, reason=f"{searched.reason}; {replayed.reason}", coverage=replayed.coverage)
+    return replace(searched, seconds=limits.elapsed_s())
+
+
+def _precedes(violation: Result, time_ns: float) -> bool:
+    """Return whether the operations that prove a violation had ended by this time, which may be infinite."""
+    ends = (math.inf if op.ret is None else op.ret for op in violation.core)
+    return max(ends, default=math.inf) <= time_ns
+
+
+def _search_without_guests(
+    model: Model[Any], history: History, searched: Result, writes: Sequence[CommittedWrite], deadline_s: float | None
+) -> Result:
+    """Search the part of the history that these writes of guests left alone. ``searched`` is for the whole."""
+    if erases_an_actor(writes, history.operations):
+        reason = f"{NO_VERDICT}a guest closed or erased a user of the history. Repeat the run"
+        return Result(Verdict.UNKNOWN, searched.model, searched.operations, 0.0, reason=reason)
+
+    chats = changed_chats(writes)
+    operations = without_chats(history.operations, chats)
+    if operations == list(history.operations):
+        return searched
+
+    result = linearizability.check(model, operations, deadline_s=deadline_s)
+    return replace(result, reason=f"{result.reason} (without {plural(len(chats), 'chat')} that guests changed)")
 
 
 def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) -> Result:
@@ -94,10 +120,3 @@ def _summary(check: OrderCheck) -> str:
 def _fault_intervals(history: History) -> list[tuple[int, float]]:
     view = HistoryView(history)
     return [(view.origin + fault.start, view.origin + fault.end_or(view.end)) for fault in view.faults]
-
-
-def _concern(writes: Sequence[CommittedWrite], history: History) -> bool:
-    """Return whether any of these writes changed a chat or a user that the history's operations name."""
-    effective = [write.command for write in writes if write.is_effective]
-    changed = {str(getattr(command, name, "")) for command in effective for name in ("chat_id", "user_id")}
-    return any(op.input[1].get(key) in changed for op in history.operations for key in ("chat", "actor"))

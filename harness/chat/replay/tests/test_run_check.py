@@ -6,12 +6,12 @@ from copy import deepcopy
 import pytest
 
 from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, RecordWriter
-from harness.chat.replay.tests.recorded_service import CLAIM, checked, record
+from harness.chat.replay.tests.recorded_service import CLAIM, URLS, checked, record
 from harness.chat.workloads.client_calls import PASSWORD
 from impl.chat.commands import UseSession
 from impl.chat.rules.accounts import USE_STEP_MS
 from impl.chat.secrets import digest_of
-from impl.http.header_formats import read_token
+from impl.http.header_formats import USER_HEADER, read_token
 from linearizability.command import Arguments, run
 
 # The positions of the script's requests and entries.
@@ -136,6 +136,8 @@ VIOLATIONS = {
     "query-response: from the future": lambda _, requests: requests[READ_BEFORE]["response"].update(muted=True),
     "write-response": lambda _, requests: requests[BATCH]["response"]["outcomes"][0].update(seq=9),
     "write-response: missing outcome": lambda _, requests: requests[BATCH]["response"]["outcomes"].pop(),
+    "write-response: status": lambda _, requests: requests[PROFILE].update(status=403),
+    "query-response: status": lambda _, requests: requests[READ_AFTER].update(status=404),
     "batch-order": reversed_batch,
     "order-inverted": swapped_writes,
     "uncommitted-write: dropped": lambda log, _: log.pop(PROFILE_ENTRY),
@@ -286,6 +288,72 @@ def test_unrequested_writes_are_accepted_only_from_guests_that_a_proxy_saw(tmp_p
     result = checked(tmp_path)
     assert result.verdict == verdict
     assert ("not checked: 2 writes" in result.reason) == (verdict == "valid")
+
+
+async def guest_in_one_of_two_chats(run):
+    actor = (await run.call("create_user", username="ann", txn_id="a"))["user_id"]
+    visited = (await run.call("create_chat", actor=actor, name="tea", txn_id="b"))["chat_id"]
+    other = (await run.call("create_chat", actor=actor, name="coffee", txn_id="c"))["chat_id"]
+
+    run.recording.admit_guests()
+    guest = run.guest.as_user((await run.guest.create_user("guest")).user_id)
+    await guest.join(int(visited))
+    await guest.open_direct(int(actor))
+
+    await run.call("send", actor=actor, chat=other, text="sent", txn_id="d")
+    await run.call("list_chats", actor=actor)
+    for chat in (visited, other):
+        await run.call("read", actor=actor, chat=chat, after=0, limit=9)
+
+
+def test_guest_in_one_chat_does_not_hide_a_violation_of_the_history_in_another(tmp_path):
+    record(tmp_path, guest_in_one_of_two_chats)
+    result = checked(tmp_path)
+    assert result.verdict == "valid"
+    assert "without 2 chats that guests changed" in result.reason
+
+    # As if the client library had garbled a response, which the requests cannot show.
+    history = tmp_path / "history.jsonl"
+    history.write_bytes(b'"garbled"'.join(history.read_bytes().rsplit(b'"sent"', 1)))
+    assert checked(tmp_path).verdict == "invalid"
+
+
+def test_history_that_guests_may_explain_is_unknown_without_its_log(tmp_path):
+    record(tmp_path, guest_in_one_of_two_chats)
+    (tmp_path / LOG_FILE).unlink()
+    assert checked(tmp_path).verdict == "unknown"
+
+
+def test_wrong_response_is_not_blamed_on_the_message_of_a_guest(tmp_path):
+    record(tmp_path, guest_in_one_of_two_chats)
+    forge(tmp_path, lambda _, requests: requests[-1]["response"].update(as_of=9))
+    assert checked(tmp_path).anomaly == "query-response"
+
+
+@pytest.mark.parametrize("path", ["chats/{chat}", "users/me"])
+@pytest.mark.parametrize(
+    "change",
+    [lambda records: records.append(records[-1]), lambda records: records.append(records.pop(-2)), list.pop],
+    ids=["repeated", "swapped", "missing"],
+)
+def test_export_without_each_message_once_and_in_order_is_invalid(tmp_path, path, change):
+    async def with_export(run):
+        ann = run.client.as_user((await run.client.create_user("ann")).user_id)
+        chat = (await ann.create_chat("tea")).chat_id
+        await ann.send_many([(chat, "one"), (chat, "two")])
+        url = f"{URLS[1]}/v1/{path.format(chat=chat)}/export"
+        await run.service.http.get(url, headers={USER_HEADER: str(ann.user_id)})
+
+    def change_export(log, requests):
+        records = requests[-1]["response"]["records"]
+        end = records.pop()
+        change(records)
+        records.append(end | {"records": len(records)})
+
+    record(tmp_path, with_export)
+    assert checked(tmp_path).verdict == "valid"
+    forge(tmp_path, change_export)
+    assert checked(tmp_path).verdict == "invalid"
 
 
 def test_closed_accounts_outside_the_history_leave_it_valid(tmp_path):
