@@ -370,6 +370,16 @@ def _invitations(q: Question, state: State) -> Json:
     return _paged(q, ask(q, state, query), id_key="chat_id", always=True)
 
 
+def _mentions(q: Question, state: State) -> Json:
+    """The specification parses the text of every message, so it gets only those that can have a mention."""
+    chats = []
+    for subject in state.chat.chats:
+        candidates = [message for message in subject.messages if "@" in message.text]
+        chats.append(subject._replace(messages=tuple(candidates)))
+    reduced = state._replace(chat=state.chat._replace(chats=tuple(chats)))
+    return ask(q, reduced, views.ListMentions(q.actor, q.before, q.limit))
+
+
 def _sessions(q: Question, state: State) -> Json:
     reply = _evaluate(q, state, account.ListSessions(q.actor))
     if isinstance(reply, chat.Rejected):
@@ -496,7 +506,7 @@ QUERIES: dict[str, Callable[[Question, State], Json]] = {
     "members": lambda q, state: _paged(q, ask(q, state, chat.ListMembers(q.actor, q.chat, q.page))),
     "roles": lambda q, state: _paged(q, ask(q, state, views.ListRoles(q.actor, q.chat, q.page)), "moderators"),
     "type": lambda q, state: _permission(q, state, chat.ListMembers(q.actor, q.chat)),
-    "mentions": lambda q, state: ask(q, state, views.ListMentions(q.actor, q.before, q.limit)),
+    "mentions": _mentions,
 }
 """The response of each endpoint that reads one state."""
 

@@ -15,6 +15,7 @@ from model_checks.conformance.chat_lockstep import to_spec
 from spec import chat
 from spec.chat import accounts
 from spec.chat.account_types import DoneInPart, InSession, State
+from spec.chat.user_views import PersonalWrite
 
 BLOCK_ENTRIES = 512
 CACHED_BLOCKS = 4
@@ -197,7 +198,7 @@ def _apply(
     The specification scans all stored responses, so it gets only the one that can concern the write.
     """
     arguments = write.session_id, write.command, write.step_limit, write.rules_version
-    if not isinstance(write.command, chat.WriteOnChat):
+    if not isinstance(write.command, chat.WriteOnChat | PersonalWrite):
         return *execute(state, *arguments), ()
     after, reply = execute(_with_responses(state, stored), *arguments)
     return _with_responses(after, state.chat.responses), reply, after.chat.responses
