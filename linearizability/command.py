@@ -176,6 +176,8 @@ def _format_options(arguments: Arguments, *names: str) -> str:
 def _run(arguments: Arguments) -> _Outcome:
     file, format = arguments.history, arguments.format or None
     try:
+        if Path(file).is_dir():
+            raise HistoryError("is a directory. Name a history file, such as a run's history.jsonl", source=str(file))
         model = _find_model(arguments)
         initial = _parse_initial(model, arguments)
         recorded = None if arguments.follow else formats.read(file, format)

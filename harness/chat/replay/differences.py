@@ -10,14 +10,19 @@ from typing import Any
 MAX_TEXT_CHARACTERS = 160
 MAX_VALUE_CHARACTERS = 60
 
+ABSENT = "absent"
+
 _LONG_NUMBER = re.compile(r"\b[0-9]{6,}([0-9]{5})\b")
 _LONG_WORD = re.compile(r"([\w$=,+-]{4})[\w$=,+-]{20,}([\w-]{4})")
 
 
 def name_of(command: Any) -> str:
-    """Return a command's type and, if it has one, its transaction id."""
+    """Return a command's type and, if it has them, its kind and its transaction id."""
+    name = type(command).__name__
+    if hasattr(command, "kind"):
+        name += f"({command.kind})"
     txn_id = getattr(command, "txn_id", None)
-    return type(command).__name__ + (f" {shortened(txn_id)}" if isinstance(txn_id, str) else "")
+    return f"{name} {shortened(txn_id)}" if isinstance(txn_id, str) else name
 
 
 def shortened(value: object, limit: int = MAX_TEXT_CHARACTERS) -> str:
@@ -42,8 +47,9 @@ def _path_to_difference(found: Any, wanted: Any) -> tuple[Any, ...]:
 
 def _value_at(path: tuple[Any, ...], value: Any) -> str:
     for key in path:
-        value = _parts(value).get(key, "absent")
-    return shortened(sorted(value) if isinstance(value, frozenset) else value, MAX_VALUE_CHARACTERS)
+        value = _parts(value).get(key, ABSENT)
+    text = shortened(sorted(value) if isinstance(value, frozenset) else value, MAX_VALUE_CHARACTERS)
+    return text + "}" if isinstance(value, dict) and text.endswith("...") else text
 
 
 def outcome_of(answer: Any) -> str:
@@ -60,4 +66,5 @@ def contrast(found: Any, wanted: Any) -> tuple[str, Callable[[Any], str]]:
         path = _path_to_difference(found, wanted)
         show = partial(_value_at, path)
         label = ".".join(map(str, path)) + " = " if path else ""
-    return f"{label}{show(found)}, but the specification requires {show(wanted)}", show
+    required = "has no such item" if show(wanted) == ABSENT else f"requires {show(wanted)}"
+    return f"{label}{show(found)}, but the specification {required}", show

@@ -29,7 +29,9 @@ ALONE = (
 )
 
 
-def check_run(model: Model[Any], history: History, run_id: object, searched: Result, deadline_s: float | None) -> Result:
+def check_run(
+    model: Model[Any], history: History, run_id: object, searched: Result, deadline_s: float | None
+) -> Result:
     """Return the verdict on a run, given the result of the search for an order of its history."""
     folder = Path(history.source).resolve().parent
     if not any((folder / name).exists() for name in (REQUESTS_FILE, LOG_FILE, "params.json")):

@@ -236,3 +236,4 @@ def test_evidence_and_checked_commands_are_shown_as_text(tmp_path: Path) -> None
     text = write_report(tmp_path).read_text()
     checked(text)
     assert all(shown in text for shown in ("GET /&lt;i&gt;", "During a kill.", "&lt;u&gt;", "4,321"))
+    assert "telegraft model chat" in text

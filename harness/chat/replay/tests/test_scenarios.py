@@ -40,10 +40,10 @@ def test_evicted_states_are_replayed_with_the_same_result(tmp_path, monkeypatch)
 @pytest.mark.parametrize(
     ("bug", "explanation"),
     [
-        ("ignored-ban", "but the specification requires .* Manage admission-3"),
+        ("ignored-ban", r"but the specification .* Manage\(ban\) admission-3"),
         ("hidden-invitation", "invitations with items.0 = absent.* Invite"),
         ("kept-sessions", "success, but the specification requires the error session-ended.* SetPassword"),
-        ("kept-after-erasure", "search with items.0 = .* ForgetTexts"),
+        ("kept-after-erasure", "search with items.0 = {.*}, but the specification has no such item.* ForgetTexts"),
         ("reused-name", "CreateUser .* success, but the specification requires the error username-taken"),
         ("stuck-mute", "muted = True, but the specification requires False.* SetMuted"),
         ("kept-chat", "DeleteChat"),

@@ -229,7 +229,7 @@ def test_a_wrong_page_is_shown_with_the_write_that_it_lacks(tmp_path):
     assert write == "PUT /v1/chats/ID/messages/ID as ID -> 201 seq 6 as_of 6"
     assert query.startswith("GET /v1/search?text=word")
     assert detail.startswith("node 1 answers with items.0 = absent, but the specification requires {")
-    assert detail.endswith("after SendAbout ID (entry 9)")
+    assert detail.endswith("after SendAbout(edit) ID (entry 9)")
 
 
 @pytest.mark.parametrize(
