@@ -28,7 +28,7 @@ from impl.chat.commands.batch_entry import BatchEntry, encode_batch
 from impl.chat.rules.accounts import EVERY_NAME, SELECT_SESSION
 from impl.chat.secrets import digest_of
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.logical_state import RETENTION_MS, storable
+from impl.chat.store.logical_state import RETENTION_MS
 from impl.raft.messages import Entry
 from spec import chat as spec
 from spec.chat import account_types, accounts, directory, user_views
@@ -198,7 +198,7 @@ def specified_state(service: account_types.State) -> LogicalState:
         responses.append(LogicalResponse(scope, _body_digest(stored.command), kind, stored.reply, stored.time_ms))
     return LogicalState(
         state.users,
-        tuple(map(_with_storable_guests, state.chats)),
+        state.chats,
         tuple(sorted(responses)),
         state.last_id,
         state.time_ms,
@@ -229,13 +229,6 @@ def _body_layout(kind: Any) -> tuple[str, list[str]]:
     name = "_".join(re.findall("[A-Z][a-z]*", kind.__name__)).lower()
     left_out = ("actor", "chat_id", "username", "txn_id", "proposed_id", "private")
     return name, [field for field in kind._fields if field not in left_out]
-
-
-def _with_storable_guests(chat: spec.Chat) -> spec.Chat:
-    """Return the chat without guests whose ids do not fit the database; no user can have such an id."""
-    if chat.guests is None:
-        return chat
-    return chat._replace(guests=frozenset(user for user in chat.guests if storable(user) == user))
 
 
 def implemented_state(machine: ChatStateMachine) -> LogicalState:

@@ -319,7 +319,7 @@ def invite(state: State, chat: Chat, new_id: int, command: Invite, rules_version
     if user in chat.banned:
         return state, Rejected("banned", chat.as_of)
 
-    if user <= ID_MAX:
+    if abs(user) <= ID_MAX:
         chat = with_guest(chat, user)
     if rules_version >= RULES_V6 and 0 < user <= ID_MAX and user not in chat.members:
         chat = chat._replace(invitations=without_invitation(chat, user).invitations | {(user, command.actor)})

@@ -39,6 +39,9 @@ USE_STEP_MS = 60 * 60 * 1000
 MAX_SESSIONS = 50
 """Maximum login sessions per account. A further login ends the least recently used one."""
 
+NO_CHAT = -1
+"""What a token is limited to if the requested chat id is out of range. 0 would mean all chats."""
+
 MAX_TOKENS = 50
 """Maximum API tokens per account. A further one is rejected, since the others may still be in use."""
 
@@ -114,8 +117,9 @@ def make_token(state: State, command: MakeToken) -> tuple[State, Reply]:
         return state, Rejected("too-many-tokens", 0)
     now_ms = state.chat.time_ms
     scope = "write" if command.may_write else "read"
-    ends_ms = now_ms + command.lasts_ms if command.lasts_ms else 0
-    new = Session(0, command.actor, command.secret, command.label, now_ms, now_ms, scope, command.only_chat, ends_ms)
+    ends_ms = min(now_ms + command.lasts_ms, chat.ID_MAX) if command.lasts_ms else 0
+    only_chat = command.only_chat if abs(command.only_chat) <= chat.ID_MAX else NO_CHAT
+    new = Session(0, command.actor, command.secret, command.label, now_ms, now_ms, scope, only_chat, ends_ms)
     return add_session(state, new, command)
 
 

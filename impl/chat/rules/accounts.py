@@ -12,6 +12,7 @@ from typing import Final, get_args
 from impl.chat import commands
 from impl.chat.commands import Done, Rejected, Reply, Session, SessionOpened, Transaction
 from impl.chat.rules.context import Handlers, State, user_exists
+from impl.chat.snowflake import ID_MAX
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, storable
 
@@ -57,6 +58,9 @@ DENIED_TO_TOKENS: Final = frozenset(
 
 NEED_WRITE_SCOPE: Final = frozenset(get_args(Transaction | commands.PersonalWrite))
 """Commands that an API token permits only with the scope ``write``."""
+
+NO_CHAT: Final = -1
+"""What a token is limited to if the requested chat id is out of range. ``storable`` would give it all chats."""
 
 SELECT_SESSION: Final = """
     SELECT session_id, user_id, secret, label, opened_ms, used_ms,
@@ -180,10 +184,11 @@ def make_token(state: State, progress: Progress, command: commands.MakeToken, _s
     if sum(1 for session in unexpired if session.scope) >= MAX_TOKENS:
         return Rejected("too-many-tokens", 0)
     opened = _open_session(state, progress, command, command.actor)
-    ends_ms = progress.time_ms + command.lasts_ms if command.lasts_ms else 0
+    ends_ms = min(progress.time_ms + command.lasts_ms, ID_MAX) if command.lasts_ms else 0
+    only_chat = command.only_chat if abs(command.only_chat) <= ID_MAX else NO_CHAT
     state.database.conn.execute(
         "INSERT INTO programs (session_id, scope, only_chat, ends_ms) VALUES (?, ?, ?, ?)",
-        (opened.session_id, "write" if command.may_write else "read", storable(command.only_chat), ends_ms),
+        (opened.session_id, "write" if command.may_write else "read", only_chat, ends_ms),
     )
     mark_format_2(state.database.conn)
     return opened
@@ -331,7 +336,7 @@ def is_registration_closed(state: State, session_id: int) -> bool:
 
 def ask_for_sessions(state: State, progress: Progress, command: commands.AskForSessions, _session_id: int) -> Reply:
     connection = state.database.conn
-    if not progress.last_id and not state.needs_sessions:
+    if command.claim and not progress.last_id and not state.needs_sessions:
         connection.execute("INSERT INTO claims (claim) VALUES (?)", (command.claim,))
         mark_format_2(connection)
         state.claim = command.claim

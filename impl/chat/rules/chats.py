@@ -232,6 +232,8 @@ def manage(state: State, progress: Progress, command: commands.Manage, new_id: i
     is_member = _is_member(state, *row)
     if kind in commands.ROLES and not is_member:
         return Rejected("no-such-member", membership.as_of)
+    if storable(command.user_id) != command.user_id:  # such an id has no rows, but its stand-in may be a guest
+        return Unchanged(membership.as_of)
     if kind == "remove" and not is_member and state.rules_version >= commands.RULES_V6:
         kind = "uninvite"
     if kind == "ban" and is_member:

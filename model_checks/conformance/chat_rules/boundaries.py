@@ -5,13 +5,13 @@ A scenario only chooses the commands. The specification supplies every expected 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import product
 
 from impl.chat.rules.erasure import MAX_FORGOTTEN_MEMBERSHIPS
 from model_checks.conformance.chat_rules import steps
-from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests
+from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests, choices_for
 from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
@@ -21,11 +21,14 @@ from spec.chat.account_types import InSession
 
 EVERYTHING = chat.Page(0, 100)
 
+EXTREMES = (-chat.ID_MAX - 1, -chat.ID_MAX, -1, 0, 1, chat.ID_MAX, chat.ID_MAX + 1)
+"""Numbers at the ends of the range of ids and beyond. A log entry can hold them all, but SQLite cannot."""
+
 
 def scenarios() -> Iterator[Scenario]:
     """Yield all scenarios, the cheap ones first."""
     yield from (log_time, retention, token_expiry, reset_code_expiry, recorded_use)
-    yield from (session_limit, token_limit, last_ids, extreme_ids, pages)
+    yield from (session_limit, token_limit, last_ids, extreme_ids, extreme_guests, empty_texts, pages)
     for step_limit in (0, 1, 2, 3, 2 * erasure.LEAVE_UNITS - 1, 2 * erasure.LEAVE_UNITS):
         for scenario in (closing_in_steps, deleting_in_steps, erasing_in_steps):
             yield partial(_with_step_limit, scenario=scenario, step_limit=step_limit)
@@ -294,7 +297,9 @@ def deleting_in_steps(driver: Driver) -> None:
         for kind, user in (("moderator", moderator), ("moderator", member), ("ban", banned)):
             driver.do(chat.Manage(owner, chat_id, driver.unique(), kind, user))
 
+        driver.do(chat.ReadMessages(owner, chat_id, 0, 100))  # caches a page
         driver.do(account.DeleteChat(owner, chat_id))
+        driver.take(Event.COMPARE_STATES)
         values = {"actor": users, "chat_id": [chat_id]}
         driver.try_each(all_requests(driver, values, [chat.Join, chat.Leave, chat.Send]))
         driver.finish(account.DeleteChat(owner, chat_id))
@@ -367,18 +372,40 @@ def last_ids(driver: Driver) -> None:
     driver.write(account.ForgetTexts(ann, ann, chat.ID_MAX - 1))
 
 
-def extreme_ids(driver: Driver) -> None:
-    """Use numbers at the ends of the range of ids and beyond, where SQLite cannot hold them."""
-    (ann,) = driver.register("ann")
+def _try_in_each_field(driver: Driver, unusual: Sequence[object]) -> tuple[int, int]:
+    """Give these values to each field of their type, in every command. Return the actor and the chat."""
+    ann, _session = _log_in_later(driver)
     chat_id = driver.do(chat.CreateChat(ann, driver.unique(), "tea", private=True)).chat_id
-    driver.send(ann, chat_id)
+    usual = {"actor": [ann], "user_id": [ann], "chat_id": [chat_id], "seq": [driver.send(ann, chat_id)]}
+    for kind in REQUESTS:
+        for field, choices in zip(kind._fields, choices_for(kind, usual), strict=True):
+            if type(choices[0]) is type(unusual[0]) and field not in ("kind", "txn_id", "proposed_id"):
+                driver.try_each(all_requests(driver, {**usual, f"{kind.__name__}.{field}": unusual}, [kind]))
+    return ann, chat_id
+
+
+def extreme_ids(driver: Driver) -> None:
+    ann, chat_id = _try_in_each_field(driver, EXTREMES)
     driver.do(chat.Send(chat_id, ann, driver.unique(), "ids in the wrong order"))
-    usual = {"actor": [ann], "user_id": [ann], "chat_id": [chat_id]}
-    extremes = [-1, 0, 1, chat.ID_MAX, chat.ID_MAX + 1]
-    for field in ("actor", "user_id", "chat_id", "session_id", "seq", "after", "before", "limit"):
-        kinds = [kind for kind in REQUESTS if field in kind._fields]
-        driver.try_each(all_requests(driver, {**usual, field: extremes}, kinds))
-    driver.do(chat.LookUpUsers(ann, tuple(extremes)))
+    driver.do(chat.LookUpUsers(ann, EXTREMES))
+
+
+def extreme_guests(driver: Driver) -> None:
+    """Invite ids that no user can have. A command about one of them must not affect another."""
+    (ann,) = driver.create_users("ann")
+    chat_id = driver.do(chat.CreateChat(ann, driver.unique(), "tea", private=True)).chat_id
+    values: Values = {"actor": [ann], "user_id": EXTREMES, "chat_id": [chat_id]}
+    for invitation in all_requests(driver, values, [chat.Invite]):
+        driver.do(invitation)
+    driver.try_each(all_requests(driver, values, [chat.Manage]))
+
+
+def empty_texts(driver: Driver) -> None:
+    for _ in range(2):
+        driver.do(account.AskForSessions(""))  # only a new cluster accepts this command
+        driver.do(chat.FindUser("ann"))
+        driver.take(Event.RESTART)
+    _try_in_each_field(driver, [""])
 
 
 def pages(driver: Driver) -> None:

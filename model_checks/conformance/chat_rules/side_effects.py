@@ -44,6 +44,10 @@ def check_database(machine: ChatStateMachine) -> None:
         raise Divergence("the version of the database", f"at least {needed}", version)
     expect("the tables with rows that belong to no chat or text", [], connection.execute(_LEFTOVERS).fetchall())
 
+    cached = {chat_id for chat_id, _after, _limit in machine.cache.pages}
+    stored = {chat_id for (chat_id,) in connection.execute("SELECT chat_id FROM chats")}
+    expect("the deleted chats whose messages are still cached", [], sorted(cached - stored))
+
 
 def commit(machine: ChatStateMachine) -> None:
     """Commit, and check that expired responses are deleted at least as fast as writes can add new ones."""
