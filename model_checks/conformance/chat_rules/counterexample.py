@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
-from itertools import combinations
+from itertools import combinations, permutations, product
 from typing import Any, NamedTuple
 
 from model_checks.conformance.chat_lockstep import Divergence, request_of
@@ -12,6 +12,7 @@ from model_checks.conformance.chat_rules import steps
 from model_checks.conformance.chat_rules.executor import Executor
 from model_checks.conformance.chat_rules.steps import Step
 from spec import chat
+from spec.chat.account_types import InSession
 
 MAX_WORK = 100_000
 """The work after which the shrinking of one trace stops, in replayed steps: about ten seconds."""
@@ -20,7 +21,10 @@ SETUP_WORK = 50
 """The work of opening a state machine."""
 
 MAX_PAIRED_STEPS = 16
-"""In traces up to this length, steps are also removed in pairs, such as a departure and the return."""
+"""In traces up to this length, users are merged, and steps are removed in pairs, such as a departure and the return."""
+
+MAX_MESSAGES_PER_WRITE = 2
+"""The ban of a member appends two messages, as does the creation of a private chat."""
 
 MAX_CHARACTERS = 400
 """The length to which a step or a value is cut for display."""
@@ -91,27 +95,54 @@ def _candidates(trace: list[Step], chunk: int) -> Iterator[tuple[list[Step], int
             yield trace[: max(end - chunk, 0)] + trace[end:], chunk
         chunk //= 2
 
-    for at in range(last):
-        following = [_one_message_earlier(step) for step in trace[at + 1 :]]
-        if following != trace[at + 1 :]:
-            yield trace[:at] + following, 1
     for at, step in enumerate(trace):
-        for simpler in _simplifications(step):
-            yield [*trace[:at], simpler, *trace[at + 1 :]], 1
+        replacements = [[simpler] for simpler in _simplifications(step)]
+        if at < last:
+            replacements.insert(0, [])
+        for replacement, following in product(replacements, _renumberings(trace[at + 1 :])):
+            yield trace[:at] + replacement + following, 1
     if len(trace) <= MAX_PAIRED_STEPS:
         for pair in combinations(range(last), 2):
             yield [step for at, step in enumerate(trace) if at not in pair], 1
+        for merged in _with_one_actor_fewer(trace):
+            for renumbered in _renumberings(merged):
+                yield renumbered, 1
 
 
-def _one_message_earlier(step: Step) -> Step:
-    """Return the step that refers to the same message after an earlier one is removed from the chat."""
+def _renumberings(trace: list[Step]) -> Iterator[list[Step]]:
+    """Yield the steps as they are, and as they refer to the same messages after earlier ones have left the chat."""
+    yield trace
+    if numbers := [seq for seq in _values_of(trace, "seq") if seq > 0]:
+        for removed in range(1, MAX_MESSAGES_PER_WRITE + 1):
+            yield _substituted(trace, "seq", {seq: seq - removed for seq in numbers})
 
-    def renumbered(command: Any) -> Any:
-        return command._replace(seq=command.seq - 1) if "seq" in command._fields else command
 
-    if isinstance(step, steps.Write):
-        return step._replace(commands=tuple(map(renumbered, step.commands)))
-    return step
+def _with_one_actor_fewer(trace: list[Step]) -> Iterator[list[Step]]:
+    """Yield traces in which one user takes over another's commands, so that the steps which set that one up can go."""
+    for old, new in permutations(_values_of(trace, "actor"), 2):
+        merged = _substituted(trace, "actor", {old: new})
+        yield _substituted(merged, "user_id", {old: new})
+        yield merged
+
+
+def _values_of(trace: list[Step], field: str) -> list[int]:
+    requests = [request_of(command) for step in trace for command in steps.commands_of(step)]
+    return sorted({getattr(request, field) for request in requests if field in request._fields})
+
+
+def _substituted(trace: list[Step], field: str, new_values: Mapping[int, int]) -> list[Step]:
+    """Return the trace with other values in one field of its commands."""
+
+    def substitute(part: Any) -> Any:
+        if isinstance(part, steps.Write | steps.Batch):
+            return part._replace(commands=tuple(map(substitute, part.commands)))
+        if isinstance(part, steps.Query | InSession):
+            return part._replace(command=substitute(part.command))
+        if getattr(part, field, None) in new_values:
+            return part._replace(**{field: new_values[getattr(part, field)]})
+        return part
+
+    return [substitute(step) for step in trace]
 
 
 def _simplifications(step: Step) -> Iterator[Step]:

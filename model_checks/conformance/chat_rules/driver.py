@@ -139,12 +139,6 @@ def _without_responses(state: State) -> State:
 
 
 def _command_names(step: Step) -> list[str]:
-    match step:
-        case steps.Write() | steps.Batch():
-            return [type(request_of(command)).__name__ for command in step.commands]
-        case steps.Query():
-            return [type(request_of(step.command)).__name__]
-        case steps.CatchUp() | steps.Search() | steps.CallPlugin():
-            return [type(step).__name__]
-        case _:
-            return []
+    if isinstance(step, steps.CatchUp | steps.Search | steps.CallPlugin):
+        return [type(step).__name__]
+    return [type(request_of(command)).__name__ for command in steps.commands_of(step)]

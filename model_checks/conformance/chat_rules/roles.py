@@ -1,17 +1,17 @@
 """Tries every command for every pair of roles in the states of the permissions model, and for every kind of caller.
 
 The model's states are enumerated breadth first, so the state machine reaches each by a shortest path. Most differ only
-in a bystander, or in who is who. By default, a pair of users is therefore tried only in the first state in which two
-users have their roles in such a chat.
+in who is who, so by default one state stands for all that have the same roles. A pair of roles gets every command in
+the first state that has it, and the commands that depend on rights again for each role of the other users.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from functools import partial
 from itertools import product
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from model_checks.conformance.chat_rules import steps
 from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests
@@ -25,6 +25,28 @@ NAMES = ("ann", "bob", "cat")
 
 ABOUT_ANOTHER = tuple(kind for kind in REQUESTS if kind is chat.SendAbout or {"actor", "user_id"} <= {*kind._fields})
 """The commands that involve a second user, or that user's message."""
+
+RIGHTS_OVER_ANOTHER = (chat.Invite, chat.Manage, chat.SendAbout)
+RIGHTS_OF_OUTSIDERS = (chat.Join, chat.Decline, account_types.DeleteChat)
+RIGHTS_OF_MEMBERS = (
+    chat.Leave,
+    chat.MakePrivate,
+    chat.Describe,
+    account_types.DeleteChat,
+    account_types.CloseAccount,
+    user_views.ListRoles,
+)
+
+ONE_PER_RIGHT: Values = {"SendAbout.kind": ["delete"], "Describe.kind": ["name"], "Describe.text": ["coffee"]}
+
+
+class Pair(NamedTuple):
+    """Two users, or one user twice, and the commands to try for them."""
+
+    actor: int
+    user: int
+    kinds: Sequence[Any]
+    values: Values
 
 
 class Role(NamedTuple):
@@ -54,14 +76,24 @@ def role_of(state: permissions.State, user: int) -> Role:
     )
 
 
-def model_states() -> Iterator[tuple[permissions.State, tuple[Action, ...]]]:
-    """Yield each state of the permissions model with a shortest path to it. What users were told is ignored."""
+def without_names(state: permissions.State) -> Hashable:
+    """Return what all states have in common that differ only in who has which role."""
+    return (state.rules_version, state.guests is None, *sorted(role_of(state, user) for user in USERS))
+
+
+def model_states(*, every_state: bool) -> Iterator[tuple[permissions.State, tuple[Action, ...]]]:
+    """Yield the states of the permissions model, each with a shortest path to it. What users were told is ignored."""
     constants = permissions.Constants(users=len(USERS))
     paths: dict[permissions.State, tuple[Action, ...]] = dict.fromkeys(permissions.initial(constants), ())
     queue = deque(paths)
+    seen = set()
     while queue:
         state = queue.popleft()
+        if not every_state and without_names(state) in seen:
+            continue
+        seen.add(without_names(state))
         yield state, paths[state]
+
         for action in permissions.actions(constants, state):
             following = permissions.step(constants, state, action)._replace(told=state.told)
             if following not in paths:
@@ -70,21 +102,32 @@ def model_states() -> Iterator[tuple[permissions.State, tuple[Action, ...]]]:
 
 
 def role_scenarios(*, in_every_state: bool) -> Iterator[Scenario]:
-    """Yield a scenario for each state that has a new pair of roles, or for all states."""
-    seen = set()
-    for state, path in model_states():
+    """Yield a scenario for each combination of roles, or for each state."""
+    last_tried_in: dict[Hashable, permissions.State] = {}
+    for state, path in model_states(every_state=in_every_state):
+        is_private = state.guests is not None
         pairs = []
         for actor, user in product(USERS, repeat=2):
-            is_private = state.guests is not None
             situation = (state.rules_version, is_private, role_of(state, actor), role_of(state, user), actor == user)
-            if in_every_state or situation not in seen:
-                seen.add(situation)
-                pairs.append((actor, user))
+            if in_every_state or situation not in last_tried_in:
+                pairs.append(Pair(actor, user, REQUESTS if actor == user else ABOUT_ANOTHER, {}))
+            elif last_tried_in[situation] != state and (kinds := _rights_of(state, actor, user)):
+                pairs.append(Pair(actor, user, kinds, ONE_PER_RIGHT))
+            last_tried_in[situation] = state
         if pairs:
             yield partial(_try_pairs, path=path, pairs=pairs)
 
 
-def _try_pairs(driver: Driver, path: Sequence[Action], pairs: Sequence[tuple[int, int]]) -> None:
+def _rights_of(state: permissions.State, actor: int, user: int) -> Sequence[Any]:
+    """Return the commands that pass the checks of the actor's account and membership, and then depend on roles."""
+    if actor in state.members:
+        return RIGHTS_OF_MEMBERS if actor == user else RIGHTS_OVER_ANOTHER
+    if actor == user and actor in state.accounts:
+        return RIGHTS_OF_OUTSIDERS
+    return ()
+
+
+def _try_pairs(driver: Driver, path: Sequence[Action], pairs: Sequence[Pair]) -> None:
     driver.rules_version = 0
     driver.create_users(*NAMES)
     chat_id = driver.create_chat(USERS[0])
@@ -97,10 +140,12 @@ def _try_pairs(driver: Driver, path: Sequence[Action], pairs: Sequence[tuple[int
         if action.name == "Join" and isinstance(reply, chat.Posted):
             written[action.actor] = _write_and_react(driver, action.actor, chat_id)
 
-    for actor, user in pairs:
-        values = {"actor": [actor], "user_id": [user], "chat_id": [chat_id], "seq": written.get(user, [2])}
-        kinds = REQUESTS if actor == user else ABOUT_ANOTHER
-        driver.try_each(all_requests(driver, {**values, "password": [""]}, kinds))
+    requests: list[account_types.Request] = []
+    for actor, user, kinds, values in pairs:
+        subjects = {"actor": [actor], "user_id": [user], "chat_id": [chat_id], "seq": written.get(user, [2])}
+        requests += all_requests(driver, {**subjects, **values, "password": [""]}, kinds)
+    driver.try_each(requests)
+    for actor in sorted({pair.actor for pair in pairs}):
         driver.take(steps.CatchUp(actor, position=0, limit=100, only_chat=chat_id))
 
 

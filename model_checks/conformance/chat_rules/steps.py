@@ -103,6 +103,17 @@ Step: TypeAlias = (
 )
 
 
+def commands_of(step: Step) -> tuple[Command, ...]:
+    """Return the commands and queries of the specification that a step executes."""
+    match step:
+        case Write() | Batch():
+            return step.commands
+        case Query():
+            return (step.command,)
+        case _:
+            return ()
+
+
 def describe(step: Step) -> str:
     """Return a step as one line of text."""
     match step:

@@ -49,6 +49,33 @@ def test_a_moderator_who_may_act_on_a_moderator_is_shown_in_the_fewest_steps(edi
     assert "state machine: Posted(" in result.details
 
 
+@pytest.mark.long
+def test_a_difference_that_depends_on_the_role_of_a_third_user_is_found(edit):
+    moderators = "list_roles(state, commands.ListRoles(command.actor, command.chat_id), membership).moderators"
+    edit(chats.manage, "rank <= other", f"rank <= other or (kind == 'ban' and len({moderators}) > 1)")
+    assert failure_of(*roles.role_scenarios(in_every_state=False)).divergence.found.reason == "not-allowed"
+
+
+@pytest.mark.long
+def test_the_default_states_have_every_combination_of_roles_in_the_model():
+    default = {roles.without_names(state) for state, _ in roles.model_states(every_state=False)}
+    assert default == {roles.without_names(state) for state, _ in roles.model_states(every_state=True)}
+
+
+def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
+    def scenario(driver):
+        ann, bob, cat = driver.create_users("ann", "bob", "cat")
+        chat_id = driver.create_chat(ann, bob, cat)
+        driver.do(chat.Manage(ann, chat_id, driver.unique(), "ban", cat))
+        seq = driver.send(bob, chat_id)
+        for kind in ("delete", "edit"):
+            driver.do(chat.SendAbout(bob, chat_id, driver.unique(), kind, seq, ""))
+
+    edit(chats.send_about, '"edit" and is_deleted', '"edit" and False')
+    shrunk = counterexample.shrink(failure_of(scenario))
+    assert len(shrunk.trace) == 5  # a user, a chat, a text, its deletion and the edit
+
+
 @pytest.mark.parametrize("error", [-1, 1])
 @pytest.mark.parametrize(
     ("module", "limit", "scenario"),
@@ -102,6 +129,16 @@ def test_a_difference_that_no_response_shows_is_found(edit, function, old, new, 
 def test_a_closed_account_that_stays_cached_in_its_newest_direct_chat_is_found(edit):
     edit(erasure.delete_user, "state.cache.forget_user(user_id)", "pass")
     assert failure_of(boundaries.many_direct_chats).divergence.wanted.reason == "unknown-user"
+
+
+def test_a_deleted_chat_whose_messages_stay_cached_is_found(edit):
+    edit(steps.record_erasure, "state.cache.forget_pages()", "pass")
+    assert "still cached" in failure_of(boundaries.deleting_in_steps).divergence.what
+
+
+@pytest.mark.parametrize("scenario", [boundaries.extreme_ids, boundaries.extreme_guests, boundaries.empty_texts])
+def test_both_sides_agree_on_arguments_that_the_api_never_sends(scenario):
+    assert failure_of(scenario) is None
 
 
 def test_a_crash_of_the_state_machine_is_invalid_and_shrunk(edit):
