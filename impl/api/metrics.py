@@ -101,6 +101,8 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
     for family, values in ((CounterMetricFamily, counters), (GaugeMetricFamily, gauges)):
         grouped = {name: (help_text, {GROUP: value}) for name, (help_text, value) in values.items()}
         yield from labeled(family, "group", grouped)
+    alarms = {"telegraft_server_alarm": ("1 for each active alarm of this node.", dict.fromkeys(status.alarms, 1))}
+    yield from labeled(GaugeMetricFamily, "alarm", alarms)
     yield _syncs(node)
     writes = SummaryMetricFamily(
         "telegraft_server_write_duration_seconds",

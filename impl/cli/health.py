@@ -152,14 +152,22 @@ def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
         state = "no-leader"
     elif status.refuses_reads == "disk-full":
         state = "disk-full"
+    elif status.alarms:
+        state = "alarm"
     else:
         is_lagging = status.refuses_reads or status.applied_index + CAUGHT_UP_ENTRIES < view["commit_index"]
         state = "lagging" if is_lagging else "healthy"
-    return {"state": state, "reachable": True, "applied_index": status.applied_index, "version": status.version or None}
+    return {
+        "state": state,
+        "reachable": True,
+        "applied_index": status.applied_index,
+        "version": status.version or None,
+        "alarms": status.alarms,
+    }
 
 
 def _detail(view: Json, statuses: Statuses, silent: list[str]) -> str:
-    """Say what is wrong, with one line for each node that this machine cannot reach."""
+    """Say what is wrong, with one line for each alarm and for each node that this machine cannot reach."""
     problems = [f"node {one['node_id']}: {one['state']}" for one in view["members"] if one["state"] != "healthy"]
     problems += [f"{url}: unreachable" for url in silent]
     problems += ["a membership change is in progress"] * view["changing"]
@@ -167,7 +175,12 @@ def _detail(view: Json, statuses: Statuses, silent: list[str]) -> str:
     if not view["leader_id"]:
         summary = NO_LEADER if view["members"] else "no member of a cluster responds"
     errors = sorted(f"  {error}" for error in statuses.values() if isinstance(error, OperatorError))
-    return "\n".join([summary, *errors])
+    alarms = [
+        f"  node {member['node_id']}, {name}: {detail}"
+        for member in view["members"]
+        for name, detail in member["alarms"].items()
+    ]
+    return "\n".join([summary, *alarms, *errors])
 
 
 def report(group: Json, *, as_json: bool) -> str:

@@ -23,7 +23,7 @@ import trio
 from impl.node.driver import Driver
 from impl.node.service import MemberHealth, NotDone
 from impl.raft.leader import Leader
-from impl.raft.messages import NodeId
+from impl.raft.messages import NOBODY, NodeId
 from impl.raft.progress import Progress
 from impl.runtime.config import NodeConfig
 
@@ -50,6 +50,7 @@ class Report(msgspec.Struct, frozen=True):
     applied_index: int
     version: str
     disk_full: bool
+    alarms: dict[str, str] = {}
 
 
 class _Received(NamedTuple):
@@ -106,6 +107,7 @@ class HealthMonitor:
             last_contact_ms=None if silent_ticks is None else silent_ticks * self._config.tick_ms,
             applied_index=report.applied_index if report else None,
             version=(report and report.version) or None,
+            alarms=report.alarms if report else {},
         )
 
     def _is_reachable(self, progress: Progress, timeout_s: float) -> bool:
@@ -161,7 +163,9 @@ class HealthMonitor:
 
     def _may_have_news(self, peer: NodeId) -> bool:
         report, _ = self._reports.get(peer, (None, 0))
-        return report is None or report.disk_full or report.applied_index < self._checked_index
+        if report is None or report.disk_full or report.alarms:
+            return True
+        return report.applied_index < self._checked_index
 
     def _unreachable(self, leader: Leader, timeout_s: float) -> set[NodeId]:
         return {
@@ -180,8 +184,17 @@ class HealthMonitor:
         for peer in peers:
             self._notify(peer, REPORT_REQUEST_KIND, b"")
 
+    def report_to_leader(self) -> None:
+        """Send the leader a report unasked, because it asks for none while the cluster is idle."""
+        core = self._driver.core
+        if core.leader_id not in (NOBODY, core.node_id):
+            self._send_report(core.leader_id)
+
     def receive_request(self, source: NodeId, _body: bytes) -> None:
-        self._notify(source, REPORT_KIND, msgspec.msgpack.encode(self._own_report()))
+        self._send_report(source)
+
+    def _send_report(self, target: NodeId) -> None:
+        self._notify(target, REPORT_KIND, msgspec.msgpack.encode(self._own_report()))
 
     def receive_report(self, source: NodeId, body: bytes) -> None:
         if source in self._driver.core.progress:

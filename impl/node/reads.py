@@ -19,6 +19,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 import trio
 
+from impl.node.alarms import Alarms
 from impl.node.applier import Applier
 from impl.node.driver import Driver
 from impl.node.futures import DeadlineExceeded, Futures, Tokens
@@ -58,7 +59,8 @@ class ReadsStatistics(msgspec.Struct):
 class Reads:
     """Answers each query on this node once the node has applied enough of the log for the requested consistency."""
 
-    def __init__(self, driver: Driver, applier: Applier[Any], tokens: Tokens) -> None:
+    def __init__(self, driver: Driver, applier: Applier[Any], tokens: Tokens, alarms: Alarms) -> None:
+        self._alarms = alarms
         self._stored = Wakeup()
         self._driver = driver
         self._applier = applier
@@ -69,16 +71,19 @@ class Reads:
         self, query: Any, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
     ) -> Any:
         """Answer a query, or raise ``NotDone``. ``stale_index`` returns the log index that a stale read waits for."""
+        self._alarms.check_in_service()
         if consistency == "stale":
             self._counters.stale += 1
             index = ANY_INDEX if stale_index is None else await stale_index(deadline)
         else:
             index = await self.read_index(deadline, lease=consistency == "lease")
         try:
-            return await self._applier.query(query, index, deadline)
+            answer = await self._applier.query(query, index, deadline)
         except DeadlineExceeded:
             problem = "this node is behind and did not catch up in time; try another node"
             raise NotDone("read-timeout", problem) from None
+        self._alarms.check_in_service()  # an alarm may have been raised while the query waited
+        return answer
 
     async def read_index(self, deadline: float = math.inf, *, lease: bool = False) -> int:
         """Return the log index that must be applied before a read that starts now is answered. Raises ``NotDone`` if

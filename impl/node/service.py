@@ -66,7 +66,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     peer: str  # the address at which other nodes reach this one
     url: str  # the address at which clients reach this one
     peers: dict[int, str]  # node id -> HTTP address, this node included
-    refuses_reads: str = ""  # "disk-full" or "catching-up" if the node serves only stale reads
+    refuses_reads: str = ""  # "disk-full" or "catching-up" if it serves only stale reads, or the name of an alarm
     # The application fills in the next three fields.
     needs_sessions: bool = False  # callers must log in; otherwise the user id in a request is trusted
     refuses_users: str = ""  # a reason code if the node rejects all user requests
@@ -75,6 +75,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     snapshot_progress_bytes: int = 0  # grows while a snapshot is written, received, verified or imported
     version: str = ""  # of Telegraft; empty if unknown
     epoch: int = 0  # changes whenever the cluster is restored from a backup; 0 if it never was
+    alarms: dict[str, str] = {}  # name -> what happened and what to do; see ``impl.node.alarms``
 
 
 class Leadership(NamedTuple):
@@ -95,6 +96,14 @@ class MemberHealth(msgspec.Struct, frozen=True):
     last_contact_ms: int | None = None  # time since it last answered this leader
     applied_index: int | None = None  # as it last reported
     version: str | None = None
+    alarms: dict[str, str] = {}  # as it last reported
+
+    @property
+    def public_state(self) -> str:
+        """The state that operators see. Nodes do not send each other ``alarm``, which earlier releases would reject."""
+        if self.alarms and self.state in ("healthy", "lagging"):
+            return "alarm"
+        return self.state
 
 
 class MemberView(msgspec.Struct, frozen=True):
@@ -132,7 +141,7 @@ def cluster_status(
     """Return the overall health of a cluster that has a leader, given the role and the state of each member."""
     for voters in (("voter", "joining"), ("voter", "leaving")):  # a change needs a majority of both sets
         states = [state for role, state in members if role in voters]
-        if 2 * sum(state in ("healthy", "lagging", "unknown") for state in states) <= len(states):
+        if 2 * sum(state in ("healthy", "lagging", "alarm", "unknown") for state in states) <= len(states):
             return "unavailable"
     return "degraded" if changing or any(state != "healthy" for _, state in members) else "healthy"
 

@@ -58,6 +58,9 @@ class NodeEndpoints(EndpointGroup):
     async def readyz(self) -> schemas.Health:
         """Readiness check: succeeds if the node knows a leader and can serve users."""
         status = self._service.status()
+        if alarm := status.alarms.get(status.refuses_reads):
+            detail = f"The node is out of service: {alarm}."
+            raise Problem(problems.NOT_READY, detail, members={"reason": status.refuses_reads})
         why = NOT_A_MEMBER.get(status.membership, "" if status.leader_id else NO_LEADER)
         if why:
             raise Problem(problems.NOT_READY, why.format(status=status))

@@ -195,11 +195,12 @@ def cluster(view: ClusterView) -> Cluster:
 
 
 def cluster_health(view: ClusterView) -> ClusterHealth:
-    verdict = cluster_status([(member.role, member.health.state) for member in view.members], changing=view.changing)
+    states = [(member.role, member.health.public_state) for member in view.members]
+    verdict = cluster_status(states, changing=view.changing)
     return ClusterHealth(**dict(cluster(view)), status=verdict)
 
 
 def _member(member: MemberView) -> MemberState:
     fields = msgspec.structs.asdict(member) | {"incarnation": str(member.incarnation)}
-    health = msgspec.structs.asdict(fields.pop("health"))
+    health = msgspec.structs.asdict(fields.pop("health")) | {"state": member.health.public_state}
     return MemberState(**fields, **health)

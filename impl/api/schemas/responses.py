@@ -283,7 +283,9 @@ class Status(Body):
     url: str = Field(description="The address at which clients reach this one.")
     peers: dict[int, str] = Field(description="Node id to HTTP address, this node included.")
     refuses_reads: str = Field(
-        "", description="Why the node serves only stale reads (`disk-full`, `catching-up`); otherwise empty."
+        "",
+        description="Why the node serves only stale reads (`disk-full`, `catching-up`), or none (the name of an "
+        "alarm); otherwise empty.",
     )
     needs_sessions: bool = Field(
         False, description="Whether login is required. If not, the `Telegraft-User` header is trusted."
@@ -306,6 +308,7 @@ class Status(Body):
     )
     version: str = Field("", description="The node's version of Telegraft; empty if unknown.")
     epoch: str = Field("0", description="Changes whenever the cluster is restored from a backup; 0 if it never was.")
+    alarms: dict[str, str] = Field({}, description="The node's active alarms: what happened and what to do, by name.")
 
 
 class MemberState(Body):
@@ -321,9 +324,9 @@ class MemberState(Body):
         description="The entries that the member lacks, plus those that it has not applied while it is catching up. "
         "At least 1 while it is unreachable."
     )
-    state: Literal["healthy", "lagging", "disk-full", "unreachable", "unknown"] = Field(
-        description="`lagging`: catching up, or more than a second behind. `unknown`: the leader runs an earlier "
-        "release, and the following fields are null."
+    state: Literal["healthy", "lagging", "alarm", "disk-full", "unreachable", "unknown"] = Field(
+        description="`lagging`: catching up, or more than a second behind. `alarm`: see `alarms`. "
+        "`unknown`: the leader runs an earlier release, and the following fields are null."
     )
     reachable: bool | None = Field(description="Whether the member answers the leader's heartbeats.")
     last_contact_ms: int | None = Field(
@@ -331,6 +334,7 @@ class MemberState(Body):
     )
     applied_index: int | None = Field(description="The applied index that it last reported; null if unknown.")
     version: str | None = Field(description="The version of Telegraft that it last reported; null if unknown.")
+    alarms: dict[str, str] = Field({}, description="The alarms that it last reported, as in its status.")
 
 
 class Cluster(Body):

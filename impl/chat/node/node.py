@@ -141,6 +141,7 @@ class ChatNode:
             hides_outcome=lambda _, replies: masks_stored_response(replies),
         )
         raft.requests.register(self._batches)
+        raft.alarms.on_change.append(self._on_alarms_changed)
         raft.on_broadcast[PRESENCE_KIND] = self.subscriptions.presence.receive_report
         self.subscriptions.presence.broadcast = partial(raft.requests.broadcast, PRESENCE_KIND)
 
@@ -176,6 +177,10 @@ class ChatNode:
         finally:
             self._search.close()
             raft.close()
+
+    def _on_alarms_changed(self) -> None:
+        if self.raft.alarms.blocking is not None:
+            self.subscriptions.end_all("no-leader")  # at this reason, clients of every release use another node
 
     def _on_restored(self) -> None:
         self.subscriptions.resync()
@@ -214,6 +219,7 @@ class ChatNode:
             return await execute_each(self, commands, timeout_s=timeout_s)
         deadline = trio.current_time() + timeout_s
         try:
+            self.raft.alarms.check_in_service()
             self._versions.check_schema(BATCH_SCHEMA)
             return [*await self.raft.requests.run_on_leader(self._batches, BatchEntry(tuple(commands)), deadline)]
         except (NotDone, OutcomeUnknown) as error:
@@ -231,6 +237,7 @@ class ChatNode:
 
     async def search(self, query: SearchQuery, *, timeout_s: float) -> FoundMessages:
         """Search a user's chats; see ``impl.chat.service.search``."""
+        self.raft.alarms.check_in_service()
         return await self._search.search(query, trio.current_time() + timeout_s)
 
     def status(self) -> NodeStatus:

@@ -11,6 +11,7 @@ import trio
 from impl.chat.commands import Posted, Send
 from impl.chat.service import execute_each, execute_many, overload
 from impl.node import admission_control
+from impl.node.alarms import Alarms
 from impl.node.futures import Tokens
 from impl.node.service import NotDone
 from impl.node.tests.chatting import application, chatting
@@ -35,7 +36,7 @@ async def test_a_late_write_is_withdrawn_while_others_that_came_with_it_still_wa
     """Otherwise it could reach the log after its time, and its outcome would be unknown."""
     waiting, tokens = admission_control.WriteQueue(), Tokens()
     leader = SimpleNamespace(write_queue=waiting, propose=waiting.add, withdraw=waiting.withdraw)
-    writes = Writes(leader, tokens, application())
+    writes = Writes(leader, tokens, application(), Alarms(1))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(tokens.deadlines.run)
         sends = [(Send(1, 2, f"{deadline}", "x"), trio.current_time() + deadline) for deadline in (1, 9)]

@@ -1,0 +1,65 @@
+"""What an alarm does to a node and to the cluster's health. Complete nodes in virtual time."""
+
+import pytest
+import trio
+
+from impl.api.schemas.response_builders import cluster_health
+from impl.chat.commands import Send
+from impl.node.alarms import AlarmKind
+from impl.node.service import NotDone
+from impl.node.tests.chatting import chatting
+
+BLOCKING = AlarmKind("broken", stops_service=True)
+ADVISORY = AlarmKind("worn", stops_service=False)
+
+
+async def health_of(node):
+    return cluster_health(await node.cluster(timeout_s=4.0))
+
+
+@pytest.mark.parametrize("kind", [BLOCKING, ADVISORY])
+async def test_an_alarm_degrades_an_idle_cluster_until_it_is_cleared(kind, tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        await trio.sleep(3)
+        node_id = chat.followers[0]
+        alarms = chat.cluster.nodes[node_id].raft.alarms
+
+        alarms.activate(kind, "replace it")
+        await trio.sleep(0.5)
+        health = await health_of(chat.leader)
+        member = health.members[node_id - 1]
+        assert (health.status, member.state, member.alarms) == ("degraded", "alarm", {kind.name: "replace it"})
+
+        alarms.clear(kind)
+        await trio.sleep(0.5)
+        assert (await health_of(chat.leader)).status == "healthy"
+
+
+@pytest.mark.parametrize("is_leader", [False, True])
+async def test_a_node_out_of_service_refuses_requests_and_does_not_lead(is_leader, tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        node = chat.leader if is_leader else chat.cluster.nodes[chat.followers[0]]
+        subscriber = node.subscriptions.subscribe(chat.user, position=0)
+        node.raft.alarms.activate(BLOCKING, "replace it")
+
+        sends = [Send(chat.user, chat.chat, text, text) for text in "ab"]
+        for command in (sends[0], chat.query):
+            with pytest.raises(NotDone, match="out of service: replace it"):
+                await node.execute(command, timeout_s=1, consistency="stale")
+        assert [error.reason for error in await node.execute_many(sends, timeout_s=1)] == ["broken"] * 2
+        assert (node.status().refuses_reads, subscriber.end_reason) == ("broken", "no-leader")
+
+        await trio.sleep(3)
+        leader = await chat.cluster.leader()
+        assert leader is not node
+        await chat.send(leader, "later")
+        node.raft.alarms.clear(BLOCKING)
+        assert await chat.texts(node) == ["later"]
+
+
+async def test_a_leader_with_an_advisory_alarm_keeps_serving(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        chat.leader.raft.alarms.activate(ADVISORY, "replace it")
+        await trio.sleep(3)
+        await chat.send(chat.leader, "hello")
+        assert (chat.leader.status().role, await chat.texts(chat.leader)) == ("leader", ["hello"])
