@@ -102,6 +102,7 @@ class PeerVerifier:
     _pins: Pins
     _run_blocking: RunBlocking
     _record_peer: Callable[[Hello], Awaitable[None]] = Application.record_peer
+    _record_version: Callable[[Hello], Awaitable[None]] = Application.record_peer
 
     def __post_init__(self) -> None:
         self.superseded = False
@@ -143,6 +144,7 @@ class PeerVerifier:
             others = [pin for pin in hello.pins if pin.node_id != self._identity.node_id]
             if new_pins := self._pins.new_pins(presented, others):
                 await self._remember(presented, new_pins)
+            await self._record_version(hello)
             if is_same_cluster or not configuration.members:
                 await self._write(presented, self._record_peer(hello))
         if is_same_cluster:

@@ -8,7 +8,8 @@ so a crash cannot lose it. Nodes exchange pins when they connect, so a joining n
 Not detected: an old copy of a directory, which has the same id; and a member that was reinitialized before any running
 node saw its first directory id (a format 2 directory gets one only when it is upgraded).
 
-The ``pins`` file (see ``checksummed_file``) keeps the last ``MAX_PINS_PER_NODE`` incarnations of each node id.
+The ``pins`` file (see ``checksummed_file``) keeps the last ``MAX_PINS_PER_NODE`` incarnations of each node id, and the
+release that each runs. Earlier releases ignore the latter, so the file's format number is unchanged.
 """
 
 from __future__ import annotations
@@ -38,28 +39,46 @@ class Pin(NamedTuple):
     directory_id: str
 
 
-class _PinsLine(msgspec.Struct, frozen=True):
+class PeerVersion(NamedTuple):
+    """What the release and the options of a pinned peer support; see ``impl.node.member_versions``."""
+
+    node_id: int
+    incarnation: int
+    revision: int  # counts the observed changes, so that the newer of two records is known
+    format: int
+    schema: int
+    has_program: bool
+
+    @property
+    def key(self) -> tuple[int, int]:
+        return self.node_id, self.incarnation
+
+
+class _PinsLine(msgspec.Struct, frozen=True, omit_defaults=True):
     format: int
     pins: tuple[Pin, ...]
+    versions: tuple[PeerVersion, ...] = ()
 
 
 class Pins:
-    """The stored records (pins) of which data directory each peer must use. One thread at a time may call ``add``."""
+    """The stored records (pins) of which data directory each peer must use. One thread at a time may change them."""
 
     def __init__(self, disk: Disk, directory: Path) -> None:
         """Load the peers' stored directory ids, if any. Raises ``LogDamaged``, ``FormatTooNew``, ``StorageFailed``."""
         self._disk = disk
         self._directory = directory
-        self.all: tuple[Pin, ...] = self._read()
+        stored = self._read()
+        self.versions = stored.versions
+        self.all = stored.pins
         """All pins, the earliest first."""
 
-    def _read(self) -> tuple[Pin, ...]:
+    def _read(self) -> _PinsLine:
         file = self._directory / PINS_FILE
         content = read_if_exists(self._disk, file)
         if content is None:
-            return ()
+            return _PinsLine(PINS_FORMAT, ())
         what = "the record of the peers' directories"
-        return decode_line(file, content, _PinsLine, what, oldest=PINS_FORMAT, newest=PINS_FORMAT).pins
+        return decode_line(file, content, _PinsLine, what, oldest=PINS_FORMAT, newest=PINS_FORMAT)
 
     def directory_of(self, node_id: int, incarnation: int) -> str:
         """Return the data directory id recorded for this node id and incarnation, or an empty string."""
@@ -87,6 +106,13 @@ class Pins:
             of_the_node = [pin for pin in remembered if pin.node_id == node_id]
             for pin in of_the_node[: max(len(of_the_node) - MAX_PINS_PER_NODE, 0)]:
                 remembered.remove(pin)
-        content = encode_line(_PinsLine(PINS_FORMAT, tuple(remembered)))
-        replace_file(self._disk, self._directory / PINS_FILE, self._directory / PINS_DRAFT, content)
-        self.all = tuple(remembered)
+        self._write(_PinsLine(PINS_FORMAT, tuple(remembered), self.versions))
+
+    def set_versions(self, versions: tuple[PeerVersion, ...]) -> None:
+        """Durably replace the records of the peers' releases. Raises like ``add``."""
+        self._write(_PinsLine(PINS_FORMAT, self.all, versions))
+
+    def _write(self, line: _PinsLine) -> None:
+        replace_file(self._disk, self._directory / PINS_FILE, self._directory / PINS_DRAFT, encode_line(line))
+        self.all = line.pins
+        self.versions = line.versions

@@ -33,6 +33,7 @@ from impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_
 from impl.node.writes import WritesStatistics
 from impl.raft import CheckedCore, Core, ProtocolViolation, Settings
 from impl.raft.messages import Configuration, InstallSnapshot, Member
+from impl.runtime.version import FORMAT
 from impl.storage.identity import Identity
 from impl.storage.peer_pins import Pin
 from impl.tests.cleanup import closed_after_test
@@ -95,6 +96,8 @@ async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_pa
             expects=1,
             schema=SCHEMA_VERSION,
             has_accounts=True,  # as its peers have told it
+            format=FORMAT,
+            versions=node.raft.versions.known(),
         )
 
 
