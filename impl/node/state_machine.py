@@ -116,8 +116,6 @@ class Application:
     record_peer: Callable[[Hello], Awaitable[None]] = _ignore
     """Durably record what a peer of this cluster announces, before its messages are delivered. If this raises
     ``DiskFull``, the peer is rejected and retries."""
-    on_peer: Callable[[Hello], None] = lambda hello: None
-    """Called with the announcement of each accepted peer."""
     on_applied: Callable[[], None] = lambda: None
     """Called after each batch of entries."""
     on_restored: Callable[[], None] = lambda: None

@@ -17,7 +17,7 @@ import msgspec
 
 from impl.raft.messages import Message, NodeId
 from impl.runtime.checksum import crc32c
-from impl.storage.peer_pins import Pin
+from impl.storage.peer_pins import PeerVersion, Pin
 
 WIRE_VERSION = 3
 
@@ -50,6 +50,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
     schema: int = 1  # the newest schema of commands that the sender knows
     has_program: bool = False  # whether the sender has a custom state machine
     has_accounts: bool = False  # as in the sender's identity file: see ``impl.storage.identity``
+    format: int = 0  # the newest format that the sender can read; 0: format 5 or earlier
+    versions: tuple[PeerVersion, ...] = ()  # of the other nodes, as far as the sender knows them
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=11):

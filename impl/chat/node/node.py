@@ -118,14 +118,13 @@ class ChatNode:
                 hello, schema=SCHEMA_VERSION, has_program=has_program, has_accounts=self._auth.has_accounts
             ),
             record_peer=lambda hello: self._auth.record_peer(hello),
-            on_peer=lambda hello: self._versions.on_peer(hello),
             on_applied=self.subscriptions.applied,
             on_restored=self._on_restored,
         )
         self.raft = raft = Node(config, environment, opened, application)
         self._clock_ms = clock_ms
         self._stamper = Stamper(raft, clock_ms, environment.entropy)
-        self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
+        self._versions: VersionGate = VersionGate(raft.versions, config.node_id, has_program=has_program)
         self._auth: AuthBootstrap = AuthBootstrap(raft, environment, opened.snapshots)
         self._search = SearchWorker(raft.applier, environment)
         self._erasure = LogEraser(raft, clock_ms, self._search.erase_before)
