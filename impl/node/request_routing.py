@@ -5,8 +5,9 @@ to the leader's ``serve``, where writes that arrive together share one task. The
 *overtaken* (the leader stepped down before learning the outcome). It names the sender's run id, so a restarted process
 drops it.
 
-A request interrupted by a leader change or a lost link is retried until its deadline. This is safe: writes are
-deduplicated by transaction id, and a membership change names the configuration that it replaces.
+A request interrupted by a leader change or a lost link is retried until its deadline, if it cannot take effect twice:
+most writes are deduplicated by transaction id, and a membership change names the configuration that it replaces. Any
+other interrupted request ends as unknown.
 
 A request that was rejected or never reached a log is *not done*. One that may be in a log when it times out, or when a
 retry is rejected, is *unknown*. Queries are never unknown. Client writes that share an entry form one request, which
@@ -66,6 +67,8 @@ class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
     """The number of client requests that one request stands for; None: always one."""
     hides_outcome: Callable[[Q, A], bool] | None = None
     """See ``Application.hides_outcome``."""
+    may_repeat: Callable[[Q], bool] | None = None
+    """See ``Application.may_repeat``."""
 
 
 class _ForwardedRequest(NamedTuple):
@@ -125,8 +128,15 @@ class RequestRouter:
         attempt = partial(self.ask, kind, request, deadline)
         count = kind.count(request) if kind.count else 1
         hides = partial(kind.hides_outcome, request) if kind.hides_outcome else None
+        may_repeat = kind.may_repeat is None or kind.may_repeat(request)
         return self.retry(
-            attempt, deadline, has_effect=kind.has_effect, count=count, failed=failed, hides_outcome=hides
+            attempt,
+            deadline,
+            has_effect=kind.has_effect,
+            count=count,
+            failed=failed,
+            hides_outcome=hides,
+            may_repeat=may_repeat,
         )
 
     async def retry(
@@ -138,12 +148,13 @@ class RequestRouter:
         count: int = 1,
         failed: Exception | None = None,
         hides_outcome: Callable[[T], bool] | None = None,
+        may_repeat: bool = True,
     ) -> T:
         """Call ``attempt`` until it succeeds, fails permanently or times out, and return its result.
 
         An attempt may raise ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``. With ``has_effect``, one that raised
-        ``LeaderChanged`` may have been applied. ``count`` is the number of client requests that the attempt carries,
-        and ``failed`` is the error of a first attempt that the caller already made.
+        ``LeaderChanged`` may have been applied, and is final unless ``may_repeat``. ``count`` is the number of client
+        requests that the attempt carries, and ``failed`` is the error of a first attempt that the caller already made.
         """
         # A request that has failed once was admitted before. It may be in a log, and must not be refused as not done.
         if failed is None and self.open + count > self.max_open:
@@ -165,6 +176,8 @@ class RequestRouter:
                         raise
                     problem = NotDone("read-timeout", error.detail)  # queries have no effect
                 except LeaderChanged:
+                    if not may_repeat:
+                        raise OutcomeUnknown("the leader was lost before it responded") from None
                     maybe_done = has_effect
                     problem = NotDone("lost-leadership", "the leader stepped down before it responded")
                 else:

@@ -99,6 +99,8 @@ class Application:
     decode_response: Callable[[bytes], Any]
     hides_outcome: Callable[[Any, Any], bool] | None = None
     """Given a retried command and its response, return whether that leaves open if an earlier attempt was applied."""
+    may_repeat: Callable[[Any], bool] | None = None
+    """Return whether a command has no second effect if it is applied again, even after other commands. None: always."""
 
     may_block: bool = False
     """The state machine may wait for another process, so it always runs on a worker thread."""

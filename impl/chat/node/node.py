@@ -15,14 +15,20 @@ from impl.chat.commands import (
     RULES_V6,
     SCHEMA_VERSION,
     STEPS_SINCE,
+    AskForSessions,
     CatchUp,
+    CloseAccount,
     Command,
+    DeleteChat,
+    EndSession,
+    ForgetTexts,
     FoundMessages,
     ListMembers,
     QueryInSession,
     Reply,
     Send,
     UnknownSchema,
+    UseSession,
     Write,
     WriteInSession,
     batch_entry,
@@ -72,6 +78,9 @@ PRESENCE_KIND = 100
 MAX_ENTRY_BYTES = 2 * 1024 * 1024
 """Payload limit of a batch entry, well below the log's frame limit."""
 
+IRREVERSIBLE = (AskForSessions, CloseAccount, DeleteChat, EndSession, ForgetTexts, UseSession)
+"""Writes that no later write can undo. Repeating one only completes it, so it needs no transaction id."""
+
 log = structlog.get_logger()
 
 
@@ -109,6 +118,7 @@ class ChatNode:
             encode_response=encode_reply,
             decode_response=decode_reply,
             hides_outcome=_hides_outcome,
+            may_repeat=_may_repeat,
             may_block=machine.plugin is not None,
             is_short=partial(is_short, limits=limits),
             storage_errors=(sqlite3.Error,),
@@ -295,6 +305,11 @@ class ChatNode:
         if awaits_epoch(self.raft.machine):  # a stream reports the epoch, which must not change later
             await begin_epoch(self.raft)
         return reply
+
+
+def _may_repeat(write: Write) -> bool:
+    command = write.command if isinstance(write, WriteInSession) else write
+    return hasattr(command, "txn_id") or isinstance(command, IRREVERSIBLE)
 
 
 def _hides_outcome(write: Write, reply: Reply) -> bool:

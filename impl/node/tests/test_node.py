@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from impl.chat.commands import CreateUser, ListChats, Posted, Rejected, Send, UserCreated
+from impl.chat.commands import CreateUser, ListChats, Posted, Rejected, Send, SetMuted, UserCreated
 from impl.chat.store.logical_state import RETENTION_MS
 from impl.node import request_routing
 from impl.node.service import NotDone, OutcomeUnknown
@@ -114,6 +114,26 @@ async def test_a_write_whose_reply_is_lost_with_the_link_is_sent_again_at_once(t
             cluster.nodes[asked].raft.on_loss(chat.leader_id)
         assert trio.current_time() - started < 1.0
         assert await chat.texts(chat.leader) == ["once"]
+
+
+async def test_an_interrupted_write_without_a_transaction_id_does_not_undo_a_later_one(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        asked = chat.followers[0]
+        node = chat.cluster.nodes[asked]
+
+        async def mute():
+            with pytest.raises(OutcomeUnknown, match="lost before it responded"):
+                await node.execute(SetMuted(chat.user, chat.chat, True), timeout_s=5.0)
+
+        chat.cluster.dropped.add((chat.leader_id, asked))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(mute)
+            await trio.sleep(0.05)
+            await chat.leader.execute(SetMuted(chat.user, chat.chat, False), timeout_s=5.0)
+            last_index = chat.leader.status().last_index
+            chat.cluster.heal()
+            node.raft.on_loss(chat.leader_id)
+        assert chat.leader.status().last_index == last_index
 
 
 async def test_a_request_that_waits_for_a_leader_goes_on_as_soon_as_there_is_one(tmp_path, virtual_clock):
