@@ -1,0 +1,23 @@
+"""Confines the faults that damage or roll back files to one node per run, as the fault model does."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
+
+if TYPE_CHECKING:
+    from harness.simulation.cluster.faults import Injection
+    from harness.simulation.cluster.machines import SimulatedCluster
+
+_damaged: WeakKeyDictionary[SimulatedCluster, int] = WeakKeyDictionary()
+
+
+def aim_at_damaged_node(it: Injection) -> None:
+    """Redirect a fault to the run's damaged node. The target of the first such fault becomes that node."""
+    node_id = _damaged.setdefault(it.cluster, it.target.node_id)
+    it.target = it.cluster.machines[node_id]
+
+
+def damaged_node(cluster: SimulatedCluster) -> int:
+    """Return the id of the node whose files may be damaged in this run, or 0."""
+    return _damaged.get(cluster, 0)
