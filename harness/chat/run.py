@@ -37,7 +37,7 @@ from harness.run.recorded_calls import PINNED_WRITERS
 from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow, success_row
-from impl.chat.node.auth_bootstrap import CLAIM_FILE
+from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
 from impl.chat.store.logical_state import UnusableEntry
 from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
 from impl.client.client import Client
@@ -215,6 +215,8 @@ class ChatRun(Run[Cluster]):
         self.recording = Recording(self.folder.path, self.recorder)
         async with self._recorded_service(cluster, self.recording) as service:
             await users.set_up(service, params, lambda: _claims_of(cluster))
+            if self.params.secured:  # as ``telegraft auth new-claim`` does
+                (cluster.nodes[min(cluster.serving)].data_dir / CLAIM_REQUEST_FILE).touch()
             await users.add_scenarios()
             self._setup_file.unlink()
             users.workload.pinned_writers = PINNED_WRITERS if params.faults else 0
@@ -303,6 +305,6 @@ class ChatRun(Run[Cluster]):
 
 
 def _claims_of(cluster: Cluster) -> list[str]:
-    """Return the secrets for claiming the first administrator. Each node that led the new cluster has written one."""
+    """Return the secrets for claiming the first administrator. That of a deposed leader may be invalid."""
     files = (node.data_dir / CLAIM_FILE for node in cluster.nodes.values())
     return [file.read_text().strip() for file in files if file.exists()]

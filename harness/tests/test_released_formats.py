@@ -47,7 +47,7 @@ from impl.chat.commands import (
 from impl.chat.node.node import ChatNode
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import FORMAT_3_VERSION, FORMAT_4_VERSION, Origin, open_read_only
-from impl.chat.store.migration import FORMAT_3_SCHEMA, FORMAT_5_SCHEMA
+from impl.chat.store.migration import FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, FORMAT_6_SCHEMA
 from impl.chat.store.tests.test_database import copy_of
 from impl.cli.app import build
 from impl.cli.restore import restore
@@ -175,7 +175,7 @@ def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, versi
         listed = machine.database.conn.execute("SELECT chat_id FROM open_chats").fetchall()
         assert listed == machine.database.conn.execute(is_open).fetchall() != []
         assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (version,)
-    assert [event.get("creating") for event in events] == [*FORMAT_5_SCHEMA, None]
+    assert [event.get("creating") for event in events] == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None]
 
 
 @pytest.mark.long
@@ -212,7 +212,13 @@ def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_p
         assert migrated.database.conn.execute("PRAGMA temp_store_directory").fetchall() == [(str(path.parent),)]
         wanted = contents(migrated)
         assert contents(ChatStateMachine.open(path, origin)) == wanted
-    steps = [*([*FORMAT_3_SCHEMA, None] if released.name < "format_3" else ()), *FORMAT_5_SCHEMA, None]
+    steps = [
+        *([*FORMAT_3_SCHEMA, None] if released.name < "format_3" else ()),
+        *FORMAT_5_SCHEMA,
+        None,
+        *FORMAT_6_SCHEMA,
+        None,
+    ]
     assert [event.get("creating") for event in events] == steps
     assert len(copies) > 2 * sum(map(bool, steps))
     for copy in copies:

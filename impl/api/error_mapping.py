@@ -34,8 +34,8 @@ REJECTIONS: Mapping[str, str] = {
     "password-changed": "The password was changed concurrently: log in again.",
     "no-password": "The user has no password, or does not exist.",
     "not-an-administrator": "Only an administrator may do this.",
-    "wrong-claim": "The claim secret is wrong or has already been used. The log of the node that bootstrapped the "
-    "cluster gives its location.",
+    "wrong-claim": "The claim secret is wrong or has already been used. On a node's machine, `telegraft auth "
+    "new-claim DATA_DIR` creates another.",
     "wrong-reset-code": "The username or the reset code is wrong, or the code has expired or was already used. If you "
     "used it, log in with the new password; otherwise ask an administrator for a new code.",
     "registration-closed": "Registration is closed. Ask an administrator to create your account.",

@@ -5,6 +5,13 @@ from __future__ import annotations
 import hashlib
 from base64 import urlsafe_b64encode
 from random import Random
+from typing import Final
+
+CLAIM_FILE: Final = "first-administrator"
+"""The file in a data directory that holds the node's claim secret (``impl.chat.node.claims``)."""
+
+CLAIM_REQUEST_FILE: Final = "claim-request"
+"""An empty file in a data directory, with which an operator asks the node for a new claim secret."""
 
 
 def new_secret(entropy: Random) -> str:

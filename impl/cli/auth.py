@@ -5,7 +5,9 @@ Commands authenticate with the token in the environment variable ``TELEGRAFT_TOK
 
 from __future__ import annotations
 
+import shlex
 import sys
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -13,11 +15,15 @@ import typer
 
 from impl.cli.options import TOKEN_VARIABLE, ClusterOption, PlainGroup, operate, token
 from impl.http.header_formats import USER_HEADER
+from impl.runtime.output import EXIT_FAILED, print_error
+from impl.runtime.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
     from impl.client.operator import NodeApi
 
 app = typer.Typer(cls=PlainGroup, help="Manage accounts, sessions and administrators.", no_args_is_help=True)
+
+CLAIM_POLL_S = 0.1
 
 Username = Annotated[str, typer.Argument(metavar="USERNAME")]
 
@@ -220,18 +226,66 @@ def demote(username: Username, cluster: ClusterOption = None) -> None:
 
 @app.command()
 def claim(
-    file: Annotated[
-        Path, typer.Argument(help="The claim file named in the log of the node that bootstrapped the cluster.")
-    ],
+    file: Annotated[Path, typer.Argument(help="The file first-administrator in a node's data directory.")],
     cluster: ClusterOption = None,
 ) -> None:
-    """Become the first administrator of a new cluster, as the user of TELEGRAFT_TOKEN."""
+    """Become an administrator with a node's claim secret, as the user of TELEGRAFT_TOKEN."""
     try:
-        secret = file.read_text(encoding="utf-8").strip()
+        secret = file.read_text(encoding="utf-8-sig").strip()
     except (OSError, UnicodeDecodeError) as error:
         raise typer.BadParameter(f"{file} cannot be read: {error}") from error
     operate(cluster, lambda api: api.request("POST", "/v1/administrators", {"claim": secret}))
-    _confirm("you are the cluster's first administrator")
+    _confirm("you are an administrator")
+
+
+@app.command("new-claim")
+def new_claim(
+    data_dir: Annotated[Path, typer.Argument(metavar="DATA_DIR", help="The data directory of a running member.")],
+    timeout_s: Annotated[
+        int, typer.Option("--timeout", metavar="SECONDS", min=1, help="How long to wait for the node.")
+    ] = 30,
+) -> None:
+    """Have a node on this machine create a claim secret, if no administrator can log in. Needs no token.
+
+    Prints the path of the secret's file. All earlier claim secrets stop working.
+    """
+    from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
+    from impl.storage.identity import IDENTITY_FILE
+
+    try:
+        if not (data_dir / IDENTITY_FILE).exists():
+            raise typer.BadParameter(f"{data_dir} is not the data directory of a node")
+        with sigterm_as_interrupt():
+            is_answered = _ask_node(data_dir / CLAIM_REQUEST_FILE, timeout_s)
+    except OSError as error:
+        raise typer.BadParameter(f"{data_dir} cannot be written: {error.strerror}") from error
+    if not is_answered:
+        problem = (
+            f"the node created no claim secret within {timeout_s} s. It must be running and ready, and all members "
+            "must run this release: see `telegraft cluster health`. If the cluster does not require login, use "
+            "`telegraft auth require USERNAME` instead"
+        )
+        raise typer.Exit(print_error(problem, EXIT_FAILED))
+
+    file = str(data_dir / CLAIM_FILE)
+    print(file)
+    _confirm(
+        f"the secret in this file works once: log in and run `telegraft auth claim {shlex.quote(file)}`, or enter it "
+        "as an administrator's reset code in `telegraft auth redeem USERNAME`"
+    )
+
+
+def _ask_node(request: Path, timeout_s: float) -> bool:
+    """Create an empty file, and return whether the node removes it in time. Otherwise withdraw it."""
+    deadline_s = time.monotonic() + timeout_s
+    request.unlink(missing_ok=True)
+    request.touch(exist_ok=False)  # follows no link, which matters for root
+    try:
+        while request.exists() and time.monotonic() < deadline_s:
+            time.sleep(CLAIM_POLL_S)
+        return not request.exists()
+    finally:
+        request.unlink(missing_ok=True)
 
 
 def _confirm(outcome: str) -> None:

@@ -186,6 +186,7 @@ class LogicalState(NamedTuple):
     profiles: tuple[user_views.Profile, ...]
     mutes: frozenset[tuple[int, int]]
     reset_codes: frozenset[account_types.ResetCode]
+    offered_claims: frozenset[str]
 
 
 def specified_state(service: account_types.State) -> LogicalState:
@@ -212,6 +213,7 @@ def specified_state(service: account_types.State) -> LogicalState:
         tuple(sorted(service.personal.profiles)),
         service.personal.mutes,
         frozenset(service.reset_codes),
+        service.offered_claims,
     )
 
 
@@ -293,6 +295,7 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         tuple(user_views.Profile(*row) for row in profiles),
         frozenset(connection.execute("SELECT user_id, chat_id FROM mutes")),
         frozenset(account_types.ResetCode(*row) for row in connection.execute("SELECT * FROM reset_codes")),
+        frozenset(claim for (claim,) in connection.execute("SELECT claim FROM offered_claims")),
     )
 
 

@@ -12,8 +12,9 @@ REQUEST_TYPES: Final[dict[str, Any]] = {kind.__name__: kind for kind in get_args
 
 
 def required_names(*, is_secured: bool) -> list[str]:
-    """Return what a run must check. Only a cluster that requires login from its start proposes ``AskForSessions``."""
-    return [name for name, kind in REQUEST_TYPES.items() if is_secured or kind is not account_types.AskForSessions]
+    """Return what a run must check. Only a cluster that requires login from its start has claims."""
+    about_claims = (account_types.AskForSessions, account_types.OfferClaim)
+    return [name for name, kind in REQUEST_TYPES.items() if is_secured or kind not in about_claims]
 
 
 class Coverage:

@@ -290,6 +290,8 @@ class OrderCheck:
         command = write.command
         if isinstance(command, account.AskForSessions):
             return not self._log.states[write.log_index - 1].chat.last_id
+        if isinstance(command, account.OfferClaim):  # an operator's request is a file, which is not recorded
+            return self._log.states[write.log_index - 1].needs_sessions
         if not isinstance(command, account.UseSession):
             return False
         if command.session_id == NEVER_AN_ID:  # it only advances log time

@@ -19,18 +19,16 @@ from harness.recorder import Recorder
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
-from harness.run.recorded_calls import SetUpFailed
 from harness.simulation.checks.attempts import CheckedClient
 from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.checks.subscriptions import SubscriptionChecks
+from harness.simulation.cluster.claims import first_claim, recover_administrator, request_claim
 from harness.simulation.cluster.http_transport import new_transport
-from harness.simulation.cluster.machines import DATA_DIR, START_MS, NodeProcess, SimulatedCluster, client_host
+from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
 from harness.simulation.cluster.probes import send_probes
 from harness.simulation.runtime.scheduler import Process, wait_out
-from impl.chat.node.auth_bootstrap import CLAIM_FILE
-from impl.chat.secrets import digest_of
 from impl.client.credentials import Credentials, user_header
 from linearizability.formats import jsonl
 from linearizability.history import Operation
@@ -156,19 +154,11 @@ class ChatClients(Clients):
         """Leave what follows out of the history's check. Each HTTP attempt is still checked against the log."""
         self._history_bytes = self._history_bytes or self.history.tell()
 
-    async def _claim(self) -> str:
-        """Wait for the bootstrap of a cluster that has proxies, and return the secret from its first leader's disk."""
-        await wait_out(lambda: not self._log.states[-1].claim, HEALTHY_TIMEOUTS_S[1])
-        disks = [one.disk for one in self._cluster.machines.values() if CLAIM_FILE in one.disk.list_directory(DATA_DIR)]
-        secrets = [disk.read_file(DATA_DIR / CLAIM_FILE).decode().strip() for disk in disks]
-        if claim := next((secret for secret in secrets if digest_of(secret) == self._log.states[-1].claim), ""):
-            return claim
-        raise SetUpFailed("no node has stored the secret for claiming the first administrator")
-
     async def set_up(self) -> None:
         """Create the users and chats, and start the subscribers."""
         await self._wait_for_leader()
-        claims = [await self._claim()] if self._plan.options.get("proxies") else []
+        initial = [self._cluster.machines[node_id] for node_id in self._cluster.initial_members]
+        claims = [await first_claim(initial, self._log, self._journal)] if self._plan.options.get("proxies") else []
         await self.users.set_up(self.service, claims=lambda: claims)
         self.users.workload.mix = self._plan.mix or self.users.workload.mix
         if self._plan.visits:
@@ -176,6 +166,8 @@ class ChatClients(Clients):
         self.workload = self.users.workload
         self._follow_nodes()
         self.users.subscribe(self._cluster.nursery, self._plan.subscribers, self._subscriptions.observe)
+        if self._plan.auth == "required":
+            request_claim(initial[0])  # the node answers while the faults last
 
     async def run(self) -> None:
         """Make requests until ``stop`` is called."""
@@ -209,6 +201,9 @@ class ChatClients(Clients):
             self._journal.fail("calm-request-failed", self.users.visitors.not_done)
         await self._subscriptions.check_recovery(self.users)
         await send_probes(self._plan, self.service, self._log.states[-1], self._journal)
+        if self._plan.auth == "required" and not missing:
+            members = [self._cluster.machines[node_id] for node_id in self.service.urls]
+            await recover_administrator(members, self.service.client(0), self._log, self._journal)
 
     def _report_violations(self) -> None:
         for name, violation in self.users.violations().items():

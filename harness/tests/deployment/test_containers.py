@@ -84,7 +84,7 @@ class Cluster:
     def claim(self):
         """Wait for the cluster, become its administrator, and send a first message."""
         self.until_ready(*self.nodes)
-        (first,) = self.until(lambda: [one for one in self.nodes if "auth claim" in self.engine.log(one)])
+        first, *_ = self.until(lambda: [one for one in self.nodes if "auth claim" in self.engine.log(one)])
         self.telegraft(first, "auth register ann", PASSWORD)
         self.token = self.telegraft(first, "auth log-in ann", PASSWORD).strip()
         self.telegraft(first, f"auth claim {DATA}/data/first-administrator")

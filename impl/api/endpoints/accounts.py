@@ -30,8 +30,10 @@ class AccountEndpoints(EndpointGroup):
     async def create_user(self, address: ClientAddress, txn_id: HeaderTxnId, body: schemas.NewUser) -> schemas.User:
         """Create a user."""
         command: commands.CreateUser | commands.Register = commands.CreateUser(txn_id, body.username)
-        if body.password is not None:
+        # With neither a password nor a session, this succeeds only in a cluster that trusts every caller.
+        if body.password is not None or session_id_of(self._service):
             self._context.address_logins.count(address)
+        if body.password is not None:
             reject_weak_password(body.password, "password", body.username)
             hashed = await self._context.passwords.hashed(body.password)
             command = commands.Register(txn_id, body.username, hashed)
@@ -118,7 +120,7 @@ class AccountEndpoints(EndpointGroup):
 
     async def _reauthenticate(self, actor: int, password: str) -> tuple[str, str]:
         """Verify the caller's password and return the username and hash (empty if none is set). Raises ``Problem``."""
-        self._context.account_logins.count(str(actor))
+        self._context.account_logins.count(actor)  # as a string, the id could be another account's name
         reply = await self._execute(commands.LookUpUsers(actor, (actor,)), commands.Users)
         if not reply.items:
             raise problems.no_such_user(str(actor))
@@ -169,9 +171,12 @@ class AccountEndpoints(EndpointGroup):
         """Delete a chat and its messages. Owner and administrators only."""
         return await self._done(commands.DeleteChat(actor, chat))
 
-    @Operation("PUT", "/v1/users/{user}/password", problems=(problems.NOT_AN_ADMINISTRATOR,))
-    async def reset_password(self, actor: Caller, user_id: UserId, body: schemas.AnotherPassword) -> schemas.Done:
+    @Operation("PUT", "/v1/users/{user}/password", problems=(problems.NOT_AN_ADMINISTRATOR, problems.TOO_MANY_ATTEMPTS))
+    async def reset_password(
+        self, actor: Caller, address: ClientAddress, user_id: UserId, body: schemas.AnotherPassword
+    ) -> schemas.Done:
         """Reset a user's password. Administrators only."""
+        self._context.address_logins.count(address)  # the hash is computed before the caller is authorized
         reject_weak_password(body.new, "new")
         hashed = await self._context.passwords.hashed(body.new)
         return await self._done(commands.ResetPassword(actor, user_id, hashed))
@@ -232,8 +237,8 @@ class AccountEndpoints(EndpointGroup):
 
     @Operation("POST", "/v1/administrators", problems=(problems.WRONG_CLAIM, problems.TOO_MANY_ATTEMPTS))
     async def claim_administration(self, actor: Caller, body: schemas.Claim) -> schemas.Done:
-        """Become the first administrator of a new cluster."""
-        self._context.account_logins.count(str(actor))
+        """Become an administrator with a claim secret from a node's disk."""
+        self._context.account_logins.count(actor)
         return await self._done(commands.ClaimAdministration(actor, digest_of(body.claim)))
 
 

@@ -390,6 +390,8 @@ async def test_only_a_known_proxy_may_name_the_client(service, ann, autojump_clo
     ("method", "path", "body", "limit"),
     [
         ("POST", "/v1/users", ANN, limits.LOGIN_LIMIT_PER_ADDRESS),
+        ("POST", "/v1/users", b'{"username":"user%d"}', limits.LOGIN_LIMIT_PER_ADDRESS),
+        ("PUT", "/v1/users/1/password", b'{"new":"battery staple"}', limits.LOGIN_LIMIT_PER_ADDRESS),
         ("POST", "/v1/sessions", b'{"username":"%d","password":"x"}', limits.LOGIN_LIMIT_PER_ADDRESS),
         ("PUT", "/v1/users/me/password", b'{"old":"wrong","new":"battery staple"}', limits.LOGIN_LIMIT_PER_ACCOUNT),
         ("PUT", "/v1/users/me/closed", b'{"password":"wrong"}', limits.LOGIN_LIMIT_PER_ACCOUNT),
@@ -403,6 +405,17 @@ async def test_no_secret_can_be_guessed_at_will(app, ann, method, path, body, li
         each = body.replace(b"%d", b"%d" % number)
         assert (await ask(app, token, method, path, each)).status not in (200, 429)
     assert (await ask(app, token, method, path, body.replace(b"%d", b"x"))).status == 429
+
+
+async def test_login_under_a_name_that_equals_a_user_id_does_not_refill_that_users_attempts(app, ann, autojump_clock):
+    token = await log_in(app)
+    namesake = ANN.replace(b"ann", ann.encode())
+    await ask(app, "", "POST", "/v1/users", namesake)
+    guess = "PUT", "/v1/users/me/closed", b'{"password":"wrong"}'
+    for _ in range(limits.LOGIN_LIMIT_PER_ACCOUNT[0]):
+        await log_in(app, namesake)
+        assert (await ask(app, token, *guess)).status == 401
+    assert (await ask(app, token, *guess)).status == 429
 
 
 async def test_a_password_is_checked_for_names_that_nobody_has(app, ann, monkeypatch):

@@ -2,8 +2,7 @@
 
 A cluster that serves clients only on loopback is a *development cluster*: it trusts the user id in a request until it
 has an administrator. On any other address, or behind a known proxy, the first leader commits ``AskForSessions`` before
-any other write. The secret for claiming the first administrator is in an owner-only file in that leader's data
-directory. The node logs its path at bootstrap and at each start until it is claimed.
+any other write. Its first administrator needs a secret from a node's disk (``impl.chat.node.claims``).
 
 *Exposed development clusters.* Without an administrator, any user may reset passwords and copy the state. A node that
 becomes reachable therefore serves no users, even with a token, until logins are required. Proxied requests are rejected
@@ -18,8 +17,6 @@ unknown entries. A new cluster with such members remains a development cluster u
 from __future__ import annotations
 
 import math
-import shlex
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -28,24 +25,20 @@ import trio
 
 from impl.chat.commands import AskForSessions, SetAdministrator, UnknownSchema, Write, WriteInSession, decode_command
 from impl.chat.commands.batch_entry import BatchEntry
-from impl.chat.secrets import digest_of, new_secret
-from impl.node.environment import Environment
+from impl.chat.node.claims import Claims
+from impl.chat.secrets import digest_of
 from impl.node.node import Node
 from impl.node.reads import ANY_INDEX
 from impl.node.service import EARLIER_RELEASE, NotDone, OutcomeUnknown
 from impl.raft.messages import Entry
 from impl.runtime.config import is_reachable
-from impl.storage.checksummed_file import replace_file
-from impl.storage.errors import disk_operation
+from impl.storage.disk import Disk
 from impl.storage.identity import note_accounts
 from impl.storage.snapshots import SnapshotStore
 from impl.transport.framing import Hello
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
-
-CLAIM_FILE: Final = "first-administrator"
-TEMP_SUFFIX: Final = ".new"
 
 BOOTSTRAP_TIMEOUT_S: Final = 5.0
 POLL_S: Final = 0.1
@@ -80,11 +73,11 @@ class AuthBootstrap:
     """Makes login mandatory in a new cluster that other hosts can reach, and refuses users if such a cluster does not
     require login."""
 
-    def __init__(self, node: Node[AnyMachine], environment: Environment, snapshots: SnapshotStore) -> None:
+    def __init__(self, node: Node[AnyMachine], disk: Disk, snapshots: SnapshotStore, claims: Claims) -> None:
         self._node = node
         self._machine = node.machine
-        self._file = node.config.data_dir / CLAIM_FILE
-        self._disk, self._entropy = environment.disk, environment.entropy
+        self._disk = disk
+        self._claims = claims
         self._snapshots = snapshots
         self.is_reachable: Final = is_reachable(node.config)
         self._may_be_new = self.is_reachable
@@ -152,49 +145,29 @@ class AuthBootstrap:
         return self._may_be_new
 
     async def run(self) -> None:
-        """Background task: make login mandatory if this node leads a new cluster, then log whether it is required."""
+        """Background task: make login mandatory if this node leads a new cluster, log whether it is required, and then
+        keep the node's claim secret."""
         core, recovered_index = self._node.driver.core, self._node.driver.core.log.last_index
         while self._is_new or not self._has_applied(recovered_index):  # a crash rolls the database back
             if self._is_new and core.role == "leader" and self._has_applied(core.log.last_index):
                 await self._require_login()
             await trio.sleep(POLL_S)
         self.confirms_trust = self.is_reachable
-        machine = self._machine
-        if machine.claim and digest_of(await self._node.run_blocking(self._read_secret)) == machine.claim:
-            log.warning(
-                "login is required; create the first administrator",
-                do=f"telegraft auth register NAME; export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
-                f"telegraft auth claim {shlex.quote(str(self._file))}",
-            )
         if self.refuses_users():
             log.error(EXPOSED_PROBLEM, do=EXPOSED_REMEDY)
-        elif not machine.needs_sessions:
+        elif not self._machine.needs_sessions:
             log.info("login is not required: user ids in requests are trusted", do="telegraft auth require USERNAME")
+        await self._claims.run()
 
     def _has_applied(self, index: int) -> bool:
         """Return whether the log is applied up to this index, or to its end if it has been truncated."""
         return self._node.applier.applied_index >= min(index, self._node.driver.core.log.last_index)
 
     async def _require_login(self) -> None:
-        secret = await self._node.run_blocking(self._ensure_secret)
+        secret = await self._node.run_blocking(self._claims.bootstrap_secret)
         try:
             await self._node.execute(AskForSessions(digest_of(secret)), trio.current_time() + BOOTSTRAP_TIMEOUT_S)
         except NotDone as refused:
             self._may_be_new = refused.reason != EARLIER_RELEASE
         except OutcomeUnknown:
             pass  # the next attempt has the same secret, so it changes nothing if this one succeeds
-
-    def _ensure_secret(self) -> str:
-        """Return the secret for claiming the first administrator, creating its file if needed. An existing secret is
-        reused, because an earlier proposal with it may still commit. Raises ``StorageError``."""
-        secret = self._read_secret()
-        if not secret:
-            secret = new_secret(self._entropy)
-            replace_file(self._disk, self._file, self._file.with_suffix(TEMP_SUFFIX), secret.encode() + b"\n")
-        return secret
-
-    def _read_secret(self) -> str:
-        """Return the first-administrator secret from its file, or "" if there is none. Raises ``StorageError``."""
-        with disk_operation("read", self._file), suppress(FileNotFoundError):
-            return self._disk.read_file(self._file).decode().strip()
-        return ""

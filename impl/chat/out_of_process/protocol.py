@@ -27,7 +27,7 @@ from impl.chat.store.logical_state import UnusableEntry
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 
-VERSION: Final = 3
+VERSION: Final = 4
 """Version of the frames and of the state machine's semantics. Both sides must match."""
 
 CREDIT_BYTES: Final = 64 * 1024
@@ -124,6 +124,7 @@ class Status(msgspec.Struct, array_like=True, tag=1):
     uncommitted: int
     needs_sessions: bool
     claim: str
+    offered_claims: frozenset[str] = frozenset()
 
 
 class Opened(msgspec.Struct, array_like=True, tag=2):

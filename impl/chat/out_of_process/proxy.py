@@ -145,6 +145,7 @@ class StateMachineProxy(BaseStateMachine):
         self.uncommitted = 0
         self.needs_sessions = False
         self.claim = ""
+        self.offered_claims: frozenset[str] = frozenset()
         self._committed_index: int | None = None  # None until the database is first opened
         self._entries: list[Entry] = []  # entries since the last commit
         self._applied = 0  # how many of them the current process has applied
@@ -215,6 +216,7 @@ class StateMachineProxy(BaseStateMachine):
         if status.statistics.applied_index >= self.applied_index:
             self.progress, self.uncommitted = status.statistics, status.uncommitted
             self.needs_sessions, self.claim = status.needs_sessions, status.claim
+            self.offered_claims = status.offered_claims
 
     def abort(self) -> None:
         """Begin shutdown: wait at most ``SHUTDOWN_TIMEOUT_S`` for the process, and do not reconnect. Thread-safe."""

@@ -44,6 +44,7 @@ SESSIONLESS: Final = frozenset(
         commands.RedeemResetCode,
         commands.UseSession,
         commands.AskForSessions,
+        commands.OfferClaim,
         commands.FindAccount,
         commands.FindSession,
         commands.FindRegistration,
@@ -142,9 +143,11 @@ def may_administer(state: State, user_id: int) -> bool:
 
 
 def load_auth_mode(state: State) -> None:
-    """Load into ``state`` whether login is required, and the digest of the secret for becoming first administrator."""
+    """Load into ``state`` whether login is required, and the digests of the claim secrets."""
     state.claim = next((claim for (claim,) in state.database.conn.execute("SELECT claim FROM claims")), "")
-    state.needs_sessions = bool(state.claim or load_administrators(state))
+    offered = state.database.conn.execute("SELECT claim FROM offered_claims")
+    state.offered_claims = frozenset(claim for (claim,) in offered)
+    state.needs_sessions = bool(state.claim or state.offered_claims or load_administrators(state))
 
 
 def password_hash(state: State, user_id: int) -> str:
@@ -253,18 +256,28 @@ def issue_reset_code(state: State, progress: Progress, command: commands.IssueRe
         return Rejected("not-an-administrator", 0)
     if not user_exists(state, command.user_id):
         return Rejected("no-such-user", 0)
+    _save_reset_code(state, progress, command.user_id, command.secret)
+    return Done()
+
+
+def _save_reset_code(state: State, progress: Progress, user_id: int, secret: str) -> None:
     state.database.conn.execute(  # a retry neither extends the code nor revives it after its use
         """
         INSERT INTO reset_codes (user_id, secret, ends_ms) VALUES (:user, :secret, :ends_ms)
         ON CONFLICT DO UPDATE SET secret = :secret, ends_ms = :ends_ms WHERE secret != :secret
         """,
-        {"user": command.user_id, "secret": command.secret, "ends_ms": progress.time_ms + RESET_CODE_MS},
+        {"user": user_id, "secret": secret, "ends_ms": progress.time_ms + RESET_CODE_MS},
     )
     mark_format_2(state.database.conn)
-    return Done()
 
 
 def redeem_reset_code(state: State, progress: Progress, command: commands.RedeemResetCode, _session_id: int) -> Reply:
+    if command.secret in state.offered_claims:
+        account = find_account(state, commands.FindAccount(command.username))
+        if isinstance(account, commands.Account) and account.user_id in load_administrators(state):
+            _end_claims(state)
+            _save_reset_code(state, progress, account.user_id, command.secret)
+
     select = "SELECT user_id, ends_ms FROM users JOIN reset_codes USING (user_id) WHERE username = ? AND secret = ?"
     user_id, ends_ms = state.database.conn.execute(select, (command.username, command.secret)).fetchone() or (0, 0)
     if user_id and password_hash(state, user_id) == command.password:  # a retry
@@ -344,15 +357,32 @@ def ask_for_sessions(state: State, progress: Progress, command: commands.AskForS
     return Done() if state.claim == command.claim else Rejected("wrong-claim", 0)
 
 
+def offer_claim(state: State, _progress: Progress, command: commands.OfferClaim, _session_id: int) -> Reply:
+    is_allowed = state.needs_sessions if command.is_requested else bool(state.claim)
+    if not command.claim or not is_allowed:
+        return Rejected("wrong-claim", 0)
+    if command.is_requested:
+        _end_claims(state)
+    state.database.conn.execute("INSERT OR IGNORE INTO offered_claims (claim) VALUES (?)", (command.claim,))
+    mark_format_2(state.database.conn)
+    state.offered_claims |= {command.claim}
+    return Done()
+
+
+def _end_claims(state: State) -> None:
+    state.database.conn.execute("DELETE FROM claims")
+    state.database.conn.execute("DELETE FROM offered_claims")
+    state.claim = ""
+    state.offered_claims = frozenset()
+
+
 def claim_administration(
     state: State, _progress: Progress, command: commands.ClaimAdministration, _session_id: int
 ) -> Reply:
-    if not command.claim or command.claim != state.claim:
+    if not command.claim or command.claim not in (state.claim, *state.offered_claims):
         return Rejected("wrong-claim", 0)
-    connection = state.database.conn
-    connection.execute("DELETE FROM claims")
-    state.claim = ""
-    connection.execute("INSERT INTO administrators (user_id) VALUES (?)", (command.actor,))
+    _end_claims(state)
+    state.database.conn.execute("INSERT OR IGNORE INTO administrators (user_id) VALUES (?)", (command.actor,))
     state.cache.administrators = None
     return Done()
 
@@ -409,6 +439,7 @@ HANDLERS: Final[Handlers] = {
     commands.SetAdministrator: set_administrator,
     commands.SetRegistration: set_registration,
     commands.AskForSessions: ask_for_sessions,
+    commands.OfferClaim: offer_claim,
     commands.ClaimAdministration: claim_administration,
     commands.FindAccount: find_account,
     commands.FindSession: find_session,

@@ -29,6 +29,8 @@ class State(Protocol):
     """Whether callers must log in; otherwise the user id in a request is trusted. Once set, it stays set."""
     claim: str
     """The digest of the secret that makes a user the first administrator; empty if there is none."""
+    offered_claims: frozenset[str]
+    """The digests of the other secrets that make a user an administrator."""
     step_limit: int
     """The limit on the work of the write that is being applied (``impl.chat.rules.steps``); 0 for none."""
     rules_version: int

@@ -106,6 +106,7 @@ FORMAT_2_TABLES: Final = (
     _table("invitations", 2, chat_id=int, user_id=int, invited_by=int),
     _table("mutes", 2, user_id=int, chat_id=int),
     _table("reset_codes", user_id=int, secret=str, ends_ms=int),
+    _table("offered_claims", claim=str),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""

@@ -1,4 +1,4 @@
-"""Adds the schemas of formats 3 and 5 to a database: their tables, and the indexes that spare commands a table scan.
+"""Adds the schemas of formats 3 to 6 to a database: their tables, and the indexes that spare commands a table scan.
 
 Each addition has its own transaction, so an interrupted migration continues at the next start. SQLite maintains the
 additions under a release that does not know them, so they do not prevent a downgrade.
@@ -125,7 +125,12 @@ FORMAT_5_SCHEMA: Final = {
     ),
 }
 
-ADDITIONS: Final = {3: FORMAT_3_SCHEMA, 5: FORMAT_5_SCHEMA}
+FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
+    # The digests of the nodes' claim secrets, besides that in ``claims``.
+    "offered_claims": ("CREATE TABLE offered_claims (claim TEXT NOT NULL PRIMARY KEY) STRICT, WITHOUT ROWID",),
+}
+
+ADDITIONS: Final = {3: FORMAT_3_SCHEMA, 5: FORMAT_5_SCHEMA, 6: FORMAT_6_SCHEMA}
 """The additions of each format."""
 
 log = structlog.get_logger()

@@ -73,7 +73,7 @@ MAGIC: Final = "telegraft chat state"
 
 SNAPSHOT_FORMAT: Final = 2
 
-LATEST_FORMAT: Final = 6
+LATEST_FORMAT: Final = 7
 """The newest snapshot format. A state is written in the earliest one that has all of its non-empty tables.
 
 Raise it when a table or a column is added. Format 1, which no release wrote, is refused because it measures log time
@@ -84,7 +84,8 @@ EARLIEST_FORMATS: Final = {
     "answers": SNAPSHOT_FORMAT,
     "implicit_guests": 4,
     "epochs": 5,
-    **dict.fromkeys(("bans", "invitations", "mutes", "reset_codes"), LATEST_FORMAT),
+    **dict.fromkeys(("bans", "invitations", "mutes", "reset_codes"), 6),
+    "offered_claims": LATEST_FORMAT,
 }
 """The earliest format that fits a state, by the state's last table; 3 for any other."""
 

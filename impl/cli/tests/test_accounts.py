@@ -147,7 +147,7 @@ def test_a_claim_is_confirmed_on_standard_error(auth, monkeypatch, tmp_path):
     )
     (tmp_path / "claim").write_text("secret")
     assert auth("claim", str(tmp_path / "claim")) == ""
-    assert auth.stderr == "you are the cluster's first administrator\n"
+    assert auth.stderr == "you are an administrator\n"
 
 
 @pytest.mark.parametrize("command", ["sessions", "log-out", "token bot"])
@@ -170,3 +170,13 @@ def test_a_reset_code_sets_a_password_once(auth, monkeypatch):
     assert auth("redeem", "bob", typed=f"{code}\r\n{NEW}") == ""
     assert "ask an administrator for a new code" in auth("redeem", "bob", typed=f"{code}\n{OLD}")
     assert auth("log-in", "bob", typed=NEW).startswith("tgs_")
+
+
+def test_request_for_a_claim_is_withdrawn_if_no_node_answers(tmp_path):
+    command = ["auth", "new-claim", str(tmp_path), "--timeout", "1"]
+    assert CliRunner().invoke(app, command).exit_code == 2  # not a data directory
+
+    (tmp_path / "identity").touch()
+    result = CliRunner().invoke(app, command)
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert [file.name for file in tmp_path.iterdir()] == ["identity"]

@@ -43,6 +43,7 @@ TYPICAL: Values = {
     "SetPassword.before": ["", PASSWORD],
     "secret": ["secret"],
     "claim": ["claim"],
+    "is_requested": [False, True],
     "label": ["laptop"],
     "may_write": [True],
     "only_chat": [0],

@@ -162,6 +162,7 @@ def caller_scenarios() -> Iterator[Scenario]:
     yield _try_neighboring_chats
     yield _try_direct_chats
     yield _try_unclaimed_cluster
+    yield _try_offered_claims
     for administrators in (1, 0, 2):
         yield partial(_try_sessions, administrators=administrators)
 
@@ -235,6 +236,29 @@ def _try_unclaimed_cluster(driver: Driver) -> None:
         driver.try_each(account_types.InSession(session, request) for request in all_requests(driver, values))
         for request in (account_types.MayOperate(ann), account_types.ClaimAdministration(ann, "claim")) * 2:
             driver.do(account_types.InSession(session, request))
+
+
+def _try_offered_claims(driver: Driver) -> None:
+    driver.do(account_types.AskForSessions("first"))
+    ann, bob = driver.register("ann", "bob")
+    sessions = {user: driver.log_in(user) for user in (ann, bob)}
+    secrets = ["first", "second", "third", "fourth", "fifth", ""]
+    kinds = [account_types.OfferClaim, account_types.ClaimAdministration, account_types.RedeemResetCode]
+
+    history: list[account_types.Command] = [
+        account_types.OfferClaim("second", is_requested=False),
+        account_types.OfferClaim("third", is_requested=True),
+        account_types.InSession(sessions[ann], account_types.ClaimAdministration(ann, "third")),
+        account_types.OfferClaim("fourth", is_requested=True),
+        account_types.OfferClaim("fifth", is_requested=True),
+        account_types.RedeemResetCode("ann", "fifth", "other hash"),
+    ]
+    for command in history:
+        driver.do(command)
+        for name, user in (("ann", ann), ("bob", bob), ("zoe", bob)):
+            values: Values = {"actor": [user], "username": [name], "claim": secrets, "secret": secrets}
+            requests = all_requests(driver, values, kinds)
+            driver.try_each(account_types.InSession(sessions[user], request) for request in requests)
 
 
 def _try_sessions(driver: Driver, administrators: int) -> None:

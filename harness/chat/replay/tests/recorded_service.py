@@ -19,7 +19,7 @@ from harness.simulation.runtime.scheduler import VirtualClock, run_deterministic
 from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeCluster
 from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import AskForSessions
+from impl.chat.commands import AskForSessions, OfferClaim
 from impl.chat.rules.accounts import USE_STEP_MS
 from impl.chat.secrets import digest_of
 from impl.client.client import Client
@@ -64,7 +64,8 @@ def record(folder, script, *, needs_login=False):
     async def main(recorder):
         run = RecordedService(folder, recorder)
         if needs_login:
-            await run.node.execute(AskForSessions(digest_of(CLAIM)), timeout_s=1)
+            await run.node.execute(AskForSessions(digest_of("on a lost disk")), timeout_s=1)
+            await run.node.execute(OfferClaim(digest_of(CLAIM), is_requested=False), timeout_s=1)
             await run.client.create_user(ADMINISTRATOR, password=PASSWORD)
             administrator = await run.client.log_in(ADMINISTRATOR, PASSWORD)
             await administrator.claim_administration(CLAIM)

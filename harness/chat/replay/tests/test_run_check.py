@@ -150,6 +150,7 @@ VIOLATIONS = {
     "unrequested-write: user": appended("CreateUser", txn_id="t", username="eve"),
     "unrequested-write: use of a session": appended("UseSession", session_id=5),
     "unrequested-write: bootstrap": appended("AskForSessions", claim="c"),
+    "unrequested-write: claim": appended("OfferClaim", claim="c", is_requested=True),
     "repeated-write": lambda log, _: log.append(log[MUTE_ENTRY]),
     "repeated-write: unanswered": unanswered_write_applied_twice,
     "invalid-request": lambda _, requests: requests[READ_AFTER].update(headers={"Authorization": "Bearer made-up"}),

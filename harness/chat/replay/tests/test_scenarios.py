@@ -27,7 +27,7 @@ def test_run_without_logins_checks_all_but_the_bootstrap(tmp_path):
     coverage = checked(tmp_path).coverage
     assert all(row.ok for row in coverage_rows(coverage, is_secured=False))
     unmet = [row.advice for row in coverage_rows(coverage, is_secured=True) if not row.ok]
-    assert unmet == ["not checked: AskForSessions"]
+    assert unmet == ["not checked: AskForSessions, OfferClaim"]
 
 
 def test_evicted_states_are_replayed_with_the_same_result(tmp_path, monkeypatch):

@@ -20,8 +20,7 @@ from impl.chat.commands import (
     WriteInSession,
 )
 from impl.chat.node import auth_bootstrap
-from impl.chat.node.auth_bootstrap import CLAIM_FILE
-from impl.chat.secrets import digest_of
+from impl.chat.secrets import CLAIM_FILE, digest_of
 from impl.node.node import Node
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
@@ -65,7 +64,7 @@ async def test_the_secret_in_the_file_counts_however_often_it_takes_to_bootstrap
                 for node_id in set(cluster.nodes) - {leader.config.node_id}:
                     cluster.machines[node_id].disk_delay_s = delay_s
                 await trio.sleep(1)
-        assert [str(leader.config.data_dir / CLAIM_FILE) in line["do"] for line in logs if "do" in line] == [True]
+        assert [CLAIM_FILE in line["do"] for line in logs if "do" in line] == [True] * 3
         ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
         session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
         claim = (
@@ -103,7 +102,10 @@ async def test_the_first_leader_logs_the_secrets_path_at_each_start_until_it_is_
 
 async def test_a_node_whose_database_is_behind_its_log_creates_no_secret(tmp_path, virtual_clock):
     async with Reachable(tmp_path, 1, seed=1).running() as cluster:
-        await ask(await cluster.leader(), Register("t", "ann", "hash"))
+        leader = await cluster.leader()
+        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
+        session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
+        await ask(leader, WriteInSession(session, ClaimAdministration(ann, leader.raft.machine.claim)))
         machine, file = cluster.machines[1], cluster.config(1).data_dir / CLAIM_FILE
         await cluster.stop(1)
         machine.disk.remove(file)

@@ -168,7 +168,7 @@ def test_a_newer_database_is_refused(tmp_path: Path) -> None:
     connection.execute(f"PRAGMA user_version = {LATEST_VERSION + 1}")
     connection.close()
     before = path.read_bytes()
-    with pytest.raises(StateUnusable, match="database version 8, but this release supports versions up to 7: run"):
+    with pytest.raises(StateUnusable, match="database version 9, but this release supports versions up to 8: run"):
         ChatStateMachine.open(path)
     assert path.read_bytes() == before
 

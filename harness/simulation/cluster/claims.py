@@ -1,0 +1,60 @@
+"""Acts as an operator who has access to the nodes' disks, but cannot log in as an administrator."""
+
+from __future__ import annotations
+
+from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD
+from harness.simulation.checks.committed_log import CommittedLog
+from harness.simulation.cluster.machines import DATA_DIR, Machine
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.runtime.scheduler import wait_out
+from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
+from impl.client.client import Client
+
+TIMEOUT_S = 10.0
+
+LOST_ADMINISTRATION = "lost-administration"
+
+
+def _has_file(machine: Machine, name: str) -> bool:
+    return name in machine.disk.list_directory(DATA_DIR)
+
+
+def _secret_on(machine: Machine) -> str:
+    return machine.disk.read_file(DATA_DIR / CLAIM_FILE).decode().strip() if _has_file(machine, CLAIM_FILE) else ""
+
+
+async def first_claim(machines: list[Machine], log: CommittedLog, journal: Journal) -> str:
+    """Return a secret for claiming a new cluster. If it has other nodes, the first leader's disk counts as lost."""
+
+    def without_secret() -> list[int]:
+        return [one.node_id for one in machines if digest_of(_secret_on(one)) not in log.states[-1].claims]
+
+    if node_ids := await wait_out(without_secret, TIMEOUT_S):
+        journal.fail(LOST_ADMINISTRATION, f"the cluster is unclaimed, but the nodes {node_ids} have no claim secret")
+    return min(map(_secret_on, machines), key=lambda secret: digest_of(secret) == log.states[-1].claim)
+
+
+def request_claim(machine: Machine) -> None:
+    """Ask a node for a new claim secret, as ``telegraft auth new-claim`` does."""
+    machine.disk.open_file(DATA_DIR / CLAIM_REQUEST_FILE, create=True).close()
+
+
+async def recover_administrator(members: list[Machine], client: Client, log: CommittedLog, journal: Journal) -> None:
+    """On a healthy cluster, check that a new claim secret resets an administrator's password."""
+
+    def with_request() -> list[int]:
+        return [one.node_id for one in members if _has_file(one, CLAIM_REQUEST_FILE)]
+
+    # An earlier request would revoke the new secret.
+    if not await wait_out(with_request, TIMEOUT_S):
+        request_claim(members[-1])
+    if node_ids := await wait_out(with_request, TIMEOUT_S):
+        journal.fail(LOST_ADMINISTRATION, f"the nodes {node_ids} ignore a request for a claim secret")
+        return
+
+    state = log.states[-1]
+    username = next(user.username for user in state.chat.users if user.user_id in state.administrators)
+    try:
+        await client.redeem_reset_code(username, _secret_on(members[-1]), PASSWORD)
+    except CLIENT_ERRORS as error:
+        journal.fail(LOST_ADMINISTRATION, f"a new claim secret does not reset the password of {username}: {error}")

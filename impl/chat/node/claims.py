@@ -1,0 +1,136 @@
+"""Keeps a node's claim secret, with which whoever can read its data directory becomes an administrator.
+
+Until a new cluster is claimed, every member has a secret of its own, so no single disk is needed. Afterward a node
+creates one only if ``CLAIM_REQUEST_FILE`` appears in its data directory. No HTTP request can cause that, and only the
+secret's digest leaves the node. ``spec.chat.accounts`` defines what a claim allows.
+
+A used secret may have become known, so it must never work again. A node therefore offers only secrets that it has just
+drawn, never one from its file, which a rolled-back disk could have brought back.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+import structlog
+import trio
+
+from impl.chat.commands import DECLARATIONS, Done, OfferClaim
+from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of, new_secret
+from impl.node.environment import Environment
+from impl.node.node import Node
+from impl.node.service import NotDone, OutcomeUnknown
+from impl.storage.checksummed_file import read_if_exists, replace_file
+from impl.storage.errors import DiskFull, disk_operation
+from impl.storage.segments import sync_directory
+
+if TYPE_CHECKING:
+    from impl.chat.out_of_process.proxy import AnyMachine
+
+POLL_S: Final = 1.0
+OFFER_TIMEOUT_S: Final = 5.0
+
+_SECRET: Final = re.compile(rb"[\w-]{43}")
+
+log = structlog.get_logger()
+
+
+class Claims:
+    """The claim secret of one node. Methods raise ``StorageError``."""
+
+    def __init__(self, node: Node[AnyMachine], environment: Environment, supports: Callable[[int], bool]) -> None:
+        """``supports`` returns whether every member knows a schema version."""
+        self._node = node
+        self._environment = environment
+        self._supports = supports
+        self._file = node.config.data_dir / CLAIM_FILE
+        self._request_file = node.config.data_dir / CLAIM_REQUEST_FILE
+        self._first_secret = ""  # kept across attempts, so that they add one claim
+        self._announced = ""
+
+    def bootstrap_secret(self) -> str:
+        """Return the secret for ``AskForSessions``, creating its file if needed. An existing secret is reused, because
+        an earlier proposal with it may still commit. Blocks."""
+        secret = self._read()
+        if not secret:
+            secret = new_secret(self._environment.entropy)
+            self._write(secret)
+        return secret
+
+    async def run(self) -> None:
+        """Background task: hold a secret while the cluster is unclaimed, and create one on request."""
+        machine = self._node.machine
+        while True:
+            if machine.needs_sessions and await self._environment.detached_thread(self._is_requested):
+                await self._answer_request()
+            elif machine.claim:
+                await self._hold_first_claim()
+            await trio.sleep(POLL_S)
+
+    async def _hold_first_claim(self) -> None:
+        machine = self._node.machine
+        secret = await self._node.run_blocking(self._read)
+        if digest_of(secret) not in (machine.claim, *machine.offered_claims):
+            self._first_secret = self._first_secret or new_secret(self._environment.entropy)
+            secret = self._first_secret
+            if not await self._offer(secret, is_requested=False):
+                return
+
+        if secret != self._announced:
+            self._announced = secret
+            log.warning(
+                "login is required; create the first administrator",
+                do="telegraft auth register NAME; export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
+                f"telegraft auth claim {shlex.quote(str(self._file))}",
+            )
+
+    async def _answer_request(self) -> None:
+        # Each attempt has its own secret, because one of unknown outcome may still commit after the claim was used.
+        if await self._offer(new_secret(self._environment.entropy), is_requested=True):
+            log.warning("created a claim secret at an operator's request", file=str(self._file))
+            await self._wait_for_space(self._remove_request)
+
+    async def _offer(self, secret: str, *, is_requested: bool) -> bool:
+        """Make one attempt to commit a claim. If it succeeds, store the secret and return True."""
+        if not self._supports(DECLARATIONS[OfferClaim].since):
+            return False
+        command = OfferClaim(digest_of(secret), is_requested)
+        try:
+            reply = await self._node.execute(command, trio.current_time() + OFFER_TIMEOUT_S)
+        except (NotDone, OutcomeUnknown):
+            return False
+        if not isinstance(reply, Done):
+            return False
+
+        await self._wait_for_space(lambda: self._write(secret))
+        return True
+
+    async def _wait_for_space(self, write: Callable[[], None]) -> None:
+        while True:
+            with suppress(DiskFull):
+                return await self._node.run_blocking(write)
+            await trio.sleep(POLL_S)
+
+    def _read(self) -> str:
+        """Return the secret in the file, or "" if it is missing or malformed."""
+        content = (read_if_exists(self._environment.disk, self._file) or b"").strip()
+        return content.decode() if _SECRET.fullmatch(content) else ""
+
+    def _write(self, secret: str) -> None:
+        replace_file(self._environment.disk, self._file, self._file.with_suffix(".new"), secret.encode() + b"\n")
+
+    def _is_requested(self) -> bool:
+        try:
+            self._environment.disk.file_size(self._request_file)
+        except OSError:
+            return False
+        return True
+
+    def _remove_request(self) -> None:
+        with disk_operation("remove", self._request_file), suppress(FileNotFoundError):
+            self._environment.disk.remove(self._request_file)
+        sync_directory(self._environment.disk, self._request_file.parent)

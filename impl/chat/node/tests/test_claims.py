@@ -1,0 +1,119 @@
+"""Access to a node's disk, and nothing else, appoints an administrator."""
+
+import pytest
+import trio
+
+from impl.chat.commands import (
+    ClaimAdministration,
+    Done,
+    LogIn,
+    MayOperate,
+    QueryInSession,
+    RedeemResetCode,
+    Register,
+    Rejected,
+    WriteInSession,
+)
+from impl.chat.node.claims import POLL_S
+from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from impl.storage.checksummed_file import replace_file
+
+WRONG_CLAIM = Rejected("wrong-claim", 0)
+WRONG_CODE = Rejected("wrong-reset-code", 0)
+
+
+class Secured(ScriptedCluster):
+    """A cluster that requires login. Node 3 never leads."""
+
+    def config(self, node_id):
+        changes = {"http": "10.0.0.1:8101", "priority": 0 if node_id == 3 else 2}
+        return super().config(node_id).model_copy(update=changes)
+
+    def put(self, node_id, name, content=b"\n"):
+        folder = self.config(node_id).data_dir
+        replace_file(self.machines[node_id].disk, folder / name, folder / "draft", content)
+
+    async def digest_on(self, node_id):
+        await self.leader()
+        await trio.sleep(2.5 * POLL_S)
+        content = self.machines[node_id].disk.read_file(self.config(node_id).data_dir / CLAIM_FILE)
+        return digest_of(content.decode().strip())
+
+    async def new_claim(self, node_id):
+        self.put(node_id, CLAIM_REQUEST_FILE)
+        return await self.digest_on(node_id)
+
+    async def ask(self, command):
+        return await ask(await self.leader(), command)
+
+    async def log_in(self, name):
+        user = (await self.ask(Register("t", name, "hash"))).user_id
+        return user, (await self.ask(LogIn(user, "hash", name, ""))).session_id
+
+    async def claim(self, name, digest):
+        user, session = await self.log_in(name)
+        return await self.ask(WriteInSession(session, ClaimAdministration(user, digest)))
+
+
+async def test_survivors_secret_claims_the_cluster_and_ends_all_others(tmp_path, virtual_clock):
+    async with Secured(tmp_path, 3, seed=1).running() as cluster:
+        digests = [await cluster.digest_on(node_id) for node_id in (1, 2, 3)]
+        await cluster.crash((await cluster.leader()).config.node_id)
+        assert await cluster.claim("ann", digests[2]) == Done()
+        assert [await cluster.claim("eve", digest) for digest in digests] == [WRONG_CLAIM] * 3
+
+
+@pytest.mark.parametrize("content", [b"\n", b"a", b"\xff" * 44, b"a" * 43])
+async def test_damaged_secret_is_replaced_and_never_offered(content, tmp_path, virtual_clock):
+    async with Secured(tmp_path, 1, seed=1).running() as cluster:
+        await cluster.digest_on(1)
+        cluster.put(1, CLAIM_FILE, content)
+        digest = await cluster.digest_on(1)
+        assert await cluster.claim("eve", digest_of(content.decode("latin-1").strip())) == WRONG_CLAIM
+        assert await cluster.claim("ann", digest) == Done()
+
+
+async def test_requested_claim_adds_an_administrator_and_revokes_earlier_secrets(tmp_path, virtual_clock):
+    async with Secured(tmp_path, 3, seed=1).running() as cluster:
+        used = await cluster.digest_on(3)
+        assert await cluster.claim("ann", used) == Done()
+        revoked = await cluster.new_claim(1)
+        digest = await cluster.new_claim(3)
+        assert [await cluster.claim("eve", old) for old in (used, revoked)] == [WRONG_CLAIM] * 2
+
+        assert await cluster.claim("bob", digest) == Done()
+        for name in ("ann", "bob"):
+            user, session = await cluster.log_in(name)
+            assert await cluster.ask(QueryInSession(session, MayOperate(user))) == Done()
+
+
+async def test_requested_claim_survives_a_restart_and_resets_one_administrators_password(tmp_path, virtual_clock):
+    async with Secured(tmp_path, 1, seed=1).running() as cluster:
+        await cluster.claim("ann", await cluster.digest_on(1))
+        await cluster.log_in("bob")
+        digest = await cluster.new_claim(1)
+        await cluster.stop(1)
+        await cluster.start(1)
+
+        assert await cluster.ask(RedeemResetCode("bob", digest, "new")) == WRONG_CODE
+        assert await cluster.ask(RedeemResetCode("ann", digest, "new")) == Done()
+        assert await cluster.ask(RedeemResetCode("ann", digest, "newer")) == WRONG_CODE
+        assert await cluster.claim("bob", digest) == WRONG_CLAIM
+
+
+async def test_secret_whose_offer_has_an_unknown_outcome_is_discarded(tmp_path, virtual_clock):
+    async with Secured(tmp_path, 3, seed=1).running() as cluster:
+        await cluster.claim("ann", await cluster.digest_on(3))
+        leader = (await cluster.leader()).raft
+        uncertain = set()
+
+        def lose_response(*_):
+            if leader.machine.offered_claims and not uncertain:
+                uncertain.update(leader.machine.offered_claims)
+                cluster.nodes[3].raft.on_loss(leader.config.node_id)
+
+        leader.on_applied.append(lose_response)
+        digest = await cluster.new_claim(3)
+        assert len(uncertain - {digest}) == 1
+        assert await cluster.claim("bob", digest) == Done()
