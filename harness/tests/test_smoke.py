@@ -268,7 +268,7 @@ def test_operating_a_cluster(shell):
 
 @pytest.mark.smoke("auth register", "auth log-in", "auth claim", "auth require", "auth demote", "auth password")
 @pytest.mark.smoke("auth close-registration", "auth open-registration", "auth close", "auth reset-code", "auth redeem")
-@pytest.mark.smoke("auth token", "auth sessions", "auth end", "auth log-out")
+@pytest.mark.smoke("auth token", "auth sessions", "auth end", "auth log-out", "auth new-claim")
 def test_accounts(shell):
     url = shell.environment["TELEGRAFT_URL"] = shell.configure("node", 1, proxies=["127.0.0.2"])
     shell.run("init --config node.toml")
@@ -277,6 +277,7 @@ def test_accounts(shell):
     shell.run("auth register ann", stdin=PASSWORD)
     shell.environment["TELEGRAFT_TOKEN"] = shell.run("auth log-in ann", stdin=PASSWORD).strip()
     shell.run("auth claim node/first-administrator")
+    shell.run(f"auth claim {shell.run('auth new-claim node').strip()}")
     shell.run("auth close-registration")
     shell.run("auth register bob", stdin=PASSWORD, exit_code=1)
     shell.run("auth open-registration")

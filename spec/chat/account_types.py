@@ -42,15 +42,21 @@ class State(NamedTuple):
     passwords: tuple[Password, ...] = ()
     sessions: tuple[Session, ...] = ()  # in the order of their ids
     administrators: frozenset[int] = frozenset()  # user ids
-    claim: str = ""  # digest of the secret that makes the first administrator; empty: no claim is pending
+    claim: str = ""  # digest of the secret from ``AskForSessions``; empty once it is used or revoked
     personal: personal.State = personal.State()
     is_registration_closed: bool = False  # for all but administrators
     reset_codes: tuple[ResetCode, ...] = ()
+    offered_claims: frozenset[str] = frozenset()  # digests of further secrets, from ``OfferClaim``
+
+    @property
+    def claims(self) -> frozenset[str]:
+        """The digests of all secrets that make an administrator."""
+        return (self.offered_claims | {self.claim}) - {""}
 
     @property
     def needs_sessions(self) -> bool:
         """Whether callers have to log in."""
-        return bool(self.administrators or self.claim)
+        return bool(self.administrators or self.claims)
 
 
 # --- commands and queries of clients ---------------------------------------------------------------------------
@@ -196,8 +202,16 @@ class AskForSessions(NamedTuple):
     proposed_id: int = 0
 
 
+class OfferClaim(NamedTuple):
+    """Add a claim whose secret a node keeps on its disk. Only nodes issue this command."""
+
+    claim: str
+    is_requested: bool  # by an operator; otherwise the node offers it by itself
+    proposed_id: int = 0
+
+
 class ClaimAdministration(NamedTuple):
-    """Make the actor the first administrator, if ``claim`` matches the secret digest set by ``AskForSessions``."""
+    """Make the actor an administrator, if ``claim`` is one of the state's claims."""
 
     actor: int
     claim: str
@@ -249,6 +263,7 @@ AccountWrite: TypeAlias = (
     | SetAdministrator
     | SetRegistration
     | AskForSessions
+    | OfferClaim
     | ClaimAdministration
 )
 AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | FindRegistration | MayOperate
@@ -266,7 +281,17 @@ class InSession(NamedTuple):
 
 Command: TypeAlias = Request | InSession
 
-OPEN_TO_ALL = (Register, LogIn, RedeemResetCode, UseSession, AskForSessions, FindAccount, FindSession, FindRegistration)
+OPEN_TO_ALL = (
+    Register,
+    LogIn,
+    RedeemResetCode,
+    UseSession,
+    AskForSessions,
+    OfferClaim,
+    FindAccount,
+    FindSession,
+    FindRegistration,
+)
 """Commands and queries that need no session: they come before there is one, or are about one."""
 
 

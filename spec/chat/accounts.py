@@ -13,8 +13,12 @@ that was used. The command is rejected if the hash has changed since.
 
 *Administrators.* Development clusters, and clusters that predate accounts, trust the user id in a command. This ends
 permanently with the first administrator, since the last one cannot be removed. Any other new cluster begins with
-``AskForSessions`` and requires sessions from then on. Its first administrator is the user who presents the *claim*, a
-secret written down by the node that bootstrapped the cluster.
+``AskForSessions`` and requires sessions from then on. Its first administrator is the user who presents a claim.
+
+*Claims* are secrets on the nodes' disks. The node that bootstraps the cluster has the first, and while that is pending,
+each other node offers its own. Later, a node offers one only at the request of an operator with access to its disk,
+which revokes all others. A claim makes a user an administrator or, if nobody can log in, serves as the reset code of an
+existing administrator. Either use ends all claims.
 
 *Registration* is open to anyone who can reach a node until an administrator closes it. Then only administrators can
 register users, from their sessions. A retried registration still gets its stored response.
@@ -77,6 +81,7 @@ from spec.chat.account_types import (
     LogIn,
     MakeToken,
     MayOperate,
+    OfferClaim,
     RedeemResetCode,
     Register,
     Registration,
@@ -115,6 +120,7 @@ from spec.chat.sessions import (
     set_password,
     use_session,
     with_password,
+    without_claims,
 )
 from spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
 
@@ -264,6 +270,8 @@ def write(
             return set_registration(state, command)
         case AskForSessions():
             return ask_for_sessions(state, command)
+        case OfferClaim():
+            return offer_claim(state, command)
         case ClaimAdministration():
             return claim_administration(state, command)
         case CloseAccount():
@@ -341,11 +349,22 @@ def ask_for_sessions(state: State, command: AskForSessions) -> tuple[State, Repl
     return state, Done()
 
 
-def claim_administration(state: State, command: ClaimAdministration) -> tuple[State, Reply]:
-    """Make the actor the first administrator, which uses up the claim."""
-    if not command.claim or command.claim != state.claim:
+def offer_claim(state: State, command: OfferClaim) -> tuple[State, Reply]:
+    """Add a claim. It never changes whether login is required."""
+    if not command.claim or not state.needs_sessions:
         return state, Rejected("wrong-claim", 0)
-    return state._replace(administrators=frozenset({command.actor}), claim=""), Done()
+    if command.is_requested:
+        state = without_claims(state)
+    elif not state.claim:
+        return state, Rejected("wrong-claim", 0)
+    return state._replace(offered_claims=state.offered_claims | {command.claim}), Done()
+
+
+def claim_administration(state: State, command: ClaimAdministration) -> tuple[State, Reply]:
+    """Make the actor an administrator, which uses up all claims."""
+    if command.claim not in state.claims:
+        return state, Rejected("wrong-claim", 0)
+    return without_claims(state)._replace(administrators=state.administrators | {command.actor}), Done()
 
 
 def may_operate(state: State, command: MayOperate) -> Done | Rejected:

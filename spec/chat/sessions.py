@@ -216,16 +216,28 @@ def issue_reset_code(state: State, command: IssueResetCode) -> tuple[State, Repl
         return state, Rejected("not-an-administrator", 0)
     if not chat.user_exists(state.chat, command.user_id):
         return state, Rejected("no-such-user", 0)
-    if any(code[:2] == (command.user_id, command.secret) for code in state.reset_codes):
-        return state, Done()
-    others = tuple(code for code in state.reset_codes if code.user_id != command.user_id)
-    issued = ResetCode(command.user_id, command.secret, state.chat.time_ms + RESET_CODE_MS)
-    return state._replace(reset_codes=(*others, issued)), Done()
+    return with_reset_code(state, command.user_id, command.secret), Done()
+
+
+def with_reset_code(state: State, user_id: int, secret: str) -> State:
+    """Replace a user's reset code, unless it has this secret."""
+    if any(code[:2] == (user_id, secret) for code in state.reset_codes):
+        return state
+    others = tuple(code for code in state.reset_codes if code.user_id != user_id)
+    issued = ResetCode(user_id, secret, state.chat.time_ms + RESET_CODE_MS)
+    return state._replace(reset_codes=(*others, issued))
+
+
+def without_claims(state: State) -> State:
+    return state._replace(claim="", offered_claims=frozenset())
 
 
 def redeem_reset_code(state: State, command: RedeemResetCode) -> tuple[State, Reply]:
     """Set a password with a code. The rejection does not reveal whether the user exists or has a code."""
     user_id = next((u.user_id for u in state.chat.users if u.username == command.username), 0)
+    if command.secret in state.offered_claims and user_id in state.administrators:
+        state = with_reset_code(without_claims(state), user_id, command.secret)
+
     code = next((code for code in state.reset_codes if code[:2] == (user_id, command.secret)), None)
     if code is not None and password_of(state, user_id) == command.password:  # a retry
         return state, Done()

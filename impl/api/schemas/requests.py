@@ -80,7 +80,7 @@ class ClosedAccount(Body):
 
 
 class Claim(Body):
-    claim: str = Field(max_length=200, description="The contents of the bootstrapping node's claim file.")
+    claim: str = Field(max_length=200, description="The contents of a node's claim file.")
 
 
 class NewChat(Body):

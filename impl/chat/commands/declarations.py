@@ -25,10 +25,10 @@ import msgspec
 
 from impl.chat.commands import replies
 
-SCHEMA_VERSION: Final = 6
+SCHEMA_VERSION: Final = 7
 """The newest version that this release knows. Version 2 added accounts, sessions, private chats and messages about
-other messages, version 3 batch entries, version 4 closed registration, version 5 step limits, and version 6 bans,
-pending invitations, muting and password reset codes."""
+other messages, version 3 batch entries, version 4 closed registration, version 5 step limits, version 6 bans,
+pending invitations, muting and password reset codes, and version 7 offered claims."""
 
 UNKNOWN: Final = SCHEMA_VERSION + 1
 """The version of anything that no release knows."""
@@ -494,9 +494,18 @@ class AskForSessions(msgspec.Struct, frozen=True, array_like=True, tag=24):
     proposed_id: int = 0
 
 
+@_declare(7, replies.Done, internal=True)
+class OfferClaim(msgspec.Struct, frozen=True, array_like=True, tag=95):
+    """Add a claim whose secret a node keeps on its disk."""
+
+    claim: str  # a digest of the secret
+    is_requested: bool  # by an operator: it revokes all other claims. Otherwise the cluster must still be unclaimed
+    proposed_id: int = 0
+
+
 @_declare(2, replies.Done, Route("POST /v1/administrators"))
 class ClaimAdministration(msgspec.Struct, frozen=True, array_like=True, tag=25):
-    """Make the calling user the first administrator, if ``claim`` matches the secret created with the cluster."""
+    """Make the calling user an administrator, if ``claim`` is the digest of a node's claim secret."""
 
     actor: int
     claim: str
@@ -553,6 +562,7 @@ AccountWrite: TypeAlias = (
     | SetAdministrator
     | SetRegistration
     | AskForSessions
+    | OfferClaim
     | ClaimAdministration
 )
 AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | FindRegistration | MayOperate

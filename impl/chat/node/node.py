@@ -43,6 +43,7 @@ from impl.chat.commands import (
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
+from impl.chat.node.claims import Claims
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
 from impl.chat.node.maintenance import (
@@ -135,7 +136,8 @@ class ChatNode:
         self._clock_ms = clock_ms
         self._stamper = Stamper(raft, clock_ms, environment.entropy)
         self._versions: VersionGate = VersionGate(raft.versions, config.node_id, has_program=has_program)
-        self._auth: AuthBootstrap = AuthBootstrap(raft, environment, opened.snapshots)
+        claims = Claims(raft, environment, self._versions.supports)
+        self._auth: AuthBootstrap = AuthBootstrap(raft, disk, opened.snapshots, claims)
         self._search = SearchWorker(raft.applier, environment)
         self._erasure = LogEraser(raft, clock_ms, self._search.erase_before)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
