@@ -225,3 +225,22 @@ async def test_only_a_restored_cluster_has_files_that_earlier_releases_refuse(tm
             connection.execute("DROP TABLE epochs")  # as in format 3
     with closing(ChatStateMachine.open(path, Origin(*origin))) as machine:
         assert (machine.progress.users, len(machine.progress.epochs)) == (1, is_restored)
+
+
+async def test_member_restored_from_another_backup_is_refused_and_the_majority_serves(tmp_path, virtual_clock):
+    async with ClusterOnDisk(tmp_path / "old", 1).running() as old:
+        chat = await Chat().create(old)
+        await chat.say(old, "in both")
+        first = await old.back_up(1, "first")
+        await chat.say(old, "only in the second")
+        second = await old.back_up(1, "second")
+
+    new = ClusterOnDisk(tmp_path / "new", 3, first)
+    new.config(3).data_dir.rename(tmp_path / "never started")
+    restore(new.config(3), second, same_name=True)
+    async with ScriptedCluster.running(new):
+        assert (await chat.texts(await new.leader())) == ["in both"]
+        for node_id, node in new.nodes.items():
+            assert "another backup" in node.status().alarms["foreign-peer"]
+            assert node.statistics().peer_verifier.pins == (0 if node_id == 3 else 1)
+            await new.stop(node_id)

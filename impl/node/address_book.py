@@ -4,6 +4,9 @@ A node that joined without ``peers`` has no address for an initial member. Usual
 one. A member that was down during the join does not know the new node, however, and if the new node leads, nobody tells
 it. So a node asks the other members for each address that it lacks. The answers are the last resort, because an address
 may be valid only on the node that gives it, and they are not stored. Earlier releases reject the question harmlessly.
+
+An address that a member announced itself is stored, and dialed after a restart until a newer one is learned. If that
+member has lost its disk and formed a cluster of its own, it dials nobody, and only this tells it of the real cluster.
 """
 
 from __future__ import annotations
@@ -14,11 +17,14 @@ from contextlib import suppress
 import msgspec
 import trio
 
+from impl.node.disk_io import RunBlocking
 from impl.node.membership import Address, peer_addresses
 from impl.node.request_routing import RequestRouter
 from impl.raft.messages import Configuration, NodeId
 from impl.runtime.config import NodeConfig, parse_address
 from impl.runtime.event_loop import Wakeup
+from impl.storage.errors import DiskFull
+from impl.storage.peer_pins import Pins
 
 QUESTION_KIND = 101
 ANSWER_KIND = 102
@@ -27,10 +33,27 @@ ANSWER_KIND = 102
 ASK_INTERVAL_S = 0.5
 
 
+def _is_valid(address: str) -> bool:
+    try:
+        parse_address(address)
+    except ValueError:
+        return False
+    return True
+
+
 class AddressBook:
     """Resolves members to addresses. ``on_change`` is called when ``resolve`` may give a new result."""
 
-    def __init__(self, config: NodeConfig, requests: RequestRouter, on_change: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        config: NodeConfig,
+        requests: RequestRouter,
+        on_change: Callable[[], None],
+        pins: Pins,
+        run_blocking: RunBlocking,
+    ) -> None:
+        self._pins = pins
+        self._run_blocking = run_blocking
         self._config, self._requests, self._on_change = config, requests, on_change
         self._learned: dict[NodeId, str] = {}
         self._unlisted: list[NodeId] = []  # the members without an address in the log or the configuration file
@@ -45,20 +68,25 @@ class AddressBook:
         self._unlisted = sorted(members - peers.keys() - {self._config.node_id})
         if self._lacking():
             self._wake.notify()
-        return peers | {peer: parse_address(self._learned[peer]) for peer in self._unlisted if peer in self._learned}
+        known = self._pins.addresses | self._learned
+        return peers | {peer: parse_address(known[peer]) for peer in self._unlisted if peer in known}
 
     def _lacking(self) -> list[NodeId]:
         return [peer for peer in self._unlisted if peer not in self._learned]
 
     def learn(self, peer: NodeId, address: str) -> None:
         """Record a node's host:port in place of any that was learned earlier. Ignore an invalid one."""
-        try:
-            parse_address(address)
-        except ValueError:
+        if not _is_valid(address):
             return
         is_new, self._learned[peer] = self._learned.get(peer) != address, address
         if is_new and peer in self._unlisted:
             self._on_change()
+
+    async def store(self, peer: NodeId, address: str) -> None:
+        """Store the address that a peer announces, unless it is configured. One task at a time may change the pins."""
+        if peer not in self._config.peers and address != self._pins.addresses.get(peer) and _is_valid(address):
+            with suppress(DiskFull):  # the next handshake tries again
+                await self._run_blocking(self._pins.set_address, peer, address)
 
     async def ask(self) -> None:
         """Background task: ask the other members for addresses for as long as any is lacking."""

@@ -13,11 +13,9 @@ configuration names its incarnation, or its configuration names ours. Then:
 - A member rejects any peer from another cluster that knows a different incarnation of this node.
 - A peer with a newer configuration can inform this node that it was removed or replaced.
 
-Peers report the directory and incarnation that they know for this node, both when connecting and when rejecting it. On
-a mismatch the node is *superseded*: it logs an error and stays inactive until the operator replaces it.
+A peer from another bootstrap or restore is rejected before anything about it is recorded (``impl.node.foreign_peers``).
 
-The application may record more about each peer of this cluster before it is accepted (``Application.record_peer``). A
-node that has not joined yet counts every peer as one of its cluster.
+The application may record more about each peer of this cluster before it is accepted (``Application.record_peer``).
 """
 
 from __future__ import annotations
@@ -32,6 +30,7 @@ import structlog
 import trio
 
 from impl.node.disk_io import RunBlocking
+from impl.node.foreign_peers import SEPARATE_ADVICE, ForeignPeers
 from impl.node.state_machine import Application
 from impl.raft.messages import Configuration, NodeId
 from impl.storage.errors import DiskFull
@@ -102,17 +101,21 @@ class PeerVerifier:
     _pins: Pins
     _run_blocking: RunBlocking
     _record_peer: Callable[[Hello], Awaitable[None]] = Application.record_peer
-    _record_version: Callable[[Hello], Awaitable[None]] = Application.record_peer
+    _record_announcement: Callable[[Hello], Awaitable[None]] = Application.record_peer
+    _foreign: ForeignPeers | None = None  # without it, only the peer's own directory and incarnation are checked
 
     def __post_init__(self) -> None:
-        self.superseded = False
-        """Whether a peer knows another directory under this node's id and incarnation."""
         self.reported = UNKNOWN
         """This node's incarnation in the newest configuration that a peer has reported."""
         self._lock = trio.Lock()
         self._present: dict[NodeId, MemberAt] = {}  # newest incarnation shown by each accepted peer
         self._refused: Counter[NodeId] = Counter()
         self._warned: set[Pin] = set()
+
+    @property
+    def superseded(self) -> bool:
+        """Whether peers have shown that another directory has this node's place."""
+        return self._foreign is not None and self._foreign.is_superseded
 
     def known(self) -> tuple[Pin, ...]:
         """Return the data directory ids recorded for peers, and this node's own, to send in a handshake."""
@@ -132,24 +135,29 @@ class PeerVerifier:
         is_member = member_at(index, configuration, self._identity.node_id).incarnation == own
         is_same_cluster = here.incarnation == presented.incarnation or hello.expects == own
         async with self._lock:
+            why_foreign = await self._foreign.screen(hello) if self._foreign else ""
             known = self._pins.directory_of(presented.node_id, presented.incarnation)
             if known not in ("", presented.directory_id) or not presented.directory_id:
                 why = "its data directory differs from the recorded one"
                 self._refuse(presented, why, REPLACE_ADVICE, known_directory_id=known)
+            if why_foreign:
+                self._refuse(presented, why_foreign, SEPARATE_ADVICE)
             if is_member and hello.expects and not is_same_cluster:
                 why = "it knows another incarnation of this node"
                 self._refuse(presented, why, STOP_ONE_ADVICE, expected_incarnation=hello.expects)
             shows = MemberAt(hello.configuration_index if is_same_cluster else 0, presented.incarnation)
             self._compare(shows, presented, here)
+            if self._foreign and not self._foreign.is_related(hello):
+                raise NotAdmitted  # one of the two waits to be added, perhaps to another cluster
+
             others = [pin for pin in hello.pins if pin.node_id != self._identity.node_id]
             if new_pins := self._pins.new_pins(presented, others):
                 await self._remember(presented, new_pins)
-            await self._record_version(hello)
+            await self._record_announcement(hello)
             if is_same_cluster or not configuration.members:
                 await self._write(presented, self._record_peer(hello))
         if is_same_cluster:
             self.reported = max(self.reported, MemberAt(hello.configuration_index, hello.expects))
-        self._check_superseded(hello)
 
     def _compare(self, shows: MemberAt, presented: Pin, here: MemberAt) -> None:
         """Reject a peer if a configuration at least as new as its own lists a different instance of its node id."""
@@ -166,6 +174,8 @@ class PeerVerifier:
         await self._write(presented, self._run_blocking(self._pins.add, new_pins))
         for pin in new_pins:
             log.info("peer recorded", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
+        if self._foreign:
+            await self._foreign.weigh_witnesses()
 
     async def _write(self, presented: Pin, write: Awaitable[None]) -> None:
         """Persist information about a peer. Raises ``NotAdmitted`` if the disk is full."""
@@ -190,20 +200,6 @@ class PeerVerifier:
                 do=do.format(node_id=presented.node_id),
             )
         raise NotAdmitted
-
-    def _check_superseded(self, hello: Hello) -> None:
-        own = self._identity.node_id, self._identity.incarnation
-        there = next((pin.directory_id for pin in hello.pins if pin[:2] == own), self.directory_id)
-        if there != self.directory_id and not self.superseded:
-            self.superseded = True
-            log.error(
-                "this data directory is refused: a peer has recorded another one for this node",
-                peer=hello.source,
-                incarnation=own[1],
-                directory_id=self.directory_id,
-                known=there,
-                do=REPLACE_ADVICE.format(node_id=own[0]),
-            )
 
     def statistics(self) -> PeerVerifierStatistics:
         return PeerVerifierStatistics(

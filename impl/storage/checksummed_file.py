@@ -29,13 +29,19 @@ def encode_line(value: msgspec.Struct) -> bytes:
     return line + b"\n" + _checksum_line(line)
 
 
+def is_intact(content: bytes) -> bool:
+    """Return whether a file's content matches its checksum."""
+    line, _, checksum_line = content.partition(b"\n")
+    return checksum_line == _checksum_line(line)
+
+
 def decode_line(file: Path, content: bytes, kind: type[T], what: str, *, oldest: int, newest: int) -> T:
     """Verify the checksum in a file's content, and decode its JSON as ``kind``.
 
     Raises ``FormatTooNew``, ``FormatTooOld`` or ``LogDamaged``, whose message refers to the file as ``what``.
     """
-    line, _, checksum_line = content.partition(b"\n")
-    if checksum_line != _checksum_line(line):
+    line = content.partition(b"\n")[0]
+    if not is_intact(content):
         raise LogDamaged(file, 0, f"{what} does not match its checksum")
     try:
         found = msgspec.json.decode(line, type=_FormatOnly).format

@@ -23,9 +23,10 @@ from pathlib import Path
 
 import msgspec
 
-from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
+from impl.storage.checksummed_file import decode_line, encode_line
 from impl.storage.disk import AlreadyLocked, Disk, DiskLock
 from impl.storage.errors import DirectoryInUse, LogDamaged, NotFormatted, WrongIdentity, disk_operation
+from impl.storage.spare_copy import read_file_or_copy, replace_file_and_copy
 
 LOCK_FILE = "lock"
 IDENTITY_FILE = "identity"
@@ -156,7 +157,7 @@ def read_identity(disk: Disk, directory: Path) -> Identity | None:
 def read_identity_file(disk: Disk, directory: Path) -> IdentityFile | None:
     """Like ``read_identity``, but return all fields of the file."""
     file = directory / IDENTITY_FILE
-    content = read_if_exists(disk, file)
+    content = read_file_or_copy(disk, file)
     return None if content is None else decode_identity(file, content)
 
 
@@ -172,7 +173,7 @@ def ensure_directory_id(disk: Disk, directory: Path) -> str:
         return found.directory_id
     drawn = new_directory_id()
     content = encode_identity(found.identity, drawn)
-    replace_file(disk, directory / IDENTITY_FILE, directory / IDENTITY_DRAFT, content)
+    replace_file_and_copy(disk, directory / IDENTITY_FILE, content)
     return drawn
 
 
@@ -184,7 +185,7 @@ def note_accounts(disk: Disk, directory: Path) -> None:
     found = read_identity_file(disk, directory)
     assert found is not None
     content = encode_identity(found.identity, found.directory_id, has_accounts=True)
-    replace_file(disk, directory / IDENTITY_FILE, directory / IDENTITY_DRAFT, content)
+    replace_file_and_copy(disk, directory / IDENTITY_FILE, content)
 
 
 def check_identity(disk: Disk, directory: Path, identity: Identity) -> None:

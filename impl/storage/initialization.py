@@ -49,6 +49,7 @@ from impl.storage.peer_pins import PINS_FILE
 from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import segment_header
 from impl.storage.segments import DRAFT_NAME, create_draft, remove_draft, sync_directory
+from impl.storage.spare_copy import COPY_SUFFIX
 
 FIRST_SEQUENCE = 1
 
@@ -122,6 +123,8 @@ def check_formatted(disk: Disk, directory: Path) -> list[str]:
             raise LogDamaged(
                 directory / segment_name(FIRST_SEQUENCE), 0, "the directory was formatted, but its log is missing"
             )
+        return segments
+    if segments and IDENTITY_FILE + COPY_SUFFIX in names:
         return segments
     if segments and IDENTITY_DRAFT not in names:
         raise LogDamaged(directory / IDENTITY_FILE, 0, "the directory holds a log, but its identity file is missing")

@@ -9,7 +9,7 @@ Not detected: an old copy of a directory, which has the same id; and a member th
 node saw its first directory id (a format 2 directory gets one only when it is upgraded).
 
 The ``pins`` file (see ``checksummed_file``) keeps the last ``MAX_PINS_PER_NODE`` incarnations of each node id, and the
-release that each runs. Earlier releases ignore the latter, so the file's format number is unchanged.
+peers' releases and addresses. Earlier releases ignore those, so the file's format number is unchanged.
 """
 
 from __future__ import annotations
@@ -23,10 +23,14 @@ import msgspec
 
 from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
 from impl.storage.disk import Disk
+from impl.storage.spare_copy import read_file_or_copy, replace_file_and_copy
 
 PINS_FILE = "pins"
 PINS_DRAFT = "pins.draft"
 PINS_FORMAT = 1
+
+SUPERSEDED_FILE = "pins.superseded"
+"""Exists if a majority of another cluster has pinned a different directory for this node."""
 
 MAX_PINS_PER_NODE = 8
 
@@ -58,6 +62,7 @@ class _PinsLine(msgspec.Struct, frozen=True, omit_defaults=True):
     format: int
     pins: tuple[Pin, ...]
     versions: tuple[PeerVersion, ...] = ()
+    addresses: dict[int, str] = {}
 
 
 class Pins:
@@ -69,12 +74,14 @@ class Pins:
         self._directory = directory
         stored = self._read()
         self.versions = stored.versions
+        self.addresses = stored.addresses
         self.all = stored.pins
         """All pins, the earliest first."""
+        self.is_superseded = read_if_exists(disk, directory / SUPERSEDED_FILE) is not None
 
     def _read(self) -> _PinsLine:
         file = self._directory / PINS_FILE
-        content = read_if_exists(self._disk, file)
+        content = read_file_or_copy(self._disk, file)
         if content is None:
             return _PinsLine(PINS_FORMAT, ())
         what = "the record of the peers' directories"
@@ -106,13 +113,24 @@ class Pins:
             of_the_node = [pin for pin in remembered if pin.node_id == node_id]
             for pin in of_the_node[: max(len(of_the_node) - MAX_PINS_PER_NODE, 0)]:
                 remembered.remove(pin)
-        self._write(_PinsLine(PINS_FORMAT, tuple(remembered), self.versions))
+        self._write(_PinsLine(PINS_FORMAT, tuple(remembered), self.versions, self.addresses))
 
     def set_versions(self, versions: tuple[PeerVersion, ...]) -> None:
         """Durably replace the records of the peers' releases. Raises like ``add``."""
-        self._write(_PinsLine(PINS_FORMAT, self.all, versions))
+        self._write(_PinsLine(PINS_FORMAT, self.all, versions, self.addresses))
+
+    def set_address(self, node_id: int, address: str) -> None:
+        """Durably record the host:port that a peer has announced. Raises like ``add``."""
+        self._write(_PinsLine(PINS_FORMAT, self.all, self.versions, self.addresses | {node_id: address}))
+
+    def mark_superseded(self) -> None:
+        """Durably record that this directory must not serve. Raises like ``add``."""
+        note = b"A majority of the cluster knows another data directory for this node. See docs/recovery.md.\n"
+        replace_file(self._disk, self._directory / SUPERSEDED_FILE, self._directory / PINS_DRAFT, note)
+        self.is_superseded = True
 
     def _write(self, line: _PinsLine) -> None:
-        replace_file(self._disk, self._directory / PINS_FILE, self._directory / PINS_DRAFT, encode_line(line))
+        replace_file_and_copy(self._disk, self._directory / PINS_FILE, encode_line(line))
         self.all = line.pins
         self.versions = line.versions
+        self.addresses = line.addresses

@@ -11,6 +11,7 @@ from typing import NoReturn
 
 import structlog
 
+from harness.simulation.cluster import second_bootstrap
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
@@ -78,6 +79,8 @@ class NodeLogs:
     def _check(self, _: object, level: str, fields: structlog.typing.EventDict) -> NoReturn:
         process = CURRENT_PROCESS.get(None)
         if not isinstance(process, NodeProcess) or process.has_ended:
+            raise structlog.DropEvent
+        if second_bootstrap.explains(self._journal, process, fields):
             raise structlog.DropEvent
         message, has_traceback = fields.pop("event"), fields.pop("exc_info", False)
         details = "".join(f" {name}={value}" for name, value in fields.items())

@@ -158,7 +158,7 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
                 self._fail("a leadership transfer is reported as done, but no node has entered a new term")
         elif response.is_success:
             for member in answer.get("members", ()):
-                del member["url"], member["version"]
+                del member["url"], member["version"], member["alarms"]
                 if (member.pop("state") == "unreachable") == member["reachable"]:
                     self._fail(f"GET {request.url} returns a state that contradicts the reachability: {member}")
                 if (member.pop("applied_index") or 0) > len(self._entries):

@@ -37,7 +37,7 @@ from impl.chat.service import Outcome, execute_many
 from impl.http import header_formats, problems
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
-from impl.node.service import EARLIER_RELEASE, Consistency, NotDone, OutcomeUnknown
+from impl.node.service import Consistency, NotDone, OutcomeUnknown
 from impl.runtime.event_loop import current_time
 
 ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
@@ -96,15 +96,10 @@ class ChatEndpoints(EndpointGroup):
     async def create_chat(self, actor: Caller, txn_id: HeaderTxnId, body: schemas.NewChat) -> schemas.Chat:
         """Create a chat; the caller becomes its first member."""
         private = body.private or body.is_private
-        try:
-            command = commands.CreateChat(actor, txn_id, body.name, private=private)
-            created = await self._execute(command, commands.ChatCreated)
-        except NotDone as error:
-            if error.reason != EARLIER_RELEASE:
-                raise
-            created = await self._execute(commands.CreateChat(actor, txn_id, body.name), commands.ChatCreated)
+        command = commands.CreateChat(actor, txn_id, body.name, private=private)
+        created = await self._execute(command, commands.ChatCreated)
         as_of = created.as_of
-        if private and as_of == 1:  # it was created open, by this or an earlier attempt during an upgrade
+        if private and as_of == 1:  # an earlier attempt created it open, on a node of an earlier release
             try:
                 as_of = (await self._change(commands.MakePrivate(actor, created.chat_id, txn_id))).as_of
             except NotDone as error:

@@ -35,13 +35,14 @@ from impl.storage.errors import (
     StorageFailed,
     disk_operation,
 )
-from impl.storage.identity import IDENTITY_FORMAT, Identity, lock_directory, read_identity_file
+from impl.storage.identity import IDENTITY_FILE, IDENTITY_FORMAT, Identity, lock_directory, read_identity_file
 from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted, last_quarantine_number
-from impl.storage.peer_pins import Pins
+from impl.storage.peer_pins import PINS_FILE, Pins
 from impl.storage.quarantine import NODE_FILE_PREFIXES
 from impl.storage.recovery import Recovery
 from impl.storage.snapshot_file import intact_bytes, read_header, verify_snapshot
 from impl.storage.snapshots import PART_SUFFIX
+from impl.storage.spare_copy import needs_repair
 
 Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted", "in use", "unreadable"]
 
@@ -154,6 +155,7 @@ def examine(directory: Path, *, compare_state: bool = False, program: Path | Non
         _examine_pins(disk, directory, report)
         if compare_state and report.verdict in ("healthy", "torn tail"):
             _compare_state(disk, directory, program, report)
+        _examine_spare_copies(disk, directory, report)
     except DirectoryInUse as error:
         report.verdict, report.advice = "in use", str(error)
     except NotFormatted as error:
@@ -263,10 +265,18 @@ def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
             report.mark_damaged(
                 f"{error.file} is damaged: {error.problem}. It records the data directory of each peer. Nothing else "
                 "depends on it, but the node does not start with it. If you know that no node of this cluster was "
-                "ever bootstrapped or restored a second time, move this one file away, and start the node: it records "
-                "the directories again as its peers connect. If you "
+                "ever bootstrapped or restored a second time, move this one file away, with pins.copy if it exists, "
+                "and start the node: it records the directories again as its peers connect. If you "
                 "do not know, replace the node: `telegraft doctor --set-aside` keeps the files and prints the steps."
             )
+
+
+def _examine_spare_copies(disk: RealDisk, directory: Path, report: Report) -> None:
+    """Report a file that only its spare copy could replace, unless other damage was found."""
+    for file in (directory / IDENTITY_FILE, directory / PINS_FILE):
+        if report.verdict in ("healthy", "torn tail") and needs_repair(disk, file):
+            report.damaged_file = str(file)
+            report.mark_damaged(f"{file} is damaged or missing. Start the node: it restores the file from its copy.")
 
 
 def _examine_snapshots(disk: RealDisk, directory: Path, report: Report) -> None:

@@ -347,6 +347,8 @@ def test_damaged_pins_are_named_with_what_to_do(directory, doctor):
     doctor(directory, 0, "records the directories of 2 peers")
     pins = directory / "pins"
     flip(pins, 20)
+    doctor(directory, 1, str(pins), "restores the file from its copy")
+    flip(directory / "pins.copy", 20)
     doctor(directory, 1, str(pins), "bootstrapped or restored a second time", "move this one file away", "--set-aside")
     aside = pins.read_bytes()
     assert main(directory, aside=True) == 0

@@ -13,7 +13,8 @@ MEMBERS = [Configuration((Member(1, 1), Member(2, 1), Member(3, 1, "logged:3"), 
 def address_book(peers, dial):
     answers = []
     requests = SimpleNamespace(notify=lambda target, _, body: answers.append((target, msgpack.decode(body))))
-    return AddressBook(SimpleNamespace(node_id=4, peers=peers, dial=dial), requests, lambda: None), answers
+    pins = SimpleNamespace(addresses={})
+    return AddressBook(SimpleNamespace(node_id=4, peers=peers, dial=dial), requests, lambda: None, pins, None), answers
 
 
 def test_an_answer_is_the_last_resort_and_yields_to_the_members_own_announcement():

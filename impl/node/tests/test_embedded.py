@@ -356,3 +356,15 @@ def test_the_example_under_the_harness(option, verdict, tmp_path):
     command += ["--out", tmp_path, *(["--option", option] if option else [])]
     done = subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
     assert json.loads(done.stdout)["verdict"] == verdict, done.stdout
+
+
+async def test_peers_beyond_the_bootstrapped_members_are_refused(tmp_path):
+    peers = {1: f"127.0.0.1:{free_port()}"}
+    async with open_node(Journal(), node_id=1, peers=peers, data_dir=tmp_path, bootstrap=True) as node:
+        await retried(node.execute, "kept", request_id="r")
+    grown = peers | {2: f"127.0.0.1:{free_port()}"}
+    with pytest.raises(ConfigError, match=r"nodes \[1, 2\], but .* a cluster of \[1\]"):
+        async with open_node(Journal(), node_id=1, peers=grown, data_dir=tmp_path, bootstrap=True):
+            pass
+    async with open_node(Journal(), node_id=1, peers=peers, data_dir=tmp_path) as node:
+        assert await retried(node.query) == ["kept"]

@@ -134,17 +134,11 @@ async def test_not_every_refused_directory_is_logged(monkeypatch):
     assert len(logged) == 2
 
 
-async def test_a_node_whose_peers_know_another_directory_in_its_place_reports_it_once():
+async def test_pins_reported_by_a_peer_are_recorded_except_those_of_this_node():
     one = peer_verifier(1)
     pins = (Pin(2, 1, "2-1"), Pin(1, 2, "of another incarnation"), Pin(1, 1, "1-1"))
     await one.admit(hello(PRESENT, pins=pins))
-    assert not one.superseded
     assert one.known() == (Pin(3, PRESENT, f"3-{PRESENT}"), Pin(2, 1, "2-1"), Pin(1, 1, "1-1"))
-    with structlog.testing.capture_logs() as logged:
-        for _ in range(2):
-            await one.admit(hello(PRESENT, pins=(Pin(1, 1, "the first"),)))
-    assert one.superseded
-    assert [(line["known"], line["directory_id"], line["peer"]) for line in logged] == [("the first", "1-1", 3)]
 
 
 async def test_a_peer_is_let_in_only_once_its_directory_is_recorded(monkeypatch):

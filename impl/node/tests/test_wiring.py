@@ -37,7 +37,7 @@ from impl.runtime.version import FORMAT
 from impl.storage.identity import Identity
 from impl.storage.peer_pins import Pin
 from impl.tests.cleanup import closed_after_test
-from impl.transport.framing import WIRE_VERSION, Forward, ForwardReply, Hello
+from impl.transport.framing import WIRE_VERSION, Forward, ForwardReply, Hello, Lineage
 
 OPTIONS = {"priority": 1, "lease_ms": 40, "heartbeat_ticks": 4, "election_ticks": 17}
 
@@ -98,6 +98,7 @@ async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_pa
             has_accounts=True,  # as its peers have told it
             format=FORMAT,
             versions=node.raft.versions.known(),
+            lineage=Lineage((), (1, 2), 2, is_established=True, last_index=status.last_index),
         )
 
 

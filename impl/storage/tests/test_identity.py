@@ -85,7 +85,7 @@ def test_a_directory_of_the_format_before_is_given_its_id_once() -> None:
         after = disk.crash(Random(seed))
         assert read_identity_file(after, Path("/d")) == IdentityFile(Identity("town", 1), drawn)
         assert ensure_directory_id(after, Path("/d")) == drawn
-    assert disk.list_directory(Path("/d")) == ["identity", "lock", "log-00000000000000000001.segment"]
+    assert disk.list_directory(Path("/d")) == ["identity", "identity.copy", "lock", "log-00000000000000000001.segment"]
 
 
 def test_an_identity_of_this_format_has_a_directory_id() -> None:

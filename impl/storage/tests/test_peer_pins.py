@@ -74,6 +74,7 @@ def test_only_who_is_met_pushes_out_an_earlier_incarnation_of_the_same_node(disk
 
 def test_damage_and_later_formats_are_refused(disk: SimulatedDisk) -> None:
     remember(Pins(disk, DIRECTORY), Pin(1, 1, "ab"))
+    disk.remove(DIRECTORY / "pins.copy")
     content = disk.read_file(DIRECTORY / PINS_FILE)
     for offset in range(len(content)):
         flipped = bytearray(content)

@@ -50,16 +50,17 @@ def earlier(monkeypatch):
     return node_ids
 
 
-async def test_creating_a_private_chat_works_throughout_and_is_atomic_afterward(tmp_path, virtual_clock, earlier):
+async def test_private_chat_is_created_in_one_entry_or_not_at_all(tmp_path, virtual_clock, earlier):
     async with chatting(tmp_path) as chat:
         cluster, create = Upgrading(chat, earlier), (chat.user, "POST", "/chats", {"name": "tea", "private": True})
         await cluster.restart(upgraded=False)
-        status, first, versions = await cluster.request(*create, "before")
-        assert (status, first["as_of"], versions) == (201, 2, [1, STEPS_SINCE])
+        for request in ((*create, "before"), (chat.user, "GET", "/directory/chats")):
+            status, refusal, versions = await cluster.request(*request)
+            assert (status, refusal["reason"], versions) == (503, "earlier-release", [])
         _, unfinished, _ = await cluster.request(chat.user, "POST", "/chats", {"name": "tea"}, "unfinished")
 
         await cluster.restart(upgraded=True)
-        assert (await cluster.request(*create, "before"))[:2] == (201, first)
+        _, first, _ = await cluster.request(*create, "before")
         assert (await cluster.request(*create, "unfinished"))[:2] == (201, unfinished | {"as_of": 2})
         status, atomic, versions = await cluster.request(*create, "after")
         assert (status, atomic["as_of"], versions) == (201, 2, [RULES_V6])
@@ -74,8 +75,9 @@ async def test_the_new_rules_begin_when_all_members_know_them(tmp_path, virtual_
         cluster, ann = Upgrading(chat, earlier), chat.user
         bob = (await ask(chat.leader, CreateUser("t", "another"))).user_id
         await cluster.restart(upgraded=False)
-        _, created, _ = await cluster.request(ann, "POST", "/chats", {"name": "tea", "is_private": True})
+        _, created, _ = await cluster.request(ann, "POST", "/chats", {"name": "tea"})
         path = f"/chats/{created['chat_id']}"
+        await cluster.request(ann, "PUT", f"{path}/private")
         await cluster.request(ann, "PUT", f"{path}/invitations/{bob}")
         for method in ("PUT", "DELETE"):
             assert (await cluster.request(bob, method, f"{path}/members/me"))[::2] == (200, [1])

@@ -1,0 +1,88 @@
+"""The fault ``second-bootstrap``: a node of another cluster with the same name runs at a member's address.
+
+This is a machine that starts without its volume and is initialized again. Its real disk returns when the fault ends.
+The stray node has another client port, because no node can keep clients from using the wrong cluster.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from harness.simulation.cluster.machines import HTTP_PORT, Machine, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from impl.raft import Core
+from impl.raft.events import Effects, Event, Receive
+from impl.runtime.config import NodeConfig
+
+if TYPE_CHECKING:
+    from harness.simulation.cluster.faults import Injection
+
+STARTED = "stray node started"
+
+
+class StrayMachine(Machine):
+    """A machine outside of the cluster under test. No other check observes it."""
+
+    def config(self) -> NodeConfig:
+        return super().config().model_copy(update={"http": f"{self.host}:{HTTP_PORT + 1}", "state_machine": None})
+
+
+def explains(journal: Journal, process: NodeProcess, line: Mapping[str, Any]) -> bool:
+    """Return whether a log line comes from a stray node, or is the expected complaint about one."""
+    if isinstance(process.machine, StrayMachine):
+        return not line.get("exc_info")
+    is_complaint = line["event"].startswith("a peer is refused") or line.get("alarm") == "foreign-peer"
+    return is_complaint and journal.coverage[STARTED] > 0
+
+
+def _stray_machine(it: Injection, members: tuple[int, ...]) -> StrayMachine:
+    real = it.cluster
+    folder = Path(tempfile.mkdtemp(dir=real.folder))
+    options = real.options | {"chat_process": "none"}
+    other = SimulatedCluster(real.clock, folder, 0, seed=it.random.getrandbits(64), options=options, limits=real.limits)
+    other.network = real.network
+    other.nursery = real.nursery
+    other.initial_members = members
+    other.machines = real.machines  # for their addresses
+    other.on_exit = lambda *_: None  # a power loss of the host takes its sockets away
+    return StrayMachine(other, it.target.node_id)
+
+
+async def bootstrap_again(it: Injection) -> None:
+    """Replace the target by a new node that is alone or lists the same peers. The two clusters must stay apart."""
+    if it.target.process is None:
+        return
+    peers = it.random.choice(((), it.cluster.initial_members))
+    members = tuple(sorted({it.target.node_id, *peers}))
+    stray = _stray_machine(it, members)
+    directories: list[str] = []
+
+    def check_step(_core: Core, event: Event, _effects: Effects) -> None:
+        if isinstance(event, Receive):
+            it.journal.fail("mixed-clusters", f"the new {it.name} takes a message from node {event.message.source}")
+
+    def observe(process: NodeProcess) -> None:
+        process.node.raft.driver.on_step.append(check_step)
+        directories.append(process.node.raft.peer_verifier.directory_id)
+
+    stray.cluster.on_start.append(observe)
+    it.journal.coverage[STARTED] += 1
+    with it.supervisor.holding(it.target):
+        it.target.kill()
+        stray.start()
+        try:
+            await it.last(f"{it.name} is killed and bootstrapped on another disk, with the members {list(members)}")
+        finally:
+            stray.kill()
+            _check_real_nodes(it, directories)
+
+
+def _check_real_nodes(it: Injection, stray_directories: list[str]) -> None:
+    for node_id, node in it.cluster.nodes.items():
+        if any(pin.directory_id in stray_directories for pin in node.raft.peer_verifier.known()):
+            it.journal.fail("mixed-clusters", f"node {node_id} has accepted the new {it.name}")
+        if node.raft.peer_verifier.superseded:
+            it.journal.fail("mixed-clusters", f"the new {it.name} has taken node {node_id} out of service")

@@ -1,0 +1,118 @@
+"""Reports peers from another bootstrap or restore, and takes this node out of service if it is the one in the wrong.
+
+``impl.node.lineage`` has the rules. A foreign peer raises an alarm for as long as it keeps connecting. A witness
+against this node counts until the process ends, since the operator may have stopped it only to back it up. That a
+majority has outvoted this node is stored, because after a restart it would serve again before any peer connects.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import NamedTuple
+
+import trio
+
+from impl.node.alarms import AlarmKind, Alarms
+from impl.node.disk_io import RunBlocking
+from impl.node.lineage import is_outvoted, is_related, is_superseded_by, is_witness, why_foreign
+from impl.raft.messages import NodeId
+from impl.runtime.event_loop import Wakeup
+from impl.storage.errors import DiskFull
+from impl.storage.peer_pins import SUPERSEDED_FILE, Pins
+from impl.transport.framing import Hello
+from impl.transport.tcp import RECONNECT_MAX_S
+
+FOREIGN_PEER = AlarmKind("foreign-peer", stops_service=False)
+SUPERSEDED = AlarmKind("superseded", stops_service=True)
+
+GONE_AFTER_S = 6 * RECONNECT_MAX_S
+"""The silence after which a foreign peer counts as stopped. A running one dials several times meanwhile."""
+
+SEPARATE_ADVICE = (
+    "the two nodes come from different bootstraps or restores, and their data cannot be merged. Decide which cluster "
+    "to keep. Stop each node of the other one and move its data directory away; to use it again: telegraft member "
+    "remove (if it is listed), telegraft init --join, telegraft node, telegraft member add"
+)
+
+SUPERSEDED_DETAIL = (
+    "Another data directory has superseded this one, which comes from a second bootstrap or restore. Stop this node "
+    "and mount the right directory, or move this one away and replace the node: telegraft member remove, init --join, "
+    "member add. If a majority was lost, see docs/recovery.md. To keep this directory instead, stop the other cluster "
+    f"for good, delete the file {SUPERSEDED_FILE} if it exists, and restart this node"
+)
+
+
+class _Contact(NamedTuple):
+    why: str
+    expires_s: float
+
+
+class ForeignPeers:
+    """The foreign peers that this node has met. ``introduce`` returns this node's current ``Hello`` to a peer."""
+
+    def __init__(
+        self, introduce: Callable[[NodeId], Hello], pins: Pins, alarms: Alarms, run_blocking: RunBlocking
+    ) -> None:
+        self._introduce = introduce
+        self._pins = pins
+        self._alarms = alarms
+        self._run_blocking = run_blocking
+        self._contacts: dict[NodeId, _Contact] = {}
+        self._witnesses: dict[NodeId, Hello] = {}
+        self._wake = Wakeup()
+        if pins.is_superseded:
+            alarms.activate(SUPERSEDED, SUPERSEDED_DETAIL)
+
+    @property
+    def is_superseded(self) -> bool:
+        return SUPERSEDED in self._alarms
+
+    def is_related(self, hello: Hello) -> bool:
+        """Whether a peer that is not foreign is known to be of this cluster. A node that waits to be added is not."""
+        return is_related(self._introduce(hello.source), hello)
+
+    async def screen(self, hello: Hello) -> str:
+        """Return why a peer is foreign, and report it. Return an empty string if nothing shows that it is."""
+        ours = self._introduce(hello.source)
+        why = why_foreign(ours, hello)
+        if why:
+            self._contacts[hello.source] = _Contact(why, trio.current_time() + GONE_AFTER_S)
+            self._report()
+            self._wake.notify()
+            if is_witness(ours, hello):
+                self._witnesses[hello.source] = hello
+                await self.weigh_witnesses()
+        return why
+
+    async def weigh_witnesses(self) -> None:
+        """Decide whether this node is superseded. Call it after pinning a peer too, which may refute a witness."""
+        witnesses = list(self._witnesses.values())
+        if not witnesses or self._pins.is_superseded:
+            return
+        if is_outvoted(self._introduce(witnesses[0].source), witnesses):
+            self._alarms.activate(SUPERSEDED, SUPERSEDED_DETAIL)
+            with suppress(DiskFull):  # the next handshake tries again
+                await self._run_blocking(self._pins.mark_superseded)
+        elif any(is_superseded_by(self._introduce(witness.source), witness) for witness in witnesses):
+            self._alarms.activate(SUPERSEDED, SUPERSEDED_DETAIL)
+        else:
+            self._alarms.clear(SUPERSEDED)
+
+    async def expire_contacts(self) -> None:
+        """Background task: end the alarm once the foreign peers have stopped connecting."""
+        while True:
+            await self._wake.wait()
+            while self._contacts:
+                due_s = min(contact.expires_s for contact in self._contacts.values())
+                await trio.sleep_until(due_s)
+                self._contacts = {peer: one for peer, one in self._contacts.items() if one.expires_s > due_s}
+                self._report()
+
+    def _report(self) -> None:
+        if self._contacts:
+            peer = min(self._contacts)
+            detail = f"node {peer} is refused, because {self._contacts[peer].why}: {SEPARATE_ADVICE}"
+            self._alarms.activate(FOREIGN_PEER, detail)
+        else:
+            self._alarms.clear(FOREIGN_PEER)

@@ -1,0 +1,139 @@
+"""Decides from two nodes' handshakes whether they descend from the same bootstrap or restore. Has no I/O.
+
+Raft assumes that entries with equal index and term are equal, which holds only within one cluster. Two clusters may
+share their name, addresses and incarnations, but never a data directory. Each directory has a random id, nodes pin only
+peers of their own cluster, and they pass their pins on. So the pins identify a cluster, whichever release created it:
+
+- A node is *established* once it knows the directories of a quorum of its voters. Quorums overlap, and added members
+  inherit the pins, so two established nodes of one cluster know a common directory.
+- Any other node is new. It belongs to the first cluster that lists it, unless their initial members differ.
+
+In all functions, ``ours`` is this node's ``Hello`` to a peer, and ``theirs`` is that peer's to this node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from impl.raft import Core
+from impl.raft.quorum import has_majority, has_quorum
+from impl.storage.identity import FIRST_INCARNATION
+from impl.storage.peer_pins import Pin
+from impl.transport.framing import Hello, Lineage
+
+UNANNOUNCED = Lineage()
+"""Stands in for the lineage of an earlier release."""
+
+
+def lineage_of(core: Core, known: Iterable[Pin]) -> Lineage:
+    """Describe a node that knows these directories, its own included."""
+    index, configuration = core.log.committed_configuration(core.commit_index)
+    pinned = {pin[:2] for pin in known}
+    met = {member.node_id for member in configuration.members if (member.node_id, member.incarnation) in pinned}
+    is_past_bootstrap = index > 0 or not configuration.members
+    has_inherited_pins = is_past_bootstrap and len(pinned) > 1
+
+    base = core.log.base
+    initial = () if base.configuration_index else base.configuration.members
+    return Lineage(
+        initial_members=tuple((member.node_id, member.incarnation) for member in initial),
+        voters=configuration.voters,
+        pinned_voters=len(met.intersection(configuration.voters)),
+        is_established=has_inherited_pins or has_quorum(configuration, met),
+        last_index=core.log.last_index,
+    )
+
+
+def _lineage(hello: Hello) -> Lineage:
+    return hello.lineage or UNANNOUNCED
+
+
+def _pin_for(node: Hello, holder: Hello) -> str:
+    """Return the directory id that ``holder`` has pinned for ``node``, or an empty string."""
+    return next((pin.directory_id for pin in holder.pins if pin[:2] == (node.source, node.incarnation)), "")
+
+
+def _disowns(holder: Hello, node: Hello) -> bool:
+    return _pin_for(node, holder) not in ("", node.directory_id)
+
+
+# --- whether to accept a peer ----------------------------------------------------------------------------------------
+
+
+def why_foreign(ours: Hello, theirs: Hello) -> str:
+    """Return what shows that the peer is from another bootstrap or restore, or an empty string."""
+    if _disowns(ours, theirs):
+        return "its data directory differs from the recorded one"
+    if _disowns(theirs, ours):
+        return "it knows another data directory of this node"
+    if _initial_members_differ(ours, theirs):
+        return "it was initialized with other members, or restored from another backup"
+
+    # One disagreement among many agreements is a reformatted node that only one of the two has met.
+    shared = set(ours.pins) & set(theirs.pins)
+    disputed = {pin[:2] for pin in ours.pins} & {pin[:2] for pin in theirs.pins if pin not in shared}
+    if disputed and len(disputed) >= len(shared):
+        return f"it knows another data directory of node {min(disputed)[0]}"
+
+    if _lineage(ours).voters and _lineage(theirs).voters and not is_related(ours, theirs):
+        return "it knows no data directory of this cluster"
+    return ""
+
+
+def _initial_members_differ(ours: Hello, theirs: Hello) -> bool:
+    have_met = _pin_for(theirs, ours) and _pin_for(ours, theirs)
+    if have_met and ours.configuration_index and theirs.configuration_index:
+        return False  # an earlier release let them meet, and a later configuration has replaced both initial ones
+    here = _lineage(ours).initial_members
+    there = _lineage(theirs).initial_members
+    if here and there:
+        return here != there
+    return _omits_initial_member(ours, theirs) or _omits_initial_member(theirs, ours)
+
+
+def _omits_initial_member(holder: Hello, node: Hello) -> bool:
+    """Whether ``node`` was formatted as an initial member, but the cluster of ``holder`` never had it."""
+    if node.incarnation != FIRST_INCARNATION or holder.expects == FIRST_INCARNATION:
+        return False
+    if not holder.configuration_index:
+        return holder.incarnation == FIRST_INCARNATION
+    return not _pin_for(node, holder)  # otherwise it was removed
+
+
+def is_related(ours: Hello, theirs: Hello) -> bool:
+    """Whether the two nodes know a common directory, or one of them is new and the other lists it as a member."""
+    return not set(ours.pins).isdisjoint(theirs.pins) or _adopts(ours, theirs) or _adopts(theirs, ours)
+
+
+def _adopts(holder: Hello, node: Hello) -> bool:
+    return holder.expects == node.incarnation and not _lineage(node).is_established
+
+
+# --- which of two clusters gives way ---------------------------------------------------------------------------------
+
+
+def is_witness(ours: Hello, theirs: Hello) -> bool:
+    """Whether a foreign peer testifies that this node stands in the place of another directory."""
+    lists_another = theirs.expects not in (0, ours.incarnation)
+    return _disowns(theirs, ours) or (ours.incarnation == FIRST_INCARNATION and lists_another)
+
+
+def is_superseded_by(ours: Hello, witness: Hello) -> bool:
+    """Whether one witness is enough: this node is new, or the witness is a member here and has the longer log.
+
+    In the second case, a majority lost its disks and was formatted again. A stray node has no such standing in a
+    cluster that knows another directory under its id.
+    """
+    if not _lineage(ours).is_established:
+        return True
+    is_member = ours.expects == witness.incarnation and not _disowns(ours, witness)
+    return is_member and (witness.lineage is None or witness.lineage.last_index >= _lineage(ours).last_index)
+
+
+def is_outvoted(ours: Hello, witnesses: Collection[Hello]) -> bool:
+    """Whether the witnesses are a majority of their cluster, and outnumber all voters that this node has ever met."""
+    here = _lineage(ours)
+    if not here.voters or not here.is_established or len(witnesses) <= here.pinned_voters:
+        return False
+    node_ids = [witness.source for witness in witnesses]
+    return any(witness.lineage is None or has_majority(witness.lineage.voters, node_ids) for witness in witnesses)

@@ -1,0 +1,191 @@
+"""Clusters that share a name and addresses, but not a bootstrap."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from impl.chat.commands import CreateUser
+from impl.node.node import Node
+from impl.node.service import NotDone
+from impl.node.tests.chatting import OFTEN, chatting, open_chat
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+
+MEET_S = 1.5
+"""Every node dials each of its peers within this time."""
+
+
+async def bootstrap(cluster, node_ids, members):
+    """Give these nodes new disks, as initial members of a cluster of ``members``, and start them."""
+    cluster.initial_members = members
+    for node_id in node_ids:
+        cluster.format(node_id, joins=False)
+    await start(cluster, *node_ids)
+
+
+async def start(cluster, *node_ids):
+    for node_id in node_ids:
+        await cluster.start(node_id)
+    await trio.sleep(MEET_S)
+
+
+async def stop_all(cluster):
+    for node_id in cluster.nodes:
+        await cluster.stop(node_id)
+
+
+def with_alarm(cluster, name):
+    return {node_id for node_id, node in cluster.nodes.items() if name in node.status().alarms}
+
+
+def pinned_by(cluster, node_id):
+    """Return the running nodes whose current directories a node knows."""
+    known = {pin.directory_id for pin in cluster.nodes[node_id].raft.peer_verifier.known()}
+    return {peer for peer, node in cluster.nodes.items() if node.raft.peer_verifier.directory_id in known}
+
+
+@pytest.mark.parametrize("has_changed", [False, True], ids=["initial membership", "changed and compacted"])
+@pytest.mark.parametrize("keeps_running", [False, True])
+async def test_single_node_and_peers_that_did_not_join_stay_apart(tmp_path, virtual_clock, has_changed, keeps_running):
+    async with chatting(tmp_path, 1, **OFTEN) as chat:
+        cluster = chat.cluster
+        if has_changed:
+            cluster.format(4)
+            await cluster.change(add=[4])
+        sent = await chat.send_many(chat.leader, "a", 50 if has_changed else 1)
+        await trio.sleep(0.5)
+        assert bool(chat.leader.raft.driver.core.log.base.configuration_index) == has_changed
+        if not keeps_running:
+            await cluster.stop(1)
+        await bootstrap(cluster, (2, 3), (1, 2, 3))
+        await ask(cluster.nodes[2], CreateUser("t", "bob"))
+        if not keeps_running:
+            await start(cluster, 1)
+
+        assert (pinned_by(cluster, 1), pinned_by(cluster, 2)) == ({1}, {2, 3})
+        assert await chat.texts(cluster.nodes[1]) == sent
+        assert with_alarm(cluster, "foreign-peer") == {1, 2, 3}
+        assert "init --join" in cluster.nodes[1].status().alarms["foreign-peer"]
+
+        for node_id in (2, 3):  # the advice
+            await cluster.stop(node_id)
+        await cluster.join(2)
+        await trio.sleep(4.0)
+        assert await chat.texts(cluster.nodes[2]) == sent
+        assert not with_alarm(cluster, "foreign-peer")
+
+
+@pytest.mark.parametrize("earlier", [{1}, {2, 3}])
+async def test_foreign_nodes_of_an_earlier_release_are_refused(tmp_path, virtual_clock, monkeypatch, earlier):
+    introduce = Node.introduce
+
+    def as_before(node, peer):
+        hello = introduce(node, peer)
+        return replace(hello, lineage=None) if hello.source in earlier else hello
+
+    async with chatting(tmp_path, 1) as chat:
+        await chat.cluster.stop(1)
+        monkeypatch.setattr(Node, "introduce", as_before)
+        await bootstrap(chat.cluster, (2, 3), (1, 2, 3))
+        await start(chat.cluster, 1)
+        for node_id in {1, 2, 3} - earlier:
+            assert not pinned_by(chat.cluster, node_id) & earlier
+            assert node_id in with_alarm(chat.cluster, "foreign-peer")
+
+
+async def test_empty_cluster_stops_for_good_when_the_real_majority_returns(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        cluster = chat.cluster
+        for node_id in (2, 3):
+            await cluster.join(node_id)
+        await chat.send(chat.leader, "old")
+        await stop_all(cluster)
+        await bootstrap(cluster, (1,), (1,))
+
+        await start(cluster, 2)
+        await ask(cluster.nodes[1], CreateUser("a", "ann"))  # one node could be a stray
+        assert with_alarm(cluster, "foreign-peer") == {1, 2}
+
+        await start(cluster, 3)
+        assert with_alarm(cluster, "superseded") == {1}
+        assert await chat.texts(cluster.nodes[2]) == ["old"]
+
+        await stop_all(cluster)
+        await start(cluster, 1)
+        with pytest.raises(NotDone, match="superseded"):
+            await ask(cluster.nodes[1], CreateUser("b", "bob"))
+
+
+async def test_two_reformatted_members_stop_until_the_survivor_is_replaced_too(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        sent = await chat.send_many(chat.leader, "a", 5)
+        await cluster.settled()
+        await stop_all(cluster)
+        await bootstrap(cluster, (2, 3), (1, 2, 3))
+        await start(cluster, 1)
+        assert (pinned_by(cluster, 1), pinned_by(cluster, 2)) == ({1}, {2, 3})
+        assert with_alarm(cluster, "superseded") == {2, 3}
+        assert await chat.texts(cluster.nodes[1], consistency="stale") == sent
+
+        await cluster.stop(1)
+        await bootstrap(cluster, (1,), (1, 2, 3))
+        assert not with_alarm(cluster, "superseded")
+        await open_chat(cluster)
+
+
+async def test_nodes_that_bootstrapped_with_different_directories_of_a_third_stay_apart(tmp_path, virtual_clock):
+    cluster = ScriptedCluster(tmp_path, 3)
+    cluster.isolate(3)
+    async with cluster.running():
+        await open_chat(cluster)
+        await stop_all(cluster)
+        cluster.heal()
+        await bootstrap(cluster, (2, 3), (1, 2, 3))
+        await cluster.stop(2)
+        await start(cluster, 1)
+        assert (pinned_by(cluster, 1), pinned_by(cluster, 3)) == ({1}, {3})
+        assert with_alarm(cluster, "foreign-peer") == {1, 3}
+
+
+async def test_leftover_nodes_of_an_earlier_cluster_do_not_stop_a_complete_one(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 5) as before:
+        cluster = before.cluster
+        await before.send_many(before.leader, "a", 20)
+        await stop_all(cluster)
+        await bootstrap(cluster, (1, 2, 3), (1, 2, 3))
+        chat = await open_chat(cluster)
+        cluster.joiners_know_peers = True
+        await start(cluster, 4, 5)
+        assert with_alarm(cluster, "foreign-peer") == {1, 2, 3, 4, 5}
+        assert not with_alarm(cluster, "superseded")
+        await chat.send(cluster.nodes[1], "still served")
+
+
+async def test_joining_node_takes_nothing_from_a_cluster_that_has_not_added_it(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as other:
+        cluster = other.cluster
+        await cluster.stop(3)
+        cluster.format(3)
+        await start(cluster, 3)
+        assert (pinned_by(cluster, 3), cluster.nodes[3].status().last_index) == ({3}, 0)
+
+        await bootstrap(cluster, (4,), (4,))
+        await cluster.change(add=[3], through=cluster.nodes[4])
+        await trio.sleep(MEET_S)
+        assert pinned_by(cluster, 3) == {3, 4}
+        assert cluster.digests()[3] == cluster.digests()[4] != cluster.digests()[1]
+
+
+async def test_initial_members_that_start_late_are_accepted_after_compaction(tmp_path, virtual_clock):
+    cluster = ScriptedCluster(tmp_path, 5, **OFTEN)
+    cluster.partition({4, 5})
+    async with cluster.running():
+        chat = await open_chat(cluster)
+        await cluster.join(6, votes=False)
+        await chat.send_many(chat.leader, "a", 50)
+        await trio.sleep(0.5)
+        cluster.heal()
+        await cluster.settled()
+        assert not with_alarm(cluster, "foreign-peer")
