@@ -29,8 +29,9 @@ from impl.storage.disk import Disk
 from impl.storage.errors import EntriesLost, NotFormatted, SnapshotNeeded, WrongIdentity
 from impl.storage.identity import IDENTITY_FILE, Identity, ensure_directory_id, read_identity
 from impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
-from impl.storage.peer_pins import Pins
+from impl.storage.peer_pins import PINS_FILE, Pins
 from impl.storage.snapshots import Snapshot, SnapshotStore
+from impl.storage.spare_copy import needs_repair, repair
 from impl.storage.wal import Wal
 
 M = TypeVar("M", bound=StateMachine)
@@ -80,6 +81,7 @@ def open_directory(
             log.warning("torn tail removed from the log: a crash interrupted a write", bytes=recovered.torn_bytes)
         directory_id = ensure_directory_id(disk, config.data_dir)
         pins = Pins(disk, config.data_dir)
+        repair_small_files(disk, config)
         snapshots = SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity)
         newest = snapshots.newest()
         hard_state, base, entries = recovered.hard_state, recovered.base, recovered.entries
@@ -96,6 +98,14 @@ def open_directory(
         wal.close()
         raise
     return OpenDirectory(identity, directory_id, pins, wal, hard_state, base, entries, snapshots, newest, machine)
+
+
+def repair_small_files(disk: Disk, config: NodeConfig) -> None:
+    """Restore ``identity`` and ``pins`` from their spare copies, or the copies from them."""
+    for name in (IDENTITY_FILE, PINS_FILE):
+        if needs_repair(disk, config.data_dir / name):
+            log.warning("a damaged or missing file is restored from its copy", file=name, do="check the disk")
+        repair(disk, config.data_dir / name)
 
 
 def check_owner(disk: Disk, config: NodeConfig) -> Identity:

@@ -33,6 +33,16 @@ TLS = b"\x16\x03"
 """The first bytes of a TLS stream. As a frame length, they exceed the limit."""
 
 
+class Lineage(msgspec.Struct, frozen=True, array_like=True):
+    """What tells a node's cluster from another of the same name, besides its pins; see ``impl.node.lineage``."""
+
+    initial_members: tuple[tuple[NodeId, int], ...] = ()  # with incarnations; empty if the log does not show them
+    voters: tuple[NodeId, ...] = ()  # of the committed configuration
+    pinned_voters: int = 0  # how many of their directories the node knows
+    is_established: bool = False
+    last_index: int = 0
+
+
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
     """The handshake that starts every stream between nodes; it identifies the sender, its cluster and the target."""
 
@@ -52,6 +62,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
     has_accounts: bool = False  # as in the sender's identity file: see ``impl.storage.identity``
     format: int = 0  # the newest format that the sender can read; 0: format 5 or earlier
     versions: tuple[PeerVersion, ...] = ()  # of the other nodes, as far as the sender knows them
+    lineage: Lineage | None = None  # None before format 6
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=11):

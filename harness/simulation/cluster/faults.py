@@ -20,6 +20,7 @@ import trio
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault
+from harness.simulation.cluster.second_bootstrap import bootstrap_again
 from harness.simulation.cluster.supervisor import Supervisor
 from impl.chat.node.data_directory import DATABASE
 
@@ -311,6 +312,7 @@ FAULT_KINDS: dict[str, Callable[[Injection], Awaitable[None]]] = {
     "crash-in-recovery": _crash_twice,
     "terminate": _terminate,
     "pause": _pause,
+    "second-bootstrap": bootstrap_again,
     "wrong-clock": _wrong_clock,
     "slow-disk": _slow_disk,
     "hung-disk": _hung_disk,

@@ -392,9 +392,19 @@ def _recover(machine: StateMachine, config: _Config, bootstrap: bool) -> OpenDir
         with suppress(AlreadyFormatted):
             format_directory(RealDisk(), config.data_dir, Identity(config.cluster, config.node_id), base)
     try:
-        return open_directory(RealDisk(), config, lambda identity, base, entries, read: _Replica(machine, read()))
+        opened = open_directory(RealDisk(), config, lambda identity, base, entries, read: _Replica(machine, read()))
     except NotFormatted as error:
         raise ConfigError(f"{config.data_dir} holds no node; pass bootstrap=True to create a new cluster") from error
+
+    members = (opened.base or Base()).configuration.voters
+    if not set(config.voters) <= set(members):
+        opened.close()
+        raise ConfigError(
+            f"peers lists the nodes {sorted(config.voters)}, but {config.data_dir} belongs to a cluster of "
+            f"{list(members)}, and the others would form a second one. Pass the original peers, or bootstrap a new "
+            "cluster with an empty data_dir on every node"
+        )
+    return opened
 
 
 @asynccontextmanager
