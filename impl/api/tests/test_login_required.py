@@ -12,6 +12,7 @@ from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster
 from impl.api.tests.subscription_server import SubscribableService
+from impl.chat.store.cache import AuthMode
 
 DOCUMENT = json.loads(openapi.document())
 
@@ -54,7 +55,8 @@ async def service():
     subscribable = SubscribableService()
     await subscribable.begin()
     await subscribable.say("a secret")
-    subscribable.machine.needs_sessions = True
+    machine = subscribable.machine
+    machine.auth = machine.cache.auth = AuthMode(frozenset(), "claim", frozenset(), needs_sessions=True)
     return subscribable
 
 

@@ -101,7 +101,7 @@ def delete_user(state: State, progress: Progress, user_id: int) -> bool:
     accounts.end_sessions_except(state, user_id, 0)
     for table in USER_TABLES:
         connection.execute(f"DELETE FROM {table} WHERE user_id = ?", (user_id,))
-    state.cache.administrators = None
+    state.cache.auth = None
     select = f"SELECT chat_id FROM members WHERE user_id = ? ORDER BY chat_id LIMIT {MAX_FORGOTTEN_MEMBERSHIPS}"
     direct_chats = connection.execute(select, (user_id,)).fetchall()
     for (chat_id,) in direct_chats:

@@ -4,7 +4,7 @@ One SQL statement costs more than all the Python code for a message, so entries 
 fetches the stored responses of a whole batch. New messages and responses are inserted together, even across batches:
 when the buffer is full, and before a query, a commit, or any statement that reads those tables.
 
-Memberships, chat lengths, message pages, active sessions and the administrators are cached across batches. The state
+Memberships, chat lengths, message pages, active sessions and the login mode are cached across batches. The state
 machine discards the cache on a rollback and when it installs a snapshot.
 
 Blobs are passed to SQLite as ``bytearray``. For ``bytes``, Python looks for an adapter each time, which takes half as
@@ -91,6 +91,15 @@ UNKNOWN: Final = StoredResponse(b"", b"", 0)
 """A placeholder for a response that has not been looked up."""
 
 
+class AuthMode(msgspec.Struct, frozen=True):
+    """Who administers the cluster, and whether callers must log in."""
+
+    administrators: frozenset[int]
+    claim: str  # the digest of the secret that makes a user the first administrator; empty if there is none
+    offered_claims: frozenset[str]  # the digests of the other secrets that make a user an administrator
+    needs_sessions: bool  # if not, the user id in a request is trusted. Once set, it stays set
+
+
 class TableCache:
     """The row cache and write buffer of one connection."""
 
@@ -103,7 +112,7 @@ class TableCache:
         self._members: set[tuple[int, int]] = set()  # (chat, user)
         self._lengths: dict[int, int] = {}  # by chat; at least for the chats in ``_members``
         self.sessions: dict[int, Session] = {}
-        self.administrators: frozenset[int] | None = None  # None: not looked up yet
+        self.auth: AuthMode | None = None  # None: not looked up yet
         self.pages: dict[tuple[int, int, int], tuple[Message, ...]] = {}  # by (chat, after, limit)
         self._pages_characters = 0
         self._responses: dict[bytes, StoredResponse | None] = {}  # by scope, for the transactions of this batch
