@@ -252,9 +252,9 @@ class StateMachineProxy(BaseStateMachine):
         except BaseException:
             del self._entries[self._replied :]
             raise
-        replies, self._replies = self._replies, []
         if commit:
-            self.commit()
+            self.commit()  # if it fails, the replies stay for the retry
+        replies, self._replies = self._replies, []
         return replies
 
     def _send(self, channel: Channel[Response], end: int) -> None:
@@ -326,7 +326,7 @@ class StateMachineProxy(BaseStateMachine):
 
     def install(self, prepared: PreparedState) -> None:
         """Make the process release the database, replace the file with a prepared state, and reopen it. Raises
-        ``OutOfOrder`` and ``OSError``."""
+        ``OutOfOrder`` and ``StorageFailed``."""
         if prepared.applied_index <= self.applied_index:
             raise OutOfOrder(f"the snapshot of entry {prepared.applied_index} is not ahead of {self.applied_index}")
         assert prepared.path is not None

@@ -13,6 +13,7 @@ from impl.chat import commands
 from impl.chat.commands import Done, Rejected, Reply, Session, SessionOpened, Transaction
 from impl.chat.rules.context import Handlers, State, user_exists
 from impl.chat.snowflake import ID_MAX
+from impl.chat.store.cache import AuthMode
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, storable
 
@@ -77,7 +78,8 @@ def check_caller(
 ) -> Rejected | None:
     """Return the rejection for an unauthorized request, or None. ``session_id`` is 0 without a session."""
     if not session_id:
-        needed = state.needs_sessions and type(request) not in SESSIONLESS
+        auth = state.cache.auth or load_auth_mode(state)  # saves a call on the fast path
+        needed = auth.needs_sessions and type(request) not in SESSIONLESS
         return Rejected("session-needed", 0) if needed else None
     session = load_session(state, session_id)
     if (
@@ -131,23 +133,25 @@ def load_session(state: State, session_id: int) -> Session | None:
 
 
 def load_administrators(state: State) -> frozenset[int]:
-    if state.cache.administrators is None:
-        rows = state.database.conn.execute("SELECT user_id FROM administrators")
-        state.cache.administrators = frozenset(user_id for (user_id,) in rows)
-    return state.cache.administrators
+    return load_auth_mode(state).administrators
 
 
 def may_administer(state: State, user_id: int) -> bool:
     """Return whether the user is an administrator, or login is not required."""
-    return user_id in load_administrators(state) or not state.needs_sessions
+    auth = load_auth_mode(state)
+    return user_id in auth.administrators or not auth.needs_sessions
 
 
-def load_auth_mode(state: State) -> None:
-    """Load into ``state`` whether login is required, and the digests of the claim secrets."""
-    state.claim = next((claim for (claim,) in state.database.conn.execute("SELECT claim FROM claims")), "")
-    offered = state.database.conn.execute("SELECT claim FROM offered_claims")
-    state.offered_claims = frozenset(claim for (claim,) in offered)
-    state.needs_sessions = bool(state.claim or state.offered_claims or load_administrators(state))
+def load_auth_mode(state: State) -> AuthMode:
+    """Return the login mode. A handler that changes its tables must reset ``state.cache.auth``."""
+    if state.cache.auth is None:
+        connection = state.database.conn
+        administrators = frozenset(user_id for (user_id,) in connection.execute("SELECT user_id FROM administrators"))
+        claim = next((claim for (claim,) in connection.execute("SELECT claim FROM claims")), "")
+        offered = frozenset(claim for (claim,) in connection.execute("SELECT claim FROM offered_claims"))
+        needs_sessions = bool(claim or offered or administrators)
+        state.cache.auth = AuthMode(administrators, claim, offered, needs_sessions)
+    return state.cache.auth
 
 
 def password_hash(state: State, user_id: int) -> str:
@@ -272,7 +276,7 @@ def _save_reset_code(state: State, progress: Progress, user_id: int, secret: str
 
 
 def redeem_reset_code(state: State, progress: Progress, command: commands.RedeemResetCode, _session_id: int) -> Reply:
-    if command.secret in state.offered_claims:
+    if command.secret in load_auth_mode(state).offered_claims:
         account = find_account(state, commands.FindAccount(command.username))
         if isinstance(account, commands.Account) and account.user_id in load_administrators(state):
             _end_claims(state)
@@ -323,8 +327,7 @@ def set_administrator(state: State, _progress: Progress, command: commands.SetAd
     else:
         statement = "DELETE FROM administrators WHERE user_id = ?"
     state.database.conn.execute(statement, (storable(command.user_id),))
-    state.cache.administrators = None
-    state.needs_sessions = state.needs_sessions or command.is_one
+    state.cache.auth = None
     return Done()
 
 
@@ -349,41 +352,41 @@ def is_registration_closed(state: State, session_id: int) -> bool:
 
 def ask_for_sessions(state: State, progress: Progress, command: commands.AskForSessions, _session_id: int) -> Reply:
     connection = state.database.conn
-    if command.claim and not progress.last_id and not state.needs_sessions:
+    if command.claim and not progress.last_id and not load_auth_mode(state).needs_sessions:
         connection.execute("INSERT INTO claims (claim) VALUES (?)", (command.claim,))
         mark_format_2(connection)
-        state.claim = command.claim
-        state.needs_sessions = True
-    return Done() if state.claim == command.claim else Rejected("wrong-claim", 0)
+        state.cache.auth = None
+    return Done() if load_auth_mode(state).claim == command.claim else Rejected("wrong-claim", 0)
 
 
 def offer_claim(state: State, _progress: Progress, command: commands.OfferClaim, _session_id: int) -> Reply:
-    is_allowed = state.needs_sessions if command.is_requested else bool(state.claim)
+    auth = load_auth_mode(state)
+    is_allowed = auth.needs_sessions if command.is_requested else bool(auth.claim)
     if not command.claim or not is_allowed:
         return Rejected("wrong-claim", 0)
     if command.is_requested:
         _end_claims(state)
     state.database.conn.execute("INSERT OR IGNORE INTO offered_claims (claim) VALUES (?)", (command.claim,))
     mark_format_2(state.database.conn)
-    state.offered_claims |= {command.claim}
+    state.cache.auth = None
     return Done()
 
 
 def _end_claims(state: State) -> None:
     state.database.conn.execute("DELETE FROM claims")
     state.database.conn.execute("DELETE FROM offered_claims")
-    state.claim = ""
-    state.offered_claims = frozenset()
+    state.cache.auth = None
 
 
 def claim_administration(
     state: State, _progress: Progress, command: commands.ClaimAdministration, _session_id: int
 ) -> Reply:
-    if not command.claim or command.claim not in (state.claim, *state.offered_claims):
+    auth = load_auth_mode(state)
+    if not command.claim or command.claim not in (auth.claim, *auth.offered_claims):
         return Rejected("wrong-claim", 0)
     _end_claims(state)
     state.database.conn.execute("INSERT OR IGNORE INTO administrators (user_id) VALUES (?)", (command.actor,))
-    state.cache.administrators = None
+    state.cache.auth = None
     return Done()
 
 

@@ -18,19 +18,17 @@ if TYPE_CHECKING:
 
 
 class State(Protocol):
-    """The parts of ``ChatStateMachine`` that command handlers use. For a write, the caller has begun a transaction."""
+    """The parts of ``ChatStateMachine`` that command handlers use. For a write, the caller has begun a transaction.
+
+    A handler keeps its effects only in the database, the cache, the change log and the progress that it receives,
+    because a rollback undoes exactly these.
+    """
 
     database: Database
     cache: TableCache
     changes: ChangeLog
     progress: Progress
     """The progress before the current batch. Writes receive the current progress as an argument."""
-    needs_sessions: bool
-    """Whether callers must log in; otherwise the user id in a request is trusted. Once set, it stays set."""
-    claim: str
-    """The digest of the secret that makes a user the first administrator; empty if there is none."""
-    offered_claims: frozenset[str]
-    """The digests of the other secrets that make a user an administrator."""
     step_limit: int
     """The limit on the work of the write that is being applied (``impl.chat.rules.steps``); 0 for none."""
     rules_version: int

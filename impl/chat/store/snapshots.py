@@ -66,6 +66,7 @@ from impl.chat.store.sorting import sort_in
 from impl.node.state_machine import SnapshotAbandoned
 from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.disk import Disk, DiskFile, RealDisk
+from impl.storage.errors import disk_operation
 
 # --- format -----------------------------------------------------------------------------------------------------
 
@@ -451,15 +452,18 @@ def remove_leftovers(disk: Disk, path: Path) -> None:
 
 
 def place_database(disk: Disk, new: Path, path: Path) -> None:
-    """Replace the closed database at ``path`` with the complete database ``new``. Raises ``OSError``.
+    """Replace the closed database at ``path`` with the complete database ``new``.
+
+    Raises ``StorageFailed``, even on a full disk: the old database may be incomplete by then, so the node must stop.
 
     The old auxiliary files are durably removed before the rename, because SQLite would replay them into the new
     database. A crash in between leaves the old one without its -wal file; it is behind the log, and is rebuilt.
     """
-    _remove_all(disk, path, AUXILIARY_SUFFIXES)
-    disk.sync_directory(path.parent)
-    disk.rename(new, path)
-    disk.sync_directory(path.parent)
+    with disk_operation("replacement", path):
+        _remove_all(disk, path, AUXILIARY_SUFFIXES)
+        disk.sync_directory(path.parent)
+        disk.rename(new, path)
+        disk.sync_directory(path.parent)
 
 
 def remove_database(disk: Disk, path: Path) -> None:
