@@ -69,7 +69,16 @@ def create_app(
     subscriptions = getattr(service, "subscriptions", None)
     quotas = quotas or Quotas(0, environment.limits)
     supports = getattr(service, "supports_schema", Context.supports_schema)
-    context = Context(request_timeout_s, quotas, cluster, metrics, subscriptions, environment, supports_schema=supports)
+    context = Context(
+        request_timeout_s,
+        quotas,
+        cluster,
+        metrics,
+        subscriptions,
+        environment,
+        supports_schema=supports,
+        cluster_time_ms=getattr(service, "cluster_time_ms", None),
+    )
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
     by_path: dict[str, dict[str, Endpoint]] = {}
     for group in openapi.ENDPOINT_GROUPS:

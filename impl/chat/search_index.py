@@ -34,6 +34,7 @@ import msgspec
 import structlog
 
 from impl.chat.commands import Found, FoundMessages, Message
+from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, Connect, make_private
 from impl.chat.text import indexed_text, terms_in
 from impl.chat.text import words_in as words_in
@@ -219,8 +220,8 @@ def _next_window(index: sqlite3.Connection, words: list[str], before: int) -> in
 def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> Found | None:
     """Return a message as last edited, or None unless it exists, has the query's words and is in the user's chats."""
     row = state.execute(
-        """
-        SELECT chat_id, seq, kind, author, txn_id, text, (
+        f"""
+        SELECT chat_id, seq, kind, author, txn_id, text, {ID_AHEAD_MS}, (
             SELECT edit.text FROM messages AS edit INDEXED BY edits
             WHERE edit.chat_id = messages.chat_id AND edit.kind = 'edit' AND CAST(edit.text AS INTEGER) = +messages.seq
             ORDER BY edit.message_id DESC LIMIT 1
@@ -231,12 +232,12 @@ def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> 
     ).fetchone()
     if row is None:
         return None
-    chat_id, seq, kind, author, txn_id, text, edit = row
+    chat_id, seq, kind, author, txn_id, text, id_ahead_ms, edit = row
     if not _remark(kind, text):
         return None  # a deletion in several steps may not have reached its edits yet
     remark = _remark(kind, text) if edit is None else _remark("edit", edit)
     text = remark if kind == "text" else f"{text.partition(' ')[0]} {remark}"
-    message = Message(seq, message_id, kind, author, txn_id, text)
+    message = Message(seq, message_id, kind, author, txn_id, text, id_ahead_ms)
     return Found(chat_id, message) if query.words <= terms_in(remark) else None
 
 

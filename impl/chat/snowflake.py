@@ -101,8 +101,8 @@ class Snowflakes:
         since_epoch_ms = max(self._clock_ms() - EPOCH_MS, 0)
         if since_epoch_ms > TIME_MAX_MS:
             raise SnowflakeOutOfRange(
-                f"the clock is past {LAST_DAY}, the last day that ids can represent: check the clock of this machine, "
-                "correct it and restart the node"
+                f"the clock is past {LAST_DAY}, the last day that ids can represent: check the clock of each node, "
+                "and correct it"
             )
         candidate = (since_epoch_ms << TIME_SHIFT) + self._first
         floor = max(self._last, after)

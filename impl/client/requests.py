@@ -222,10 +222,13 @@ class _Event(msgspec.Struct, gc=False):
     txn_id: str
     text: str
     about: int = 0
+    id_ahead_ms: int = 0
 
     def to_event(self) -> commands.Event:
         text = f"{self.about} {self.text}" if self.about else self.text
-        message = commands.Message(self.seq, self.message_id, self.kind, self.author, self.txn_id, text)
+        message = commands.Message(
+            self.seq, self.message_id, self.kind, self.author, self.txn_id, text, self.id_ahead_ms
+        )
         return commands.Event(self.chat_id, message)
 
 

@@ -49,6 +49,10 @@ only a still later stamp advances log time again.
 *Stamps.* The only sources of nondeterminism, the clock and id generation, enter as data: the leader stamps each write
 with ``proposed_id``, a Snowflake id whose upper bits are milliseconds. The assigned id is ``max(last id + 1,
 proposed_id)``, so ids increase in log order regardless of clocks.
+
+*Corrections.* Ids cannot follow a clock that is set back. Instead the leader records how far the time in its stamps is
+ahead from now on, and lets them advance at the clock's rate, so that log time advances too. A message was sent at the
+time in its id minus ``id_ahead_ms``. A correction changes neither an existing message nor a deadline.
 """
 
 # ruff: noqa: F405 (mypy checks the names that ``types`` defines)
@@ -664,3 +668,16 @@ def advance_time(state: State, stamp_ms: int) -> State:
     now_ms = state.time_ms + min(passed_ms, LOG_TIME_STEP_MS)
     kept = tuple(a for a in state.responses if a.time_ms >= now_ms - RETENTION_MS)
     return state._replace(time_ms=now_ms, stamp_ms=state.stamp_ms + passed_ms, responses=kept)
+
+
+def correct_clock(state: State, ahead_ms: int) -> State:
+    """Record how far the time in all later ids is ahead. This replaces a correction that no id has followed."""
+    kept = tuple(correction for correction in state.corrections if correction.after_id < state.last_id)
+    ahead_ms = min(max(ahead_ms, 0), state.stamp_ms)
+    return state._replace(corrections=(*kept, Correction(state.last_id, ahead_ms, state.stamp_ms)))
+
+
+def id_ahead_ms(state: State, assigned_id: int) -> int:
+    """Return how far the time in an id is ahead of the time at which it was assigned."""
+    earlier = [correction for correction in state.corrections if correction.after_id < assigned_id]
+    return earlier[-1].ahead_ms if earlier else 0

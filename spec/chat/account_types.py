@@ -100,6 +100,13 @@ class UseSession(NamedTuple):
     proposed_id: int = 0
 
 
+class CorrectClock(NamedTuple):
+    """Record how far the time in stamps is ahead from now on; see ``spec.chat``, *Corrections*."""
+
+    ahead_ms: int
+    proposed_id: int = 0
+
+
 class SetPassword(NamedTuple):
     """Change the actor's password and end the actor's other sessions."""
 
@@ -251,6 +258,7 @@ AccountWrite: TypeAlias = (
     | LogIn
     | MakeToken
     | UseSession
+    | CorrectClock
     | SetPassword
     | ResetPassword
     | IssueResetCode
@@ -286,6 +294,7 @@ OPEN_TO_ALL = (
     LogIn,
     RedeemResetCode,
     UseSession,
+    CorrectClock,
     AskForSessions,
     OfferClaim,
     FindAccount,

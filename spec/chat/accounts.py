@@ -66,6 +66,7 @@ from spec.chat.account_types import (
     ClaimAdministration,
     CloseAccount,
     Command,
+    CorrectClock,
     DeleteChat,
     Done,
     DoneInPart,
@@ -252,6 +253,8 @@ def write(
             return make_token(state, command)
         case UseSession():
             return use_session(state, command)
+        case CorrectClock():
+            return state._replace(chat=chat.correct_clock(state.chat, command.ahead_ms)), Done()
         case EndSession():
             return end_session(state, command)
         case EndOtherSessions():

@@ -55,6 +55,14 @@ class StoredResponse(NamedTuple):
     time_ms: int  # log time at which it was given
 
 
+class Correction(NamedTuple):
+    """The ids above ``after_id`` hold a time that is ``ahead_ms`` after the true one, up to the next correction."""
+
+    after_id: int
+    ahead_ms: int
+    stamp_ms: int  # the latest time in any stamp when it was made
+
+
 class State(NamedTuple):
     users: tuple[User, ...] = ()
     chats: tuple[Chat, ...] = ()
@@ -63,6 +71,7 @@ class State(NamedTuple):
     time_ms: int = 0  # log time
     stamp_ms: int = 0  # the latest time in any stamp
     closed_names: frozenset[str] = frozenset()  # names of closed accounts, which are never reused
+    corrections: tuple[Correction, ...] = ()  # ascending by after_id
 
 
 # --- commands and queries of clients ---------------------------------------------------------------------------

@@ -262,38 +262,44 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
 
 _ID_FIELDS = frozenset({"user_id", "chat_id", "message_id", "session_id", "author", "owner", "invited_by", "next"})
 _ONLY_IF_SET = ("topic", "user_id", "is_administrator")
+_EMPTY = chat.initial()
 
 
 def problem(name: str) -> Json:
     return {"type": PROBLEM_PREFIX + name}
 
 
-def to_json(value: Any) -> Any:
-    """Encode a reply of the specification, or a part of one, as the API does. Ids are strings."""
+def to_json(value: Any, state: chat.State = _EMPTY) -> Any:
+    """Encode a reply of the specification, or a part of one, as the API does. Ids are strings.
+
+    ``state`` gives the times of messages.
+    """
     match value:
         case chat.Message():
-            return _message_json(value)
+            return _message_json(value, chat.id_ahead_ms(state, value.message_id))
         case views.Found():
-            return {"chat_id": str(value.chat_id), **_message_json(value.message)}
+            return {"chat_id": str(value.chat_id), **to_json(value.message, state)}
         case chat.Rejected():
             return problem("unauthenticated" if value.reason in SESSION_REASONS else value.reason) | value._asdict()
         case tuple() if type(value) is tuple:
-            return [str(item) if type(item) is int else to_json(item) for item in value]
+            return [str(item) if type(item) is int else to_json(item, state) for item in value]
         case tuple():
             fields = {"items" if key == "user_ids" else key: item for key, item in value._asdict().items()}  # type: ignore[attr-defined]
             if isinstance(value, chat.ChatSummary | views.OwnChat | views.User):
                 fields = {key: item for key, item in fields.items() if item or key not in _ONLY_IF_SET}
-            return {k: (str(v) if v else None) if k in _ID_FIELDS else to_json(v) for k, v in fields.items()}
+            return {k: (str(v) if v else None) if k in _ID_FIELDS else to_json(v, state) for k, v in fields.items()}
     return value
 
 
 @lru_cache(4096)
-def _message_json(message: chat.Message) -> Json:
-    sent_at = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=unix_ms(message.message_id))
+def _message_json(message: chat.Message, id_ahead_ms: int) -> Json:
+    sent_at = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=unix_ms(message.message_id) - id_ahead_ms)
     encoded = message._asdict() | {"message_id": str(message.message_id), "author": str(message.author)}
     if message.kind in chat.ABOUT:
         about, _, text = message.text.partition(" ")
         encoded |= {"about": int(about), "text": text}
+    if id_ahead_ms:
+        encoded["id_ahead_ms"] = id_ahead_ms
     return encoded | {"sent_at": sent_at.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
 
 
@@ -304,7 +310,7 @@ def _evaluate(q: Question, state: State, query: Any) -> Any:
 
 def ask(q: Question, state: State, query: Any) -> Json:
     """Return the specification's answer to a query in the request's session."""
-    answer: Json = to_json(_evaluate(q, state, query))
+    answer: Json = to_json(_evaluate(q, state, query), state.chat)
     return answer
 
 
@@ -424,7 +430,7 @@ def _search(q: Question, state: State, earlier: Sequence[State], found: Json) ->
             message = next(message for message in subject.messages if message.message_id == hit.message_id)
             items.append(views.Found(hit.chat_id, views.as_edited(subject, message)))
         end = hits[q.limit - 1].message_id if len(hits) > q.limit else end
-        yield to_json(views.FoundMessages(tuple(items), end, len(state.chat.users)))
+        yield to_json(views.FoundMessages(tuple(items), end, len(state.chat.users)), state.chat)
 
 
 def _records(kind: str, answer: Json) -> list[Json]:

@@ -290,7 +290,7 @@ def memberships_of(user_id: int, log: Sequence[Message]) -> list[Membership]:
     """Return a user's membership intervals in a chat."""
     intervals: list[Membership] = []
     for message in log:
-        if user_id in affected_members(SpecMessage(*msgspec.structs.astuple(message))):
+        if user_id in affected_members(SpecMessage(*msgspec.structs.astuple(message)[: len(SpecMessage._fields)])):
             if intervals and not intervals[-1].is_over:
                 intervals[-1] = Membership(intervals[-1].first, message.seq, is_over=True)
             else:

@@ -5,7 +5,17 @@ A module counts an event in ``Journal.coverage`` under a short phrase, and names
 
 from __future__ import annotations
 
-from harness.simulation.checks import attempts, audits, bounds, node_logs, raft, recovery, subscriptions, traces
+from harness.simulation.checks import (
+    attempts,
+    audits,
+    bounds,
+    node_logs,
+    raft,
+    recovery,
+    subscriptions,
+    timestamps,
+    traces,
+)
 from harness.simulation.cluster import nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
 
@@ -17,6 +27,7 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *audits.COVERAGE,
         *subscriptions.COVERAGE,
         *bounds.COVERAGE,
+        *timestamps.COVERAGE,
         *traces.COVERAGE,
         recovery.VERIFIED,
         plugin_clients.KILLED,

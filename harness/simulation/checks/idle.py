@@ -60,7 +60,6 @@ class IdleChecker:
         self._cluster, self._journal = cluster, journal
         self._limits = plan.limits
         self._faults = Counter(fault.kind for fault in plan.faults)
-        self._has_wrong_clocks = any(plan.clock_errors_ms)
         self._erases = "max_erase_s" in plan.limits and cluster.machines[1].config().erase_hours > 0
         self._seen: dict[NodeProcess, Counter[object]] = defaultdict(Counter)  # what has passed through each core
         cluster.on_start.append(self._observe)
@@ -143,7 +142,8 @@ class IdleChecker:
 
     async def check(self, committed: Sequence[Entry]) -> None:
         """Once the clients have stopped and all faults have healed, check that each member comes to rest."""
-        must_erase = self._erases and not self._faults["wrong-clock"] and not self._has_wrong_clocks
+        had_wrong_clocks = any(machine.had_wrong_clock for machine in self._cluster.machines.values())
+        must_erase = self._erases and not had_wrong_clocks
         expired = [entry for entry in committed if must_erase and entry.kind == NORMAL and entry.payload]
         for node_id, node in self._cluster.nodes.items():
             if await wait_out(node.subscriptions.has_subscribers, RELEASE_S):

@@ -37,7 +37,8 @@ from impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
 from impl.chat.subscriptions.subscriber import ChatPresence, Gap
 from impl.client.credentials import session_of
 from impl.raft import Core
-from spec.chat import Message, affected_members, chat_of, user_exists
+from model_checks.conformance.chat_lockstep import to_spec
+from spec.chat import affected_members, chat_of, id_ahead_ms, user_exists
 from spec.chat import subscriptions as spec
 from spec.chat.account_types import State
 
@@ -221,7 +222,9 @@ class SubscriptionChecks:
             watch.position = max(start, self._log.states[watch.first_index].chat.last_id)
             self._move_to(watch, watch.first_index)
         for event in page.events:
-            self._check_message(watch, spec.Event(event.chat_id, Message(*msgspec.structs.astuple(event.message))))
+            self._check_message(watch, spec.Event(event.chat_id, to_spec(event.message)))
+            if event.message.id_ahead_ms != id_ahead_ms(self._log.states[-1].chat, event.message.message_id):
+                self._fail(watch, "wrong-delivery", f"receives message {event.message.seq} with the wrong time")
 
         def is_complete(following: spec.Event | None, state: State) -> bool:
             is_skipped = following is not None and (page.is_all or following.message.message_id <= page.position)

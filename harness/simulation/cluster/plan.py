@@ -70,7 +70,7 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     split_rate: float = 0.0
     disk_latency_s: float = 0.001
     clock_errors_ms: tuple[int, ...] = ()
-    """The errors of the first machines' wall clocks. Log time jumps when a node with a later clock begins to lead."""
+    """The errors of the first machines' wall clocks, until the faults end."""
 
     clients: int = 2
     subscribers: tuple[Behavior, ...] = ()

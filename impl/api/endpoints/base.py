@@ -43,6 +43,8 @@ class Context:
     address_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ADDRESS))
     supports_schema: Callable[[int], bool] = lambda _: True
     """Tells whether every node of the cluster knows a schema version."""
+    cluster_time_ms: Callable[[], int] | None = None
+    """Returns the Unix time that the nodes agree on. None means this machine's clock."""
 
     @cached_property
     def passwords(self) -> Passwords:

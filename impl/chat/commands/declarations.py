@@ -28,7 +28,7 @@ from impl.chat.commands import replies
 SCHEMA_VERSION: Final = 7
 """The newest version that this release knows. Version 2 added accounts, sessions, private chats and messages about
 other messages, version 3 batch entries, version 4 closed registration, version 5 step limits, version 6 bans,
-pending invitations, muting and password reset codes, and version 7 offered claims."""
+pending invitations, muting and password reset codes, and version 7 offered claims and clock corrections."""
 
 UNKNOWN: Final = SCHEMA_VERSION + 1
 """The version of anything that no release knows."""
@@ -365,6 +365,14 @@ class UseSession(msgspec.Struct, frozen=True, array_like=True, tag=13):
     proposed_id: int = 0
 
 
+@_declare(7, replies.Done, internal=True)
+class CorrectClock(msgspec.Struct, frozen=True, array_like=True, tag=90):
+    """Record how far the time in stamps is ahead of the true time from now on (``impl.chat.node.id_clock``)."""
+
+    ahead_ms: int
+    proposed_id: int = 0
+
+
 @_declare(2, replies.Done, Route("PUT /v1/users/me/password"))
 class SetPassword(msgspec.Struct, frozen=True, array_like=True, tag=14):
     """Change the calling user's password and end that user's other login sessions."""
@@ -550,6 +558,7 @@ AccountWrite: TypeAlias = (
     | LogIn
     | MakeToken
     | UseSession
+    | CorrectClock
     | SetPassword
     | ResetPassword
     | IssueResetCode

@@ -13,7 +13,7 @@ ABOUT = ("reply", "edit", "delete", "react")
 """The kinds of messages that refer to another message. Only its author may edit it; moderators may also delete it."""
 
 
-class Message(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class Message(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     """One message in a chat. ``seq`` numbers the messages of a chat from 1, without gaps."""
 
     seq: int
@@ -22,11 +22,12 @@ class Message(msgspec.Struct, frozen=True, array_like=True, gc=False):
     author: int
     txn_id: str
     text: str
+    id_ahead_ms: int = 0  # how far the time in the id is ahead; not 0 only after the cluster's clock was set back
 
     @property
     def sent_at(self) -> datetime:
-        """The time at which the leader accepted the message, in UTC, as encoded in the message id."""
-        return datetime.fromtimestamp((EPOCH_MS + (self.message_id >> TIME_SHIFT)) / 1000, UTC)
+        """The time at which the leader accepted the message, in UTC."""
+        return datetime.fromtimestamp((EPOCH_MS + (self.message_id >> TIME_SHIFT) - self.id_ahead_ms) / 1000, UTC)
 
     @property
     def about(self) -> int:

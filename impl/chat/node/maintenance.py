@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import trio
 
 from impl.chat.commands import UseSession
-from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
+from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import writes_of
 from impl.chat.store.epochs import current_epoch
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS, NEVER_AN_ID
@@ -56,7 +56,7 @@ async def run_checkpoints(node: Node[AnyMachine], on_commit: Callable[[], None])
             await node.run_blocking(node.machine.checkpoint)
 
 
-async def advance_log_time(node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
+async def advance_log_time(node: Node[AnyMachine], id_time_ms: Callable[[], int]) -> None:
     """Background task: on the leader, keep the replicated clock running in an idle cluster so that sessions expire.
 
     The state machine reads no real clock. Its *log time* is the sum of the intervals between entry timestamps, each
@@ -66,7 +66,7 @@ async def advance_log_time(node: Node[AnyMachine], clock_ms: Callable[[], int]) 
     """
     while True:
         await trio.sleep(LOG_TIME_CHECK_S)
-        if node.driver.core.role != "leader" or clock_ms() - EPOCH_MS - node.machine.stamp_ms < MAX_IDLE_MS:
+        if node.driver.core.role != "leader" or id_time_ms() - node.machine.stamp_ms < MAX_IDLE_MS:
             continue
         if await node.applier.between_batches(lambda machine: machine.has_sessions()):
             with suppress(NotDone, OutcomeUnknown):  # the next check is early enough
@@ -104,17 +104,17 @@ class LogEraser:
     node ensures that a snapshot covers it and compacts the log past it. The next check starts a new segment, because
     the current one still holds the entry; that segment is removed when its last entry reaches the same age.
 
-    An entry's age comes from its stamp, so restarts do not affect it. After a leader's clock was far ahead, stamps stay
-    in the future and give no age; then every check erases the whole log. An idle cluster ends up with an empty log, and
-    a member that was away for longer needs a snapshot.
+    An entry's age comes from its stamp, so restarts do not affect it. A stamp that is in the future, or from before a
+    correction of the clock, gives no age, and its entry is erased at the next check. An idle cluster ends up with an
+    empty log, and a member that was away for longer needs a snapshot.
     """
 
-    def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int], on_check: Callable[[int], None]) -> None:
+    def __init__(self, node: Node[AnyMachine], id_time_ms: Callable[[], int], on_check: Callable[[int], None]) -> None:
         """Each check passes ``on_check`` the leader timestamp before which other files must be erased too."""
         self._node, self._on_check = node, on_check
         self._limit_s = min(node.config.erase_hours * HOUR_MS / 1000, node.limits.max_erase_s)  # 0: no limit
         self._interval_s = min(self._limit_s / 16, HOUR_MS / 1000)
-        self._clock_ms = clock_ms
+        self._id_time_ms = id_time_ms
         self.age_ms: Final = int(self._limit_s * 1000) * 6 // 16
         """Twice this age plus four check intervals is within the limit."""
 
@@ -141,8 +141,11 @@ class LogEraser:
 
     def _expired_ms(self) -> int:
         """Return the leader timestamp before which deleted data must be erased now."""
-        now_ms, stamp_ms = self._clock_ms() - EPOCH_MS, self._node.machine.stamp_ms
-        return stamp_ms + 1 if stamp_ms > now_ms + self._interval_s * 1000 else now_ms - self.age_ms
+        now_ms = self._id_time_ms()
+        progress = self._node.machine.progress
+        if progress.stamp_ms > now_ms + self._interval_s * 1000:
+            return progress.stamp_ms + 1
+        return max(now_ms - self.age_ms, progress.correction.stamp_ms + 1)
 
     async def _last_expired_index(self) -> int:
         """Return the index of the last applied entry older than ``age_ms``; if none is, the index before the log."""
@@ -166,4 +169,4 @@ class LogEraser:
             if entries[0].payload and entries[0].kind == NORMAL:
                 return writes_of(entries[0]).proposed_id
         spans_segments = self._node.persistence.statistics().log.segments > 1
-        return 0 if spans_segments else self._clock_ms() - EPOCH_MS << TIME_SHIFT
+        return 0 if spans_segments else self._id_time_ms() << TIME_SHIFT

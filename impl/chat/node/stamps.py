@@ -9,17 +9,16 @@ The first leader after a restore draws new group bits, and later leaders keep th
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
 
-from impl.chat.commands import CloseAccount, CreateChat, Manage, Send, Write, in_session
+from impl.chat.commands import CloseAccount, CorrectClock, CreateChat, Manage, Send, Write, in_session
 from impl.chat.commands.batch_entry import BatchEntry
-from impl.chat.snowflake import GROUP_MAX, SEQUENCE_MAX, SnowflakeOutOfRange, Snowflakes, decode
+from impl.chat.node.id_clock import IdClock, unapplied_commands
+from impl.chat.snowflake import EPOCH_MS, GROUP_MAX, SEQUENCE_MAX, TIME_SHIFT, SnowflakeOutOfRange, Snowflakes, decode
 from impl.chat.state_machine import writes_of
 from impl.node.node import Node
 from impl.node.service import NotDone
-from impl.raft.messages import NORMAL
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
@@ -28,15 +27,22 @@ if TYPE_CHECKING:
 class Stamper:
     """Generates the stamps of one node."""
 
-    def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int], entropy: Random) -> None:
+    def __init__(self, node: Node[AnyMachine], clock: IdClock, entropy: Random) -> None:
         self._node = node
         self._core = node.driver.core
-        self._clock_ms, self._entropy = clock_ms, entropy
-        self._snowflakes = Snowflakes(clock_ms, group=node.identity.group)
+        self._clock = clock
+        self._entropy = entropy
+        self._time_ms = 0  # the id time of the stamp that is being made
+        self._snowflakes: Snowflakes  # of one term: a stamp that was never committed must not hold back later ones
         self._term = 0  # of the last stamp
 
     def stamp(self, command: Write | BatchEntry) -> int:
         """Reserve the ids that an entry may assign, and return the first. Raises ``NotDone``."""
+        if type(command) is CorrectClock:
+            self._time_ms = command.proposed_id >> TIME_SHIFT
+        else:
+            self._time_ms = self._clock.stamp_ms()
+
         term = self._core.term
         after = 0 if term == self._term else self._begin_term()
         try:
@@ -49,22 +55,19 @@ class Stamper:
     def _begin_term(self) -> int:
         """Choose the group bits of this term's stamps, and return an id that the first stamp must exceed."""
         greatest_id = self._greatest_id()
+        group = self._node.identity.group
         if epochs := self._node.machine.progress.epochs:
             group = decode(greatest_id).group
             if greatest_id <= epochs[-1].after_id:
                 group = self._entropy.choice([other for other in range(1, GROUP_MAX + 1) if other != group])
-            self._snowflakes = Snowflakes(self._clock_ms, group)
+        self._snowflakes = Snowflakes(lambda: EPOCH_MS + self._time_ms, group)
         return greatest_id | SEQUENCE_MAX
 
     def _greatest_id(self) -> int:
         """Return an id from the last millisecond that earlier leaders have used."""
-        progress, log = self._node.machine.progress, self._core.log
-        if progress.applied_index < log.evicted:
-            raise NotDone("not-ready", "the leader is still loading a snapshot or replaying its log; retry shortly")
-        for index in range(log.last_index, progress.applied_index, -1):
-            (entry,) = log.slice(index, index)
-            if entry.payload and entry.kind == NORMAL:
-                return max(writes_of(entry).proposed_id, progress.last_id)
+        progress = self._node.machine.progress
+        if entries := unapplied_commands(self._node, progress.applied_index):
+            return max(writes_of(entries[-1]).proposed_id, progress.last_id)
         return progress.last_id
 
 

@@ -18,6 +18,7 @@ from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.catch_up import read_missed
+from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.epochs import is_in_history
 from impl.chat.store.logical_state import Progress, bounds_of, storable
@@ -377,8 +378,8 @@ def read_messages(state: State, query: commands.ReadMessages, membership: Member
     items = state.cache.pages.get(page_key)
     if items is None:
         rows = state.database.conn.execute(
-            """
-            SELECT seq, message_id, kind, author, txn_id, text FROM messages
+            f"""
+            SELECT seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS} FROM messages
             WHERE chat_id = ? AND seq > ? ORDER BY seq LIMIT ?
             """,
             page_key,

@@ -15,6 +15,7 @@ from impl.chat import commands
 from impl.chat.commands import Message, Rejected, Reply
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.snowflake import ID_MAX
+from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, bounds_of
 from impl.chat.store.migration import HAS_TEXT, IS_REACTION
@@ -79,13 +80,13 @@ def read_around(state: State, query: commands.ReadAround, membership: Membership
     limit = min(max(query.limit, 0), membership.as_of)
     begin = max(min(query.seq - 1 - limit // 2, membership.as_of - limit), 0)
     rows = state.database.conn.execute(
-        """
+        f"""
         SELECT (
             SELECT edit.text FROM messages AS edit INDEXED BY edits
             WHERE edit.chat_id = messages.chat_id AND edit.kind = 'edit' AND CAST(edit.text AS INTEGER)
                 = CASE messages.kind WHEN 'edit' THEN CAST(messages.text AS INTEGER) ELSE messages.seq END
             ORDER BY edit.message_id DESC LIMIT 1
-        ), seq, message_id, kind, author, txn_id, text
+        ), seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}
         FROM messages WHERE chat_id = ? AND seq > ? ORDER BY seq LIMIT ?
         """,
         (query.chat_id, begin, limit),
@@ -142,7 +143,7 @@ def find_own_chat(state: State, query: commands.FindOwnChat, _membership: Member
 
 def list_own_texts(state: State, query: commands.ListOwnTexts) -> commands.OwnTexts:
     after, limit = bounds_of(query.page)
-    select = "SELECT chat_id, seq, message_id, kind, author, txn_id, text FROM messages"
+    select = f"SELECT chat_id, seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS} FROM messages"
     rows = state.database.conn.execute(
         f"""
         {select} INDEXED BY texts_by_author WHERE {HAS_TEXT} AND author = :user AND message_id > :after
@@ -158,7 +159,7 @@ def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundM
     rows = state.database.conn.execute(
         f"""
         SELECT EXISTS (SELECT 1 FROM members WHERE members.chat_id = messages.chat_id AND user_id = :user),
-               messages.chat_id, messages.seq, message_id, kind, author, txn_id, text
+               messages.chat_id, messages.seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}
         {FROM_MENTIONS} AND message_id < :before ORDER BY message_id DESC LIMIT {MENTION_SCAN_LIMIT}
         """,
         {"user": query.actor, "before": min(query.before, ID_MAX)},

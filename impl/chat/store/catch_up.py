@@ -23,10 +23,11 @@ from typing import Any, Final
 
 from impl.chat.commands import CatchUp, Cursor, Event, Message, Missed
 from impl.chat.snowflake import ID_MAX
+from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.logical_state import Progress, storable
 from impl.runtime.limits import Limits
 
-_COLUMNS: Final = "chat_id, seq, message_id, kind, author, txn_id, text"
+_COLUMNS: Final = f"chat_id, seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}"
 
 _SEQ_OF_JOIN: Final = """coalesce((
     SELECT max(seq) FROM messages INDEXED BY joins_and_leaves

@@ -40,8 +40,13 @@ class ChangeLog:
         message_id, chat_id, seq, kind, author, txn_id, text = row
         self.current.events.append(Event(chat_id, Message(seq, message_id, kind, author, txn_id, text)))
 
-    def end_entry(self, index: int) -> None:
+    def end_entry(self, index: int, id_ahead_ms: int = 0) -> None:
         current = self.current
+        if id_ahead_ms:
+            current.events = [
+                Event(event.chat_id, msgspec.structs.replace(event.message, id_ahead_ms=id_ahead_ms))
+                for event in current.events
+            ]
         if current.events or current.joined or current.left or current.logged_out or current.invited:
             current.index = index
             self._changes.append(current)

@@ -20,7 +20,6 @@ from impl.cli import node_process
 from impl.cli.init import format_node
 from impl.cli.node_process import FATAL_ERRORS, OPERATOR_ERRORS, raise_open_file_limit
 from impl.http.counters import HttpCounters
-from impl.node.environment import SteadyClock
 from impl.raft import ProtocolViolation
 from impl.runtime import shutdown
 from impl.runtime.config import ConfigError, NodeConfig
@@ -29,15 +28,6 @@ from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, report_errors
 from impl.storage.errors import LogDamaged, StorageFailed
 
 ENDS = (OPERATOR_ERRORS, FATAL_ERRORS)
-
-
-def test_a_clock_that_is_set_while_the_node_runs_changes_nothing():
-    wall_ns, monotonic_ns = [1_800_000_000_000_000_000], [5_000_000_000]
-    clock = SteadyClock(lambda: wall_ns[0], lambda: monotonic_ns[0])
-    assert clock() == 1_800_000_000_000
-    wall_ns[0] += 25 * 3600 * 10**9
-    monotonic_ns[0] += 3_000_000
-    assert clock() == 1_800_000_000_003
 
 
 @pytest.mark.parametrize(

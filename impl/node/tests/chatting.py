@@ -8,6 +8,7 @@ from typing import Any
 
 import trio
 
+from harness.simulation.cluster.machines import START_MS
 from impl.chat.commands import (
     CreateChat,
     CreateUser,
@@ -62,6 +63,13 @@ class Chat:
         for text in texts:
             await self.send(node, text)
         return texts
+
+    async def date_error_s(self, node):
+        """Send a message, and return by how many seconds it is dated ahead of the true time."""
+        posted = await self.send(node, f"after {node.status().last_index}")
+        true_s = START_MS / 1000 + trio.current_time()
+        (message,) = (await ask(node, ReadMessages(self.user, self.chat, posted.seq - 1, 1))).items
+        return round(message.sent_at.timestamp() - true_s)
 
     async def texts(self, node, timeout_s=3.0, consistency="linearizable"):
         """All that was sent, as this node reads it."""

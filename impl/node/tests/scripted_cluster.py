@@ -17,6 +17,7 @@ from harness.simulation.cluster.environment import SimulatedThreads, SimulatedWo
 from harness.simulation.cluster.machines import PEER_PORT, SIMULATED_LIMITS, Machine, SimulatedCluster, node_host
 from harness.simulation.runtime.scheduler import VirtualClock
 from impl.chat.node.node import ChatNode
+from impl.node.cluster_clock import CHECK_INTERVAL_MS
 from impl.node.environment import Environment
 from impl.node.service import OutcomeUnknown
 from impl.raft.messages import Member
@@ -159,6 +160,12 @@ class ScriptedCluster(SimulatedCluster):
         """Cut the power of a node's machine."""
         self._withdraw(node_id).machine.power_off()
         await trio.lowlevel.cancel_shielded_checkpoint()
+
+    async def set_clocks(self, ahead_ms):
+        """Set the wall clocks of all machines, and wait until the nodes have noticed."""
+        for machine in self.machines.values():
+            machine.clock_ahead_ms = ahead_ms
+        await trio.sleep(2 * CHECK_INTERVAL_MS / 1000)
 
     def unstarted_node(self, node_id):
         """Open a node's data directory with real threads and clocks, for a test that does not run the cluster."""

@@ -27,7 +27,7 @@ EXTREMES = (-chat.ID_MAX - 1, -chat.ID_MAX, -1, 0, 1, chat.ID_MAX, chat.ID_MAX +
 
 def scenarios() -> Iterator[Scenario]:
     """Yield all scenarios, the cheap ones first."""
-    yield from (log_time, retention, token_expiry, reset_code_expiry, recorded_use)
+    yield from (log_time, clock_corrections, retention, token_expiry, reset_code_expiry, recorded_use)
     yield from (session_limit, token_limit, last_ids, extreme_ids, extreme_guests, empty_texts, pages)
     for step_limit in (0, 1, 2, 3, 2 * erasure.LEAVE_UNITS - 1, 2 * erasure.LEAVE_UNITS):
         for scenario in (closing_in_steps, deleting_in_steps, erasing_in_steps):
@@ -57,6 +57,27 @@ def log_time(driver: Driver) -> None:
         stamp = (driver.state.chat.stamp_ms + later_ms) << chat.TIME_SHIFT
         driver.write(chat.CreateUser("t", driver.unique(), stamp))
         driver.do(account.FindSession(UNKNOWN_ID))  # shows the time
+
+
+def clock_corrections(driver: Driver) -> None:
+    ann, bob = driver.create_users("ann", "bob")
+    chat_id = driver.create_chat(ann, bob)
+    driver.wait(5000)
+    events = (Event.ROLL_BACK, Event.RESTART, Event.SNAPSHOT, Event.COMMIT)
+    for ahead_ms, event in zip((4999, 5001, 1, -1), events, strict=True):
+        driver.do(account.CorrectClock(7))  # replaced by the next one
+        driver.do(account.CorrectClock(ahead_ms))
+        driver.take(event)
+        seq = driver.send(ann, chat_id, "hello @bob")
+        driver.do(chat.SendAbout(ann, chat_id, driver.unique(), "edit", seq, "hello again @bob"))
+        driver.take(Event.COMPARE_STATES)
+
+    driver.do(chat.ReadMessages(bob, chat_id, 0, 100))
+    driver.do(user_views.ReadAround(bob, chat_id, 1, 100))
+    driver.do(user_views.ListMentions(bob, chat.ID_MAX, 100))
+    driver.do(user_views.ListOwnTexts(ann, EVERYTHING))
+    driver.take(steps.CatchUp(bob, 0, 100, 0, 0))
+    driver.take(steps.Search(bob, "hello", 100))
 
 
 def retention(driver: Driver) -> None:

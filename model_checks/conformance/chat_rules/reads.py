@@ -10,7 +10,7 @@ from impl.chat import commands as impl
 from impl.chat import text as impl_text
 from impl.chat.search_index import SearchIndex, SearchQuery
 from impl.chat.store.epochs import Epoch
-from model_checks.conformance.chat_lockstep import Lockstep, attempt, expect, to_spec
+from model_checks.conformance.chat_lockstep import Lockstep, attempt, check_dates, expect, to_spec
 from model_checks.conformance.chat_rules.steps import CatchUp, Search, Tokenize
 from spec import chat
 from spec.chat import account_types, accounts, mentions, search, subscriptions
@@ -59,7 +59,7 @@ def _implemented_catch_up(lockstep: Lockstep, step: CatchUp) -> object:
     events: list[subscriptions.Event] = []
     chats: list[int] = []
     for _ in range(MAX_PAGES):
-        page = lockstep.machine.query(impl.QueryInSession(step.session_id, query) if step.session_id else query)
+        page = lockstep.query(impl.QueryInSession(step.session_id, query) if step.session_id else query)
         if events and page == impl.Rejected("not-a-member", 0):
             return tuple(events)  # an earlier page had the departure
         if not isinstance(page, impl.Missed):
@@ -97,6 +97,7 @@ def _implemented_search(lockstep: Lockstep, index: SearchIndex, step: Search) ->
             if len(page.items) > step.limit:
                 return f"a page of {len(page.items)} results"
 
+            check_dates(lockstep.state.chat, page)
             hits += [search.Hit(item.chat_id, item.message.message_id, item.message.remark) for item in page.items]
             if not page.next:
                 return tuple(hits)

@@ -10,7 +10,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.change_log import Change
 from impl.chat.store.database import FORMAT_2_VERSION, VERSION_BY_TABLE, read_pragma
 from impl.chat.store.logical_state import FORMAT_2_TABLES, LOGICAL_TABLES, Progress
-from model_checks.conformance.chat_lockstep import Divergence, expect, request_of, to_spec
+from model_checks.conformance.chat_lockstep import Divergence, check_dates, expect, request_of, to_spec
 from spec import chat
 from spec.chat import account_types
 from spec.chat.account_types import Command, State
@@ -67,6 +67,7 @@ def check_changes(before: State, after: State, changes: list[Change]) -> None:
     """Check what subscribers are told about one write."""
     events = tuple((event.chat_id, to_spec(event.message)) for change in changes for event in change.events)
     expect("the events for subscribers", _new_messages(before, after), events)
+    check_dates(after.chat, changes)
 
     old = _memberships(before)
     new = _memberships(after)

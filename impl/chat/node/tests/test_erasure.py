@@ -30,6 +30,9 @@ async def pass_time(cluster, hours):
     for _ in range(hours):
         for node_id, node in cluster.nodes.items():
             cluster.machines[node_id].clock_ahead_ms += HOUR_MS
+            node.raft.clock.ask_all()
+        await trio.sleep(0.01)
+        for node in cluster.nodes.values():
             await node._erasure.erase_once()
         await trio.sleep(0.1)
 
@@ -86,11 +89,27 @@ async def test_a_node_that_restarts_within_every_hour_erases_in_time(tmp_path, v
 
 async def test_a_clock_that_was_ahead_does_not_delay_erasure(tmp_path, virtual_clock):
     async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
-        chat.cluster.machines[chat.leader_id].clock_ahead_ms = 1000 * HOUR_MS
+        await chat.cluster.set_clocks(1000 * HOUR_MS)
         await chat.send(chat.leader, "from the future")
-        chat.cluster.machines[chat.leader_id].clock_ahead_ms = 0
+        await chat.cluster.set_clocks(0)
         await deleted(chat, "a secret")
         await pass_time(chat.cluster, LIMIT_H)
+        assert kept(chat.cluster, b"a secret") == []
+
+
+async def test_downtime_counts_toward_erasure_after_a_clock_correction(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, erase_hours=LIMIT_H) as chat:
+        await chat.cluster.set_clocks(1000 * HOUR_MS)
+        await chat.send(chat.leader, "from the future")
+        await chat.cluster.set_clocks(0)
+        await deleted(chat, "a secret")
+
+        await chat.cluster.stop(1)
+        await chat.cluster.set_clocks(LIMIT_H * HOUR_MS)
+        node = await chat.cluster.start(1)
+        for _ in range(4):
+            await trio.sleep(1)
+            await node._erasure.erase_once()
         assert kept(chat.cluster, b"a secret") == []
 
 

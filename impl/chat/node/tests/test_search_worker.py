@@ -11,6 +11,8 @@ from impl.api.costs import SEARCH
 from impl.api.quotas import Quotas, Turn
 from impl.chat import search_index
 from impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, Rejected, Send, SendAbout
+from impl.chat.node.id_clock import CORRECTIONS_SINCE
+from impl.chat.node.version_gate import VersionGate
 from impl.chat.out_of_process import server
 from impl.chat.search_index import SearchIndex, SearchQuery, words_in
 from impl.chat.snowflake import TIME_SHIFT
@@ -212,7 +214,9 @@ async def test_deleted_words_leave_the_files_in_time(case, tmp_path, virtual_clo
         assert not in_index_files(chat.cluster.machines[1], b"quagmire")
 
 
-async def test_stamps_in_the_future_get_the_index_replaced_once_per_check(tmp_path, virtual_clock):
+async def test_stamps_in_the_future_get_the_index_replaced_once_per_check(tmp_path, virtual_clock, monkeypatch):
+    """They stay in the future while a member of an earlier release prevents a correction."""
+    monkeypatch.setattr(VersionGate, "supports", lambda _, schema: schema < CORRECTIONS_SINCE)
     async with chatting(tmp_path, 1, limits=Limits(max_erase_s=32.0, search_index_period_s=0.1)) as chat:
         chat.leader._stamper._snowflakes.next(chat.leader.raft.machine.last_id + (10**9 << TIME_SHIFT))
         await chat.send_many(chat.leader, "tea ", 10)

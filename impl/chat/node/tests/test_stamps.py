@@ -1,10 +1,9 @@
 """No assigned id carries into the bits of the group number, whatever the leaders' clocks say."""
 
 import pytest
-import trio
 
 from impl.chat.commands import Send
-from impl.chat.node.maintenance import HOUR_MS
+from impl.chat.node.id_clock import TOLERANCE_MS
 from impl.chat.snowflake import SEQUENCE_MAX, decode
 from impl.node.request_routing import RETRIED
 from impl.node.service import NotDone
@@ -27,9 +26,9 @@ async def new_leader(chat):
 @pytest.mark.parametrize("changes_leader", [False, True])
 async def test_ids_keep_their_group_while_the_clock_is_behind_them(changes_leader, tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
-        chat.cluster.machines[chat.leader_id].clock_ahead_ms = HOUR_MS
+        await chat.cluster.set_clocks(TOLERANCE_MS)
         ids = await batch(chat, chat.leader, "ahead")
-        chat.cluster.machines[chat.leader_id].clock_ahead_ms = 0
+        await chat.cluster.set_clocks(0)
         leader = await new_leader(chat) if changes_leader else chat.leader
         while len(ids) <= SEQUENCE_MAX + 1:
             ids += await batch(chat, leader, len(ids))
@@ -41,9 +40,9 @@ async def test_a_new_leader_continues_after_the_entries_that_it_has_not_applied(
     async with chatting(tmp_path) as chat:
         follower = chat.cluster.nodes[chat.followers[0]]
         monkeypatch.setattr(follower.raft.applier, "take", lambda *_, **__: None)
-        chat.cluster.machines[chat.leader_id].clock_ahead_ms = HOUR_MS
+        await chat.cluster.set_clocks(TOLERANCE_MS)
         ids = await batch(chat, chat.leader, "ahead")
-        await trio.sleep(0.2)
+        await chat.cluster.set_clocks(0)
         assert follower.raft.machine.last_id < ids[0]
         assert follower._stamper.stamp(Send(chat.user, chat.chat, "next", "x")) > ids[-1]
 

@@ -44,7 +44,7 @@ export function rowOf(chat, message, before) {
   }
   const isMine = message.author === chat.chats.me.user_id;
   const mentionsMe = !isMine && !message.isDeleted && namesIn(message.text).includes(chat.chats.me.username);
-  const follows = !isNewDay && before.author === message.author && isText(before) && sent - new Date(before.sent_at) < GROUPING_MS;
+  const follows = !isNewDay && before.author === message.author && isText(before) && Math.abs(sent - new Date(before.sent_at)) < GROUPING_MS;
   return h(
     "div",
     null,

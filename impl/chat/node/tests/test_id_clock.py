@@ -1,0 +1,106 @@
+"""A cluster whose clocks were all wrong gets back expiry and true timestamps, while its ids keep increasing."""
+
+import pytest
+import trio
+
+from harness.simulation.cluster.machines import START_MS
+from impl.api.schemas.response_builders import event, message_page
+from impl.chat.commands import FindSession, MakeToken, Send
+from impl.chat.node.id_clock import CORRECTIONS_SINCE, LAST_MS
+from impl.chat.node.maintenance import HOUR_MS
+from impl.chat.node.version_gate import VersionGate
+from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT, unix_ms
+from impl.client import requests
+from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import ask
+
+YEAR_MS = 365 * 24 * HOUR_MS
+
+
+async def write_ahead(chat, ahead_ms=5 * YEAR_MS):
+    await chat.cluster.set_clocks(ahead_ms)
+    assert await chat.date_error_s(chat.leader) == ahead_ms // 1000
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(("count", "options"), [(1, {}), (3, {}), (1, {"chat_process": "separate"})])
+async def test_corrected_clocks_bring_back_expiry_and_true_dates(count, options, restarts, tmp_path, virtual_clock):
+    async with chatting(tmp_path, count, **options) as chat:
+        cluster = chat.cluster
+        await write_ahead(chat)
+        token = await ask(chat.leader, MakeToken(chat.user, "secret", "bot", False, 0, lasts_ms=2000))
+        before = (await ask(chat.leader, chat.query)).items
+
+        restarted = list(cluster.nodes) if restarts else []
+        for node_id in restarted:
+            await cluster.crash(node_id)
+        await cluster.set_clocks(0)
+        for node_id in restarted:
+            await cluster.start(node_id)
+        leader = await cluster.leader()
+        assert await chat.date_error_s(leader) == 0
+        assert (await ask(leader, FindSession(token.session_id))).items
+
+        await trio.sleep(2.1)
+        assert await chat.date_error_s(leader) == 0
+        assert not (await ask(leader, FindSession(token.session_id))).items
+        after = (await ask(leader, chat.query)).items
+        assert after[:1] == before
+        assert after[0].message_id < after[1].message_id < after[2].message_id
+
+
+async def test_client_decodes_the_corrected_time(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        await write_ahead(chat)
+        chat.cluster.machines[1].clock_ahead_ms = 0
+        assert await chat.date_error_s(chat.leader) == 0
+        page = await ask(chat.leader, chat.query)
+    assert requests.messages(message_page(page)) == page
+    assert requests.event_of(event(chat.chat, page.items[-1])).message == page.items[-1]
+
+
+@pytest.mark.parametrize("error_ms", [5 * YEAR_MS, -YEAR_MS, HOUR_MS // 2])
+async def test_clock_that_jumps_back_and_forth_keeps_stored_responses_and_ids(error_ms, tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        first = await chat.send(chat.leader, "once")
+        for ahead_ms in (error_ms, 0) * 50:
+            chat.cluster.machines[1].clock_ahead_ms = ahead_ms
+            assert await chat.send(chat.leader, "once") == first
+        assert await chat.date_error_s(chat.leader) == 0
+        assert unix_ms(chat.leader.raft.machine.last_id) - START_MS < max(error_ms, 0) + 60_000
+
+
+async def test_correction_waits_until_every_member_is_upgraded(tmp_path, virtual_clock, monkeypatch):
+    async with chatting(tmp_path, 1) as chat:
+        with monkeypatch.context() as patch:
+            patch.setattr(VersionGate, "supports", lambda _, schema: schema < CORRECTIONS_SINCE)
+            await write_ahead(chat)
+            await chat.cluster.set_clocks(0)
+            assert await chat.date_error_s(chat.leader) > YEAR_MS / 1000
+
+        await trio.sleep(0.5)
+        assert chat.leader.raft.machine.progress.correction.ahead_ms, "it needs no write"
+        assert await chat.date_error_s(chat.leader) == 0
+
+
+async def test_new_leader_uses_a_correction_that_it_has_not_applied(tmp_path, virtual_clock, monkeypatch):
+    async with chatting(tmp_path) as chat:
+        follower = chat.cluster.nodes[chat.followers[0]]
+        monkeypatch.setattr(follower.raft.applier, "take", lambda *_, **__: None)
+        await write_ahead(chat)
+        await chat.cluster.set_clocks(0)
+        await trio.sleep(1)
+
+        stamp = follower._stamper.stamp(Send(chat.user, chat.chat, "next", "x"))
+        posted = await chat.send(chat.leader, "next")
+        assert stamp >> TIME_SHIFT == posted.message_id >> TIME_SHIFT
+
+
+async def test_correction_leaves_the_last_ids_for_writes(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        await chat.cluster.set_clocks(EPOCH_MS + LAST_MS - START_MS - 4000)
+        await chat.send(chat.leader, "near the end")
+        await chat.cluster.set_clocks(0)
+        await trio.sleep(5)
+        await chat.cluster.set_clocks(YEAR_MS)
+        assert (await chat.send(chat.leader, "later")).message_id >> TIME_SHIFT == LAST_MS
