@@ -83,6 +83,10 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
             int(status.membership == "superseded"),
         ),
         "telegraft_disk_full": ("1 while writes are blocked by a full disk.", int(node.disk_full)),
+        "telegraft_server_clock_offset_seconds": (
+            "How far this node's clock is ahead of the median of the voters' clocks.",
+            node.clock_offset_ms / 1000,
+        ),
         "telegraft_server_term": ("The term of this node.", raft.term),
         "telegraft_server_commit_index": ("The commit index.", raft.commit_index),
         "telegraft_server_applied_index": ("The applied index.", status.applied_index),

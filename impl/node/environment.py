@@ -35,20 +35,9 @@ def monotonic_ms() -> int:
     return time.clock_gettime_ns(clock) // 1_000_000
 
 
-class SteadyClock:
-    """A clock that returns Unix milliseconds and never jumps: the wall clock at startup plus monotonic time.
-
-    Timestamps determine when stored responses expire, so a jump of the wall clock must not affect a running leader.
-    """
-
-    def __init__(
-        self, wall_ns: Callable[[], int] = time.time_ns, monotonic_ns: Callable[[], int] = time.monotonic_ns
-    ) -> None:
-        self._monotonic_ns = monotonic_ns
-        self._offset_ns = wall_ns() - monotonic_ns()
-
-    def __call__(self) -> int:
-        return (self._offset_ns + self._monotonic_ns()) // 1_000_000
+def unix_ms() -> int:
+    """Return the time of the wall clock in Unix milliseconds."""
+    return time.time_ns() // 1_000_000
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,8 +52,8 @@ class Environment:
     """Opens the SQLite connections that write."""
     process: Callable[[Path], Any] | None = None
     """Returns the process of an out-of-process state machine, given its database. None means a real process."""
-    clock_ms: Callable[[], int] = field(default_factory=SteadyClock)
-    """Returns Unix milliseconds for timestamps."""
+    clock_ms: Callable[[], int] = unix_ms
+    """Returns Unix milliseconds. It may be wrong and may jump, so timestamps come from ``Node.clock``."""
     monotonic_ms: Callable[[], int] = monotonic_ms
     """The clock for leases."""
     wall_clock_s: Callable[[], float] = time.time

@@ -62,6 +62,8 @@ def pair_with_spec(kind: Any) -> None:
     if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct) or kind in SPEC_TYPES:
         return
     name, fields = kind.__name__, kind.__struct_fields__
+    if kind is impl.Message:
+        fields = fields[:-1]  # the specification derives ``id_ahead_ms`` from its state; see ``check_dates``
     # ``user_views`` comes first, because it extends the chat's ``User`` and ``Users`` with profiles.
     found = next(
         (vars(module)[name] for module in (user_views, account_types, directory, spec) if name in vars(module)), None
@@ -117,6 +119,8 @@ def attempt(what: str, wanted: object, call: Callable[[], T]) -> T:
     """Return the result of a call of the implementation. The specification is total, so an exception diverges."""
     try:
         return call()
+    except Divergence:
+        raise
     except Exception as error:
         raise Divergence(what, wanted, f"raises {error!r}") from error
 
@@ -152,9 +156,23 @@ def stamped(write: Any, proposed_id: int) -> Any:
 
 def to_spec(value: object) -> Any:
     """Translate a reply of the state machine, or a part of one, into the specification's types."""
+    if type(value) is impl.Message:
+        return spec.Message(*msgspec.structs.astuple(value)[:-1])
     if isinstance(value, msgspec.Struct):
         return SPEC_TYPES[type(value)](*map(to_spec, msgspec.structs.astuple(value)))
     return tuple(map(to_spec, value)) if type(value) is tuple else value
+
+
+def check_dates(state: spec.State, value: object) -> None:
+    """Raise ``Divergence`` unless every message in a value of the implementation has the specified time."""
+    if isinstance(value, impl.Message):
+        wanted = spec.id_ahead_ms(state, value.message_id)
+        expect(f"id_ahead_ms of message {value.message_id}", wanted, value.id_ahead_ms)
+    elif isinstance(value, msgspec.Struct):
+        check_dates(state, msgspec.structs.astuple(value))
+    elif isinstance(value, tuple | list):
+        for item in value:
+            check_dates(state, item)
 
 
 # --- logical states --------------------------------------------------------------------------------------------
@@ -177,6 +195,7 @@ class LogicalState(NamedTuple):
     last_id: int
     time_ms: int
     stamp_ms: int
+    corrections: tuple[spec.Correction, ...]
     passwords: tuple[account_types.Password, ...]
     sessions: tuple[account_types.Session, ...]
     administrators: tuple[int, ...]
@@ -204,6 +223,7 @@ def specified_state(service: account_types.State) -> LogicalState:
         state.last_id,
         state.time_ms,
         state.stamp_ms,
+        state.corrections,
         tuple(sorted(service.passwords)),
         service.sessions,
         tuple(sorted(service.administrators)),
@@ -286,6 +306,7 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         last_id,
         time_ms,
         stamp_ms,
+        tuple(spec.Correction(*row) for row in connection.execute("SELECT * FROM clock_corrections ORDER BY after_id")),
         tuple(account_types.Password(*row) for row in passwords),
         tuple(account_types.Session(*row) for row in sessions),
         tuple(user_id for (user_id,) in administrators),
@@ -361,8 +382,14 @@ class Lockstep:
         """Run a query on the specification and the state machine. Raises ``Divergence`` if the replies differ."""
         command = cast("impl.Query", to_impl(query))
         wanted = accounts.visible_reply(self.state, query, accounts.apply(self.state, query)[1])
-        self._compare_replies([query], [wanted], lambda: [self.machine.query(command)])
+        self._compare_replies([query], [wanted], lambda: [self.query(command)])
         return wanted
+
+    def query(self, query: impl.Query) -> impl.Reply:
+        """Return the state machine's reply. Raises ``Divergence`` if a message in it has the wrong time."""
+        reply = self.machine.query(query)
+        check_dates(self.state.chat, reply)
+        return reply
 
     def compare_states(self) -> None:
         """Compare the whole logical states. Raises ``Divergence`` naming the first part that differs."""

@@ -12,9 +12,11 @@ REQUEST_TYPES: Final[dict[str, Any]] = {kind.__name__: kind for kind in get_args
 
 
 def required_names(*, is_secured: bool) -> list[str]:
-    """Return what a run must check. Only a cluster that requires login from its start has claims."""
-    about_claims = (account_types.AskForSessions, account_types.OfferClaim)
-    return [name for name, kind in REQUEST_TYPES.items() if is_secured or kind not in about_claims]
+    """Return what a run must check."""
+    exempt: list[type] = [account_types.CorrectClock]  # only after most clocks were set back
+    if not is_secured:  # only a cluster that requires login from its start has claims
+        exempt += [account_types.AskForSessions, account_types.OfferClaim]
+    return [name for name, kind in REQUEST_TYPES.items() if kind not in exempt]
 
 
 class Coverage:

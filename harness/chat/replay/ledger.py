@@ -27,7 +27,7 @@ _REFUSALS = (401, 403, 404, 409)
 
 _GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type)
 
-PROPOSED_BY_NODES = (account.UseSession, account.AskForSessions, account.OfferClaim)
+PROPOSED_BY_NODES = (account.UseSession, account.CorrectClock, account.AskForSessions, account.OfferClaim)
 
 _SET_A_PASSWORD = (account.Register, account.SetPassword, account.ResetPassword, account.RedeemResetCode)
 

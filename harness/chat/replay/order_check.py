@@ -288,6 +288,8 @@ class OrderCheck:
     def _is_by_node(self, write: CommittedWrite) -> bool:
         """Return whether a node had a reason to propose this command by itself."""
         command = write.command
+        if isinstance(command, account.CorrectClock):  # the nodes' clocks are not recorded
+            return True
         if isinstance(command, account.AskForSessions):
             return not self._log.states[write.log_index - 1].chat.last_id
         if isinstance(command, account.OfferClaim):  # an operator's request is a file, which is not recorded

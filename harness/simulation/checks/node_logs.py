@@ -11,6 +11,7 @@ from typing import NoReturn
 
 import structlog
 
+from harness.simulation.checks import timestamps
 from harness.simulation.cluster import second_bootstrap
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
@@ -40,6 +41,7 @@ class NodeLogs:
 
     def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
         self.lines: list[str] = []
+        self._cluster = cluster
         self._journal = journal
         self._configurations: dict[int, list[Configuration]] = {}  # all that any log has held, by index
         self._incarnations: dict[int, set[int]] = {}  # by node id
@@ -85,6 +87,8 @@ class NodeLogs:
         message, has_traceback = fields.pop("event"), fields.pop("exc_info", False)
         details = "".join(f" {name}={value}" for name, value in fields.items())
         self.lines.append(f"{process.clock.now:10.6f} node {process.node_id} {level:7} {message}{details}\n")
+        if timestamps.explains_alarm(self._cluster, fields.get("alarm")):
+            raise structlog.DropEvent
         if has_traceback:
             trace = traceback.format_exc()
             self._journal.fail("exception", f"node {process.node_id}: {message}: {trace.splitlines()[-1]}", (), trace)

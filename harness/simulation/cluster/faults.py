@@ -29,6 +29,8 @@ RARE_OPERATIONS = ("create", "allocate", "rename", "remove", "truncate", "sync_d
 
 HOUR_MS = 3_600_000
 CLOCK_ERRORS_MS = (-24 * HOUR_MS, -5000, 5000, HOUR_MS, 3 * HOUR_MS, 25 * HOUR_MS)
+YEAR_MS = 365 * 24 * HOUR_MS
+CLOCK_STEPS_MS = (-5 * YEAR_MS, -HOUR_MS, -2000, 60_000, 25 * HOUR_MS, 5 * YEAR_MS)
 
 
 @dataclass
@@ -224,11 +226,26 @@ async def _pause(it: Injection) -> None:
 
 
 async def _wrong_clock(it: Injection) -> None:
-    """Restart a node with a wrong wall clock, which that process keeps."""
-    it.target.clock_offset_ms = error_ms = it.random.choice(CLOCK_ERRORS_MS)
+    """Restart a node with a wrong wall clock, and correct the clock while the node runs."""
+    error_ms = it.random.choice(CLOCK_ERRORS_MS)
+    it.target.set_clock(error_ms)
     await _stop(it, Machine.kill, f"is killed and its clock set off by {error_ms // 1000:+} s")
     await trio.sleep(it.fault.duration_s)
-    it.target.clock_offset_ms = 0
+    it.target.set_clock(0)
+
+
+async def _clock_step(it: Injection) -> None:
+    """Step the wall clock of a running node, or at times of all nodes, and step it back."""
+    error_ms = it.random.choice(CLOCK_STEPS_MS)
+    machines = it.random.choice(([it.target], [it.target], [it.target, *it.others()]))
+    clocks = f"the clock of node {_ids(machines)}"
+    for machine in machines:
+        machine.set_clock(error_ms)
+    try:
+        await it.last(f"{clocks} is set off by {error_ms // 1000:+} s", f"{clocks} is corrected")
+    finally:
+        for machine in machines:
+            machine.set_clock(0)
 
 
 # --- disks -----------------------------------------------------------------------------------------------------------
@@ -314,6 +331,7 @@ FAULT_KINDS: dict[str, Callable[[Injection], Awaitable[None]]] = {
     "pause": _pause,
     "second-bootstrap": bootstrap_again,
     "wrong-clock": _wrong_clock,
+    "clock-step": _clock_step,
     "slow-disk": _slow_disk,
     "hung-disk": _hung_disk,
     "full-disk": _full_disk,

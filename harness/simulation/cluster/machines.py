@@ -109,7 +109,8 @@ class Machine:
         self.is_database_full = False
         """Whether SQLite has no space. It takes effect once a process has started, and is independent of ``disk``."""
         self.clock_offset_ms = 0
-        """The error of the wall clock. A process reads it once, at startup, for its timestamps."""
+        """The error of the wall clock; see ``set_clock``."""
+        self.had_wrong_clock = False
         self.trace_bytes = 0
         """The size limit of its trace, which is a real file next to SQLite's; 0 for no trace."""
         self._random = substream(cluster.seed, "machine", node_id)
@@ -132,6 +133,11 @@ class Machine:
             directory_id=f"{self._random.getrandbits(128):032x}",
             has_accounts=not joins,
         )
+
+    def set_clock(self, error_ms: int) -> None:
+        """Make the wall clock wrong by this much, also for a running process."""
+        self.clock_offset_ms = error_ms
+        self.had_wrong_clock |= error_ms != 0
 
     def _new_folder(self) -> Path:
         self._folders += 1
@@ -156,7 +162,7 @@ class Machine:
         return NodeConfig.model_validate(values, context={})  # ignores the real environment variables
 
     def _environment(self, process: NodeProcess) -> Environment:
-        clock, start_ms = self.cluster.clock, START_MS + self.clock_offset_ms
+        clock = self.cluster.clock
         threads = SimulatedThreads(process, self._disk_latency_s)
 
         def is_full() -> bool:
@@ -173,7 +179,7 @@ class Machine:
             connect_database=partial(FaultyConnection, is_full, substream(self._random.getrandbits(64))),
             wall_clock_s=lambda: (START_MS + self.clock_offset_ms) / 1000 + clock.now,
             timer_s=clock.current_time,
-            clock_ms=lambda: start_ms + int(clock.now * 1000),
+            clock_ms=lambda: START_MS + self.clock_offset_ms + int(clock.now * 1000),
             monotonic_ms=lambda: int(clock.now * 1000),
             entropy=substream(self._random.getrandbits(64)),
             worker=lambda *_: SimulatedWorker(threads),

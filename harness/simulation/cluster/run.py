@@ -25,6 +25,7 @@ from harness.simulation.checks.liveness import check_latency
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.checks.recovery import RecoveryTrials
+from harness.simulation.checks.timestamps import Timestamps
 from harness.simulation.checks.traces import Traces
 from harness.simulation.cluster.clients import ChatClients
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
@@ -100,7 +101,7 @@ class Simulation:
             tls=plan.tls,
         )
         for machine, error_ms in zip(cluster.machines.values(), plan.clock_errors_ms, strict=False):
-            machine.clock_offset_ms = error_ms
+            machine.set_clock(error_ms)
         for machine, size_bytes in zip(cluster.machines.values(), plan.trace_bytes, strict=False):
             machine.trace_bytes = size_bytes
         cluster.network.on_send.append(self._digest_segment)
@@ -111,6 +112,7 @@ class Simulation:
         self.attempts = AttemptChecker(self.log, cluster, self.journal)
         Audits(plan.audit_rate, cluster, self.log, self.journal)
         Bounds(cluster, self.journal)
+        self._timestamps = Timestamps(cluster, self.log, self.journal)
         self._idle = IdleChecker(plan, cluster, self.journal)
         self._traces = Traces(cluster, self.journal)
         self._trials = RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
@@ -146,8 +148,10 @@ class Simulation:
                     self.cluster.kills_companion = self._kills_companion
                     await self.nemesis.run(self.clients)
                     self.cluster.kills_companion = lambda _: False
+                self._timestamps.correct_clocks()
                 await self.nemesis.recover(self.clients.history.getvalue())
                 await self.clients.check_recovery()
+                await self._timestamps.check_recovery()
                 await self._raft.check_final_states()
                 await self.log.check_final_states()
                 self.attempts.count_unknown_outcomes()

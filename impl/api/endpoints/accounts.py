@@ -185,7 +185,9 @@ class AccountEndpoints(EndpointGroup):
     async def issue_reset_code(self, actor: Caller, user_id: UserId) -> schemas.ResetCode:
         """Issue a one-time code with which a user sets a new password. Administrators only."""
         environment = self._context.environment
-        code, expires_at = new_secret(environment.entropy), schemas.timestamp(environment.clock_ms() + RESET_CODE_MS)
+        code = new_secret(environment.entropy)
+        clock_ms = self._context.cluster_time_ms or environment.clock_ms
+        expires_at = schemas.timestamp(clock_ms() + RESET_CODE_MS)
         await self._run(commands.IssueResetCode(actor, user_id, digest_of(code)))
         return schemas.ResetCode(code=code, expires_at=expires_at)
 

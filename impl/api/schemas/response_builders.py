@@ -158,7 +158,8 @@ def _message_item(message: commands.Message) -> bytes:
         about = b'"about":%b,' % number.encode("ascii")
     if message.kind in CLEANERS:  # earlier releases stored any text
         text = CLEANERS[message.kind](text)
-    return b'{"seq":%d,"message_id":"%d","kind":%b,%b"author":"%d","txn_id":%b,"text":%b,"sent_at":"%b"}' % (
+    ahead = b',"id_ahead_ms":%d' % message.id_ahead_ms if message.id_ahead_ms else b""
+    return b'{"seq":%d,"message_id":"%d","kind":%b,%b"author":"%d","txn_id":%b,"text":%b,"sent_at":"%b"%b}' % (
         message.seq,
         message.message_id,
         _json(message.kind),
@@ -166,13 +167,14 @@ def _message_item(message: commands.Message) -> bytes:
         message.author,
         _json(message.txn_id),
         _json(text),
-        sent_at(message.message_id).encode("ascii"),
+        sent_at(message.message_id, message.id_ahead_ms).encode("ascii"),
+        ahead,
     )
 
 
-def sent_at(message_id: int) -> str:
-    """Format the timestamp in a Snowflake id as RFC 3339, in UTC with milliseconds."""
-    return timestamp(unix_ms(message_id))
+def sent_at(message_id: int, id_ahead_ms: int = 0) -> str:
+    """Format the time at which a Snowflake id was assigned as RFC 3339, in UTC with milliseconds."""
+    return timestamp(unix_ms(message_id) - id_ahead_ms)
 
 
 def timestamp(time_ms: int) -> str:

@@ -211,6 +211,7 @@ class MessageItem(Body):
     text: str = Field(description="For `direct`, and the kinds from `invite` to `unban`: the affected user's id.")
     about: Seq | None = Field(None, description="The message that this one refers to (last four kinds only).")
     sent_at: str = Field(description="RFC 3339, UTC, in milliseconds.")
+    id_ahead_ms: int | None = Field(None, description="How far the time in `message_id` is after `sent_at`, if at all.")
 
 
 class MessagePage(Body):

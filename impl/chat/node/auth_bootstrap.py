@@ -23,7 +23,15 @@ import msgspec
 import structlog
 import trio
 
-from impl.chat.commands import AskForSessions, SetAdministrator, UnknownSchema, Write, WriteInSession, decode_command
+from impl.chat.commands import (
+    AskForSessions,
+    CorrectClock,
+    SetAdministrator,
+    UnknownSchema,
+    Write,
+    WriteInSession,
+    decode_command,
+)
 from impl.chat.commands.batch_entry import BatchEntry
 from impl.chat.node.claims import Claims
 from impl.chat.secrets import digest_of
@@ -124,7 +132,7 @@ class AuthBootstrap:
 
     def check(self, command: Write | BatchEntry) -> None:
         """Raise ``NotDone`` for a write that arrives before a new, reachable cluster has made login mandatory."""
-        if self._may_be_new and self._is_new and not isinstance(command, AskForSessions):
+        if self._may_be_new and self._is_new and not isinstance(command, AskForSessions | CorrectClock):
             raise NotDone("not-ready", "the cluster is being bootstrapped; retry shortly")
 
     def refuses_users(self, *, is_forwarded: bool = False, if_empty: bool = False) -> bool:

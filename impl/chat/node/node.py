@@ -45,6 +45,7 @@ from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.claims import Claims
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
+from impl.chat.node.id_clock import IdClock
 from impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
 from impl.chat.node.maintenance import (
     LogEraser,
@@ -102,7 +103,8 @@ class ChatNode:
         Raises ``StorageError`` if the directory is unformatted, damaged, in use or another node's, and
         ``StateUnusable`` if the database needs an operator.
         """
-        disk, clock_ms, limits = environment.disk, environment.clock_ms, environment.limits
+        disk = environment.disk
+        limits = environment.limits
         database = (environment.database_dir or config.data_dir) / DATABASE
         opened = open_configured(disk, config, database, limits, environment.connect_database, environment.process)
         machine = opened.machine
@@ -133,13 +135,13 @@ class ChatNode:
             on_restored=self._on_restored,
         )
         self.raft = raft = Node(config, environment, opened, application)
-        self._clock_ms = clock_ms
-        self._stamper = Stamper(raft, clock_ms, environment.entropy)
         self._versions: VersionGate = VersionGate(raft.versions, config.node_id, has_program=has_program)
+        self._id_clock = IdClock(raft, self._versions, environment.monotonic_ms)
+        self._stamper = Stamper(raft, self._id_clock, environment.entropy)
         claims = Claims(raft, environment, self._versions.supports)
         self._auth: AuthBootstrap = AuthBootstrap(raft, disk, opened.snapshots, claims)
         self._search = SearchWorker(raft.applier, environment)
-        self._erasure = LogEraser(raft, clock_ms, self._search.erase_before)
+        self._erasure = LogEraser(raft, self._id_clock.applied_ms, self._search.erase_before)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
         self._batches = RequestKind(
             BATCH_KIND,
@@ -157,6 +159,7 @@ class ChatNode:
         self.subscriptions.presence.broadcast = partial(raft.requests.broadcast, PRESENCE_KIND)
 
         # The rest of ``ChatService`` and ``ClusterService``, bound directly because some run for every request.
+        self.cluster_time_ms = raft.clock.now_ms
         self.refuses_users = self._auth.refuses_users
         self.leadership, self.overload = raft.leadership, raft.overload
         self.cluster, self.reconfigure = raft.cluster, raft.reconfigure
@@ -171,7 +174,8 @@ class ChatNode:
             partial(self.subscriptions.keep_alive, lambda: raft.driver.core.leader_id != NOBODY),
             self._auth.run,
             self._erasure.run,
-            partial(advance_log_time, raft, self._clock_ms),
+            self._id_clock.run,
+            partial(advance_log_time, raft, self._id_clock.applied_ms),
             partial(run_checkpoints, raft, self._search.notify),
             self._search.run,
             self._stop_process_on_exit,

@@ -14,6 +14,7 @@ from impl.chat.commands import Done, Rejected, Reply, Session, SessionOpened, Tr
 from impl.chat.rules.context import Handlers, State, user_exists
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.cache import AuthMode
+from impl.chat.store.corrections import Correction, save_correction
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, storable
 
@@ -44,6 +45,7 @@ SESSIONLESS: Final = frozenset(
         commands.LogIn,
         commands.RedeemResetCode,
         commands.UseSession,
+        commands.CorrectClock,
         commands.AskForSessions,
         commands.OfferClaim,
         commands.FindAccount,
@@ -231,6 +233,14 @@ def use_session(state: State, progress: Progress, command: commands.UseSession, 
     session = load_session(state, command.session_id)
     if session is not None and is_unexpired(session, progress.time_ms):
         record_use(state, progress.time_ms, command.session_id)
+    return Done()
+
+
+def correct_clock(state: State, progress: Progress, command: commands.CorrectClock, _session_id: int) -> Done:
+    ahead_ms = min(max(command.ahead_ms, 0), progress.stamp_ms)
+    progress.correction = Correction(progress.last_id, ahead_ms, progress.stamp_ms)
+    save_correction(state.database.conn, progress.correction)
+    mark_format_2(state.database.conn)
     return Done()
 
 
@@ -433,6 +443,7 @@ HANDLERS: Final[Handlers] = {
     commands.LogIn: log_in,
     commands.MakeToken: make_token,
     commands.UseSession: use_session,
+    commands.CorrectClock: correct_clock,
     commands.SetPassword: set_password,
     commands.ResetPassword: reset_password,
     commands.IssueResetCode: issue_reset_code,

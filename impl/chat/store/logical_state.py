@@ -19,7 +19,8 @@ import msgspec
 
 from impl.chat.commands import Page
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store.epochs import Epoch
+from impl.chat.store.corrections import NO_CORRECTION, Correction, read_last_correction
+from impl.chat.store.epochs import Epoch, read_epochs
 
 RETENTION_MS: Final = 24 * 60 * 60 * 1000
 """The log time for which a transaction's response is stored: longer than any client retries."""
@@ -107,6 +108,7 @@ FORMAT_2_TABLES: Final = (
     _table("mutes", 2, user_id=int, chat_id=int),
     _table("reset_codes", user_id=int, secret=str, ends_ms=int),
     _table("offered_claims", claim=str),
+    _table("clock_corrections", after_id=int, ahead_ms=int, stamp_ms=int),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""
@@ -184,6 +186,7 @@ class Progress(msgspec.Struct):
     users: int  # the number of open accounts
     stamp_ms: int  # the greatest time in any stamp, in ms since the Snowflake epoch
     epochs: tuple[Epoch, ...] = ()  # the table ``epochs``: one for each restore in the cluster's history
+    correction: Correction = NO_CORRECTION  # the last row of the table ``clock_corrections``
     batches: int = 0  # calls of ``apply`` with at least one entry
     entries: int = 0  # entries applied
     repeated_answers: int = 0  # retries that got a stored response
@@ -202,6 +205,12 @@ class Progress(msgspec.Struct):
                 "a leader with a wrong clock stamped it; restore a backup from before that entry"
             )
         return new_id
+
+
+def stored_progress(connection: sqlite3.Connection) -> dict[str, Any]:
+    """Return the fields of ``Progress`` that the database holds."""
+    tables = {"epochs": read_epochs(connection), "correction": read_last_correction(connection)}
+    return progress_of(connection)._asdict() | tables
 
 
 def storable(some_id: int) -> int:

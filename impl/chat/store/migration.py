@@ -12,6 +12,7 @@ from typing import Final
 
 import structlog
 
+from impl.chat.store import corrections
 from impl.chat.store.sorting import sort_in
 from impl.chat.store.unread import TEXTS_BY_SEGMENT
 
@@ -128,6 +129,7 @@ FORMAT_5_SCHEMA: Final = {
 FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     # The digests of the nodes' claim secrets, besides that in ``claims``.
     "offered_claims": ("CREATE TABLE offered_claims (claim TEXT NOT NULL PRIMARY KEY) STRICT, WITHOUT ROWID",),
+    "clock_corrections": (corrections.SCHEMA,),
 }
 
 ADDITIONS: Final = {3: FORMAT_3_SCHEMA, 5: FORMAT_5_SCHEMA, 6: FORMAT_6_SCHEMA}

@@ -87,6 +87,7 @@ EARLIEST_FORMATS: Final = {
     "epochs": 5,
     **dict.fromkeys(("bans", "invitations", "mutes", "reset_codes"), 6),
     "offered_claims": LATEST_FORMAT,
+    "clock_corrections": LATEST_FORMAT,
 }
 """The earliest format that fits a state, by the state's last table; 3 for any other."""
 

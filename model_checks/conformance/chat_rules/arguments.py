@@ -48,6 +48,7 @@ TYPICAL: Values = {
     "may_write": [True],
     "only_chat": [0],
     "lasts_ms": [0],
+    "ahead_ms": [1000],
     "is_one": [False, True],
     "is_open": [False, True],
     "page": [chat.Page(0, 100)],

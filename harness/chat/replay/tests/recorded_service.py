@@ -19,7 +19,7 @@ from harness.simulation.runtime.scheduler import VirtualClock, run_deterministic
 from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeCluster
 from impl.api.tests.in_memory_service import InMemoryService
-from impl.chat.commands import AskForSessions, OfferClaim
+from impl.chat.commands import AskForSessions, CorrectClock, OfferClaim
 from impl.chat.rules.accounts import USE_STEP_MS
 from impl.chat.secrets import digest_of
 from impl.client.client import Client
@@ -87,6 +87,7 @@ async def play_scenarios(run):
     scenarios = Scenarios(run.service, 0, needs_login=run.node.machine.needs_sessions)
     await scenarios.set_up()
     run.node.now_ms += USE_STEP_MS
+    await run.node.execute(CorrectClock(ahead_ms=60_000), timeout_s=1)
     await scenarios.finish()
 
 
