@@ -87,10 +87,10 @@ class ForeignPeers:
 
     async def weigh_witnesses(self) -> None:
         """Decide whether this node is superseded. Call it after pinning a peer too, which may refute a witness."""
-        witnesses = list(self._witnesses.values())
-        if not witnesses or self._pins.is_superseded:
+        if self._pins.is_superseded:
             return
-        if is_outvoted(self._introduce(witnesses[0].source), witnesses):
+        witnesses = [hello for peer, hello in self._witnesses.items() if is_witness(self._introduce(peer), hello)]
+        if witnesses and is_outvoted(self._introduce(witnesses[0].source), witnesses):
             self._alarms.activate(SUPERSEDED, SUPERSEDED_DETAIL)
             with suppress(DiskFull):  # the next handshake tries again
                 await self._run_blocking(self._pins.mark_superseded)

@@ -95,6 +95,8 @@ def _omits_initial_member(holder: Hello, node: Hello) -> bool:
     """Whether ``node`` was formatted as an initial member, but the cluster of ``holder`` never had it."""
     if node.incarnation != FIRST_INCARNATION or holder.expects == FIRST_INCARNATION:
         return False
+    if holder.lineage is not None and not holder.lineage.voters:
+        return False  # it has no configuration until the leader sends one
     if not holder.configuration_index:
         return holder.incarnation == FIRST_INCARNATION
     return not _pin_for(node, holder)  # otherwise it was removed
@@ -113,7 +115,10 @@ def _adopts(holder: Hello, node: Hello) -> bool:
 
 
 def is_witness(ours: Hello, theirs: Hello) -> bool:
-    """Whether a foreign peer testifies that this node stands in the place of another directory."""
+    """Whether a foreign peer testifies that this node stands in the place of another directory. One whose own
+    place is taken by another directory here is a stray, and does not count."""
+    if _disowns(ours, theirs):
+        return False
     lists_another = theirs.expects not in (0, ours.incarnation)
     return _disowns(theirs, ours) or (ours.incarnation == FIRST_INCARNATION and lists_another)
 
@@ -121,12 +126,11 @@ def is_witness(ours: Hello, theirs: Hello) -> bool:
 def is_superseded_by(ours: Hello, witness: Hello) -> bool:
     """Whether one witness is enough: this node is new, or the witness is a member here and has the longer log.
 
-    In the second case, a majority lost its disks and was formatted again. A stray node has no such standing in a
-    cluster that knows another directory under its id.
+    In the second case, a majority lost its disks and was formatted again.
     """
     if not _lineage(ours).is_established:
         return True
-    is_member = ours.expects == witness.incarnation and not _disowns(ours, witness)
+    is_member = ours.expects == witness.incarnation
     return is_member and (witness.lineage is None or witness.lineage.last_index >= _lineage(ours).last_index)
 
 

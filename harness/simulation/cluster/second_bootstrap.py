@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
 from harness.simulation.cluster.machines import HTTP_PORT, Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
@@ -21,6 +23,9 @@ if TYPE_CHECKING:
     from harness.simulation.cluster.faults import Injection
 
 STARTED = "stray node started"
+
+_DIRECTORIES: WeakKeyDictionary[SimulatedCluster, list[str]] = WeakKeyDictionary()
+"""The directory ids of each run's stray nodes. Those that run at the same time may form a cluster of their own."""
 
 
 class StrayMachine(Machine):
@@ -58,14 +63,15 @@ async def bootstrap_again(it: Injection) -> None:
     peers = it.random.choice(((), it.cluster.initial_members))
     members = tuple(sorted({it.target.node_id, *peers}))
     stray = _stray_machine(it, members)
-    directories: list[str] = []
+    directories = _DIRECTORIES.setdefault(it.cluster, [])
 
-    def check_step(_core: Core, event: Event, _effects: Effects) -> None:
-        if isinstance(event, Receive):
+    def check_step(process: NodeProcess, _core: Core, event: Event, _effects: Effects) -> None:
+        strays = [pin.node_id for pin in process.node.raft.peer_verifier.known() if pin.directory_id in directories]
+        if isinstance(event, Receive) and event.message.source not in strays:
             it.journal.fail("mixed-clusters", f"the new {it.name} takes a message from node {event.message.source}")
 
     def observe(process: NodeProcess) -> None:
-        process.node.raft.driver.on_step.append(check_step)
+        process.node.raft.driver.on_step.append(partial(check_step, process))
         directories.append(process.node.raft.peer_verifier.directory_id)
 
     stray.cluster.on_start.append(observe)

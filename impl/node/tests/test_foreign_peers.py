@@ -47,6 +47,7 @@ def pinned_by(cluster, node_id):
 
 @pytest.mark.parametrize("has_changed", [False, True], ids=["initial membership", "changed and compacted"])
 @pytest.mark.parametrize("keeps_running", [False, True])
+@pytest.mark.long
 async def test_single_node_and_peers_that_did_not_join_stay_apart(tmp_path, virtual_clock, has_changed, keeps_running):
     async with chatting(tmp_path, 1, **OFTEN) as chat:
         cluster = chat.cluster
@@ -77,6 +78,7 @@ async def test_single_node_and_peers_that_did_not_join_stay_apart(tmp_path, virt
 
 
 @pytest.mark.parametrize("earlier", [{1}, {2, 3}])
+@pytest.mark.long
 async def test_foreign_nodes_of_an_earlier_release_are_refused(tmp_path, virtual_clock, monkeypatch, earlier):
     introduce = Node.introduce
 
@@ -149,6 +151,7 @@ async def test_nodes_that_bootstrapped_with_different_directories_of_a_third_sta
         assert with_alarm(cluster, "foreign-peer") == {1, 3}
 
 
+@pytest.mark.long
 async def test_leftover_nodes_of_an_earlier_cluster_do_not_stop_a_complete_one(tmp_path, virtual_clock):
     async with chatting(tmp_path, 5) as before:
         cluster = before.cluster
@@ -160,6 +163,24 @@ async def test_leftover_nodes_of_an_earlier_cluster_do_not_stop_a_complete_one(t
         await start(cluster, 4, 5)
         assert with_alarm(cluster, "foreign-peer") == {1, 2, 3, 4, 5}
         assert not with_alarm(cluster, "superseded")
+        await chat.send(cluster.nodes[1], "still served")
+
+
+@pytest.mark.long
+async def test_second_bootstrap_of_former_members_does_not_stop_the_last_voter(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        await cluster.change(remove=[2, 3])
+        await trio.sleep(MEET_S)
+        await stop_all(cluster)
+        disk = cluster.machines[1].disk
+        await bootstrap(cluster, (1, 2, 3), (1, 2, 3))
+
+        await cluster.stop(1)
+        cluster.format(1)  # for an empty database, which the node rebuilds
+        cluster.machines[1].disk = disk
+        await start(cluster, 1)
+        assert with_alarm(cluster, "foreign-peer") == {1, 2, 3}
         await chat.send(cluster.nodes[1], "still served")
 
 
@@ -178,6 +199,7 @@ async def test_joining_node_takes_nothing_from_a_cluster_that_has_not_added_it(t
         assert cluster.digests()[3] == cluster.digests()[4] != cluster.digests()[1]
 
 
+@pytest.mark.long
 async def test_initial_members_that_start_late_are_accepted_after_compaction(tmp_path, virtual_clock):
     cluster = ScriptedCluster(tmp_path, 5, **OFTEN)
     cluster.partition({4, 5})
