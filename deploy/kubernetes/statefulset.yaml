@@ -42,7 +42,7 @@ spec:
                     app.kubernetes.io/name: telegraft
       containers:
         - name: telegraft
-          image: telegraft:0.2.0
+          image: telegraft:0.3.0
           args: [node, --bootstrap]
           env:
             - name: POD_NAME
