@@ -8,8 +8,12 @@ metadata:
 spec:
   serviceName: telegraft-peers
   replicas: 3
-  # No pod is ready without a majority, so they must start together. Updates still replace one pod at a time.
+  # No pod is ready without a majority, so they must start together.
   podManagementPolicy: Parallel
+  # With Parallel, a RollingUpdate deletes a ready pod while a lower one is unready. Apply changes with rollout.sh.
+  updateStrategy:
+    type: OnDelete
+    rollingUpdate: null  # clears the default of an existing StatefulSet
   minReadySeconds: 10
   selector:
     matchLabels:

@@ -13,6 +13,20 @@ groups:
             Prometheus cannot scrape the node. Check its process and log; if it runs, see the error on Prometheus's
             Targets page. Run `telegraft cluster health`.
 
+      - alert: TelegraftNodeRestarting
+        expr: changes(process_start_time_seconds{job=~".*telegraft.*"}[30m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: Telegraft node {{ $labels.instance }} keeps restarting
+          description: It restarted three times or more in 30 minutes. Read its log, and check its memory limit.
+
+      - alert: TelegraftNodeFlapping
+        expr: changes(up{job=~".*telegraft.*"}[15m]) > 6
+        labels: {severity: warning}
+        annotations:
+          summary: Telegraft node {{ $labels.instance }} is often unreachable for a moment
+          description: Look for crashes, paused processes or a bad link.
+
       - alert: TelegraftMemberUnreachable
         expr: max by (job, peer) (telegraft_server_member_is_reachable) == 0
         for: 30s
@@ -95,6 +109,15 @@ groups:
           description: >-
             Its data directory is not the one that the cluster knows. Stop that process, or replace the node
             (docs/operating.md).
+
+      - alert: TelegraftAlarm
+        # The series exists only while the alarm is active. The range bridges the gaps of one that recurs.
+        expr: max_over_time(telegraft_server_alarm[30s]) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Telegraft node {{ $labels.instance }} has the alarm {{ $labels.alarm }}
+          description: Run `telegraft cluster health`, which says what happened and what to do (docs/monitoring.md).
 
       - alert: TelegraftDiskFull
         expr: telegraft_disk_full == 1
@@ -190,14 +213,30 @@ groups:
           description: They end as not done or unknown. Run `telegraft cluster health`, and check the load.
 
       - alert: TelegraftServerErrors
+        # One unready node fails its readiness checks with 503 while users go elsewhere, so for 503 the median counts.
         expr: >-
-          sum by (job) (rate(telegraft_http_requests_total{status=~"5.."}[5m])) / sum by (job)
-          (rate(telegraft_http_requests_total[5m])) > 0.05
+          quantile by (job) (0.5,
+          1 - sum by (job, instance) (rate(telegraft_http_requests_total{status!~"5.."}[5m]))
+          / sum by (job, instance) (rate(telegraft_http_requests_total[5m]))) > 0.05
+          or
+          sum by (job) (rate(telegraft_http_requests_total{status=~"5..",status!="503"}[5m]))
+          / sum by (job) (rate(telegraft_http_requests_total[5m])) > 0.05
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} answers over 5% of the requests with a server error"
-          description: Run `telegraft cluster health`, and read the nodes' logs. Failed /readyz checks count too.
+          description: Run `telegraft cluster health`, and read the nodes' logs.
+
+      - alert: TelegraftNodeErrors
+        expr: >-
+          sum by (job, instance) (rate(telegraft_http_requests_total{status=~"5.."}[5m])) / sum by (job, instance)
+          (rate(telegraft_http_requests_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Telegraft node {{ $labels.instance }} is unready or answers with server errors
+          description: >-
+            Over 5% of its responses are 5xx, including failed readiness checks. Read its /readyz and its log.
 
       - alert: TelegraftConnectionsNearLimit
         expr: telegraft_http_open_connections / telegraft_http_max_connections > 0.9

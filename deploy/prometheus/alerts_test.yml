@@ -22,6 +22,40 @@ tests:
                 Prometheus cannot scrape the node. Check its process and log; if it runs, see the error on
                 Prometheus's Targets page. Run `telegraft cluster health`.
 
+  - name: TelegraftNodeRestarting, where a crashes every minute; b is restarted twice
+    interval: 1m
+    input_series:
+      - series: process_start_time_seconds{job="telegraft", instance="a"}
+        values: 0+60x9
+      - series: process_start_time_seconds{job="telegraft", instance="b"}
+        values: 0 50 110x7
+    alert_rule_test:
+      - {alertname: TelegraftNodeRestarting, eval_time: 2m, exp_alerts: []}
+      - alertname: TelegraftNodeRestarting
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: telegraft, instance: a}
+            exp_annotations:
+              summary: Telegraft node a keeps restarting
+              description: It restarted three times or more in 30 minutes. Read its log, and check its memory limit.
+
+  - name: TelegraftNodeFlapping, where a misses every third scrape; b misses two
+    interval: 10s
+    input_series:
+      - series: up{job="telegraft", instance="a"}
+        values: 1 1 0 1 1 0 1 1 0 1 1 0 1 1 0 1
+      - series: up{job="telegraft", instance="b"}
+        values: 1 0 1 0 1x12
+    alert_rule_test:
+      - {alertname: TelegraftNodeFlapping, eval_time: 1m, exp_alerts: []}
+      - alertname: TelegraftNodeFlapping
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: telegraft, instance: a}
+            exp_annotations:
+              summary: Telegraft node a is often unreachable for a moment
+              description: Look for crashes, paused processes or a bad link.
+
   - name: TelegraftMemberUnreachable, where node 3 stays unreachable across a leader change; node 2 returns
     interval: 10s
     input_series:
@@ -215,6 +249,31 @@ tests:
               description: >-
                 Its data directory is not the one that the cluster knows. Stop that process, or replace the node
                 (docs/operating.md).
+
+  - name: TelegraftAlarm, where the alarm of a lasts, that of b ends at once, and that of c recurs
+    interval: 10s
+    input_series:
+      - series: telegraft_server_alarm{job="telegraft", instance="a", alarm="fenced"}
+        values: 1x9
+      - series: telegraft_server_alarm{job="telegraft", instance="b", alarm="fenced"}
+        values: 1 stale
+      - series: telegraft_server_alarm{job="telegraft", instance="c", alarm="fenced"}
+        values: 1 stale 1 stale 1 stale 1 stale 1
+    alert_rule_test:
+      - {alertname: TelegraftAlarm, eval_time: 50s, exp_alerts: []}
+      - alertname: TelegraftAlarm
+        eval_time: 70s
+        exp_alerts:
+          - exp_labels: {severity: critical, job: telegraft, instance: a, alarm: fenced}
+            exp_annotations:
+              summary: Telegraft node a has the alarm fenced
+              description: >-
+                Run `telegraft cluster health`, which says what happened and what to do (docs/monitoring.md).
+          - exp_labels: {severity: critical, job: telegraft, instance: c, alarm: fenced}
+            exp_annotations:
+              summary: Telegraft node c has the alarm fenced
+              description: >-
+                Run `telegraft cluster health`, which says what happened and what to do (docs/monitoring.md).
 
   - name: TelegraftDiskFull
     interval: 10s
@@ -439,8 +498,75 @@ tests:
           - exp_labels: {severity: critical, job: telegraft}
             exp_annotations:
               summary: telegraft answers over 5% of the requests with a server error
+              description: Run `telegraft cluster health`, and read the nodes' logs.
+
+  - name: TelegraftServerErrors, where c fails its readiness checks; b refuses requests after 10 minutes
+    interval: 10s
+    input_series:
+      - series: telegraft_http_requests_total{job="telegraft", instance="a", status="200"}
+        values: 0+20x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="b", status="200"}
+        values: 0+20x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="c", status="200"}
+        values: 0+2x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="c", status="503"}
+        values: 0+5x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="b", status="503"}
+        values: 0x60 0+20x70
+    alert_rule_test:
+      - {alertname: TelegraftServerErrors, eval_time: 10m, exp_alerts: []}
+      - alertname: TelegraftServerErrors
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: telegraft}
+            exp_annotations:
+              summary: telegraft answers over 5% of the requests with a server error
+              description: Run `telegraft cluster health`, and read the nodes' logs.
+
+  - name: TelegraftServerErrors, where only c has errors, which include 500 after 10 minutes
+    interval: 10s
+    input_series:
+      - series: telegraft_http_requests_total{job="telegraft", instance="a", status="200"}
+        values: 0+20x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="b", status="200"}
+        values: 0+20x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="c", status="200"}
+        values: 0+2x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="c", status="503"}
+        values: 0+5x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="c", status="500"}
+        values: 0x60 0+20x70
+    alert_rule_test:
+      - {alertname: TelegraftServerErrors, eval_time: 10m, exp_alerts: []}
+      - alertname: TelegraftServerErrors
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: telegraft}
+            exp_annotations:
+              summary: telegraft answers over 5% of the requests with a server error
+              description: Run `telegraft cluster health`, and read the nodes' logs.
+
+  - name: TelegraftNodeErrors, where c fails its readiness checks
+    interval: 10s
+    input_series:
+      - series: telegraft_http_requests_total{job="telegraft", instance="a", status="200"}
+        values: 0+20x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="b", status="200"}
+        values: 0+20x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="c", status="200"}
+        values: 0+2x130
+      - series: telegraft_http_requests_total{job="telegraft", instance="c", status="503"}
+        values: 0+5x130
+    alert_rule_test:
+      - {alertname: TelegraftNodeErrors, eval_time: 4m, exp_alerts: []}
+      - alertname: TelegraftNodeErrors
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: telegraft, instance: c}
+            exp_annotations:
+              summary: Telegraft node c is unready or answers with server errors
               description: >-
-                Run `telegraft cluster health`, and read the nodes' logs. Failed /readyz checks count too.
+                Over 5% of its responses are 5xx, including failed readiness checks. Read its /readyz and its log.
 
   - name: TelegraftConnectionsNearLimit
     interval: 10s

@@ -9,6 +9,7 @@ own CA, such as step-ca or cert-manager.
 from __future__ import annotations
 
 import os
+import stat
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
@@ -20,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from impl.cli.ownership import keeping_owner
 from impl.runtime.config import ConfigError
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.output import print_confirmation, print_error
@@ -182,6 +184,8 @@ def _write(file: Path, content: bytes, *, replace: bool, mode: int = PRIVATE_MOD
     if replace:
         at.unlink(missing_ok=True)  # left by a killed command
     with open(os.open(at, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as out:
+        if replace:
+            _copy_access(file, out.fileno())
         out.write(content)
         out.flush()
         full_sync(out.fileno())
@@ -191,13 +195,24 @@ def _write(file: Path, content: bytes, *, replace: bool, mode: int = PRIVATE_MOD
         RealDisk().sync_directory(file.parent)
 
 
+def _copy_access(file: Path, descriptor: int) -> None:
+    """Give a replacement the owner, group and mode of ``file``, through which a node may be reading it."""
+    status = file.stat()
+    with suppress(PermissionError):  # the replacement then stays private
+        os.fchown(descriptor, status.st_uid, status.st_gid)
+        os.fchmod(descriptor, stat.S_IMODE(status.st_mode))
+
+
 def main(folder: Path, cluster: str, nodes: list[str], *, renew: bool) -> int:
     """Run ``telegraft certs`` and return the exit status. Each node is given as ``1=10.0.0.1,chat.example.org``."""
     try:
         check_cluster_name(cluster)
         wanted = [_parse(node, renew=renew) for node in nodes]
-        authority = Authority(folder, cluster)
-        made = [authority.renew(node_id) if renew else authority.certify(node_id, hosts) for node_id, hosts in wanted]
+        with keeping_owner(folder, except_for=["ca.key"]):
+            authority = Authority(folder, cluster)
+            made = [
+                authority.renew(node_id) if renew else authority.certify(node_id, hosts) for node_id, hosts in wanted
+            ]
     except (CannotCertify, ConfigError, OSError) as error:
         return print_error(error)
     print_confirmation("\n".join([f"{file}: {'renewed' if renew else 'certificate and key'}" for file in made]))

@@ -33,6 +33,7 @@ from impl.cli.dev_cluster_layout import (
     resume,
 )
 from impl.cli.options import URL_VARIABLE
+from impl.cli.ownership import keeping_owner
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.output import OUT, report_errors
 from impl.runtime.supervisor import spawn, terminate, wait_for_exit
@@ -211,7 +212,8 @@ async def run(
 def main(nodes: int, data_dir: Path, http_port: int | None, peer_port: int | None, **options: Any) -> int:
     """Run ``telegraft cluster up`` and return the exit status."""
     try:
-        trio.run(partial(run, nodes, data_dir, http_port, peer_port, **options))
+        with keeping_owner(data_dir):
+            trio.run(partial(run, nodes, data_dir, http_port, peer_port, **options))
     except Exception as raised:
         return report_errors(raised, (ClusterError, ConfigError, StorageError, OSError), ())
     return 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from impl.cli.ownership import advice_for_root, keeping_owner
 from impl.cli.path_limits import check_path_length
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base
@@ -52,7 +53,10 @@ def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_
 def main(config_path: Path | None, *, join: bool) -> int:
     """Run ``telegraft init`` and return the exit status."""
     try:
-        print_confirmation(format_node(load_config(config_path), join=join))
+        config = load_config(config_path)
+        with keeping_owner(config.data_dir):
+            confirmation = format_node(config, join=join)
+        print_confirmation(confirmation + advice_for_root(config.data_dir))
     except Exception as raised:
         return report_errors(raised, (ConfigError, StorageError), (StorageFailed, DiskFull))
     return 0

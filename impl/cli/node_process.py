@@ -29,6 +29,7 @@ from impl.chat.store.database import StateUnusable
 from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import SnapshotUnusable
 from impl.cli.bootstrap import format_if_empty
+from impl.cli.ownership import keeping_owner
 from impl.cli.path_limits import check_paths, long_path_problem
 from impl.http.asgi import LazyApplication
 from impl.http.counters import HttpCounters
@@ -282,9 +283,10 @@ def main(
         raise_open_file_limit()
         warn_about_slow_checksums()
         warn_about_plaintext(config)
-        if bootstrap:
-            trio.run(format_if_empty, config)
-        trio.run(run_node, config, environment or Environment(), node_class)
+        with keeping_owner(config.data_dir):
+            if bootstrap:
+                trio.run(format_if_empty, config)
+            trio.run(run_node, config, environment or Environment(), node_class)
     except BaseException as raised:
         return report_errors(raised, OPERATOR_ERRORS, FATAL_ERRORS)
     return 0

@@ -26,6 +26,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, mark_format_2
 from impl.chat.store.epochs import Epoch, save_epoch
 from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state, rename_cluster
+from impl.cli.ownership import advice_for_root, keeping_owner
 from impl.cli.path_limits import check_path_length
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Configuration, HardState, NodeId
@@ -205,7 +206,8 @@ def main(config_path: Path | None, backup: Path, *, same_name: bool) -> int:
     try:
         check_sqlite_version()
         config = load_config(config_path)
-        header = restore(config, backup, same_name=same_name)
+        with keeping_owner(config.data_dir):
+            header = restore(config, backup, same_name=same_name)
     except Exception as raised:
         return report_errors(
             raised, (CannotRestore, ConfigError, StateUnusable, StorageError), (StorageFailed, DiskFull)
@@ -216,6 +218,6 @@ def main(config_path: Path | None, backup: Path, *, same_name: bool) -> int:
         f"{config.data_dir} holds the state of cluster {header.cluster!r} up to entry {header.base.index}, as node "
         f"{config.node_id} of cluster {config.cluster!r}{also}; then start the node{'s' if others else ''}\n"
         f"Writes after entry {header.base.index} are lost, including logouts and deletions. Stop all nodes of the old "
-        "cluster for good. Clients are told to reload."
+        f"cluster for good. Clients are told to reload.{advice_for_root(config.data_dir)}"
     )
     return 0

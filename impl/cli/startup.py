@@ -34,6 +34,18 @@ def fast_imports() -> Iterator[None]:
         yield
 
 
+@contextmanager
+def _ignoring_hangups() -> Iterator[None]:
+    """Ignore SIGHUP, which asks for a reload: systemd would take it for a clean exit, and not restart the process.
+    A node with certificates installs its own handler once it runs."""
+    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGHUP, before)
+
+
+@_ignoring_hangups()
 def run_node(
     config: str | None, *, end_with_parent: bool = False, parent_id: int | None = None, bootstrap: bool = False
 ) -> int:
@@ -48,6 +60,7 @@ def run_node(
     return node_process.main(None if config is None else Path(config), bootstrap=bootstrap)
 
 
+@_ignoring_hangups()
 def run_state_machine(data_dir: str, *, parent_id: int | None = None) -> int:
     """Run a node's state machine in this process until it or the parent stops, and return the exit code."""
     with fast_imports():

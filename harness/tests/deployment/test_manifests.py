@@ -74,6 +74,12 @@ def test_a_cold_start_in_kubernetes_cannot_deadlock():
     assert startup["periodSeconds"] * startup["failureThreshold"] >= 24 * 3600
 
 
+def test_controller_replaces_no_pod_by_itself_and_evictions_take_one_at_a_time():
+    resources = manifests.resources()
+    assert resources["StatefulSet", "telegraft"]["spec"]["updateStrategy"]["type"] == "OnDelete"
+    assert resources["PodDisruptionBudget", "telegraft"]["spec"]["maxUnavailable"] == 1
+
+
 def test_every_selector_matches_the_pods():
     resources = manifests.resources()
     labels = resources["StatefulSet", "telegraft"]["spec"]["template"]["metadata"]["labels"]

@@ -19,6 +19,7 @@ from harness.tests.deployment.programs import DEPLOY, program
 from harness.tests.test_local_cluster import PATIENCE_S, Cluster
 from impl.api.metrics import metrics_of
 from impl.http.counters import HttpCounters
+from impl.node.alarms import AlarmKind
 from impl.node.tests.chatting import chatting
 from impl.transport.tcp import LinkStatistics, NetworkStatistics
 
@@ -40,6 +41,7 @@ async def served_text(folder, certificate_days):
     network = NetworkStatistics({2: LinkStatistics(True, 1, 0, 0, 0, 0)}, {}, 0)
     async with chatting(folder) as chat:
         chat.leader.certificate_days = lambda: certificate_days
+        chat.leader.raft.alarms.activate(AlarmKind("test", stops_service=False), "gives the metric a sample")
         return metrics_of(chat.leader.statistics, lambda: network, chat.leader.status, HttpCounters)().decode()
 
 
@@ -151,6 +153,7 @@ def test_prometheus_answers_every_query_and_alerts_on_killed_nodes(tmp_path):
         assert [target["expr"] for target in PANEL_TARGETS if not values(target["expr"])] == []
         queries = {rule["name"]: rule["query"] for rule in api("rules")["groups"][0]["rules"]}
         assert queries.keys() == RULES.keys()
+        assert values(queries.pop("TelegraftAlarm")) == []  # its metric has no samples on a healthy node
         for name, query in queries.items():
             # On a healthy cluster, an alert's query has data only without its thresholds and negations.
             for part in THRESHOLD.sub("> -Inf", query).removeprefix("absent").split(" unless "):

@@ -6,6 +6,7 @@ import ssl
 import threading
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import permutations
 
 import httpx2
 import pytest
@@ -24,16 +25,19 @@ PASSWORD = "kq7 zebra wolke 91"
 
 
 class FakeNode(BaseHTTPRequestHandler):
-    """Records each request, and responds unless the path is /crash."""
+    """Records each request, and responds unless the path is /crash. An unready node only answers 503."""
 
     protocol_version = "HTTP/1.1"
 
     def handle_any(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if not self.server.is_ready:
+            self.send_error(503)
+            return
         self.server.requests.append((self.command, self.path, body))
         self.close_connection = self.path == "/crash"
         if not self.close_connection:
-            self.send_response(200)
+            self.send_response(504 if self.path == "/unknown" else 200)
             self.send_header("Content-Length", "0")
             self.end_headers()
 
@@ -43,9 +47,10 @@ for method in ("GET", "PUT", "POST", "DELETE"):
 
 
 @contextmanager
-def fake_node(port, requests, tls=None):
+def fake_node(port, requests, tls=None, *, is_ready=True):
     with ThreadingHTTPServer(("127.0.0.1", port), FakeNode) as server:
         server.requests = requests
+        server.is_ready = is_ready
         if tls:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=[0.01]).start()
@@ -94,6 +99,38 @@ def test_a_request_passes_dead_nodes_unchanged(method, https, tmp_path):
     with fake_cluster(tmp_path, https=https, dead=2) as (proxy, requests), proxy.client() as client:
         assert client.request(method, path, content=body).status_code == 200
         assert requests == [(method, path, body)]
+
+
+@contextmanager
+def client_of(folder, states):
+    """Yield a client of nginx in front of nodes that are ready, unready or dead, and the requests of the ready ones."""
+    ports = free_ports(3)
+    requests = []
+    with ExitStack() as stack:
+        for port, state in zip(ports, states, strict=True):
+            if state != "dead":
+                stack.enter_context(fake_node(port, requests, is_ready=state == "ready"))
+        proxy = stack.enter_context(nginx(folder, [f"127.0.0.1:{port}" for port in ports]))
+        yield stack.enter_context(proxy.client()), requests
+
+
+@pytest.mark.parametrize("second", ["ready", "unready", "dead"])
+def test_requests_pass_an_unready_node_and_are_executed_once(second, tmp_path):
+    with client_of(tmp_path, ["unready", second, "ready"]) as (client, requests):
+        assert [client.post("/", content=b"{}").status_code for _ in range(6)] == [200] * 6
+        assert requests == [("POST", "/", b"{}")] * 6
+
+
+@pytest.mark.parametrize(("path", "status"), [("/crash", 502), ("/unknown", 504)])
+def test_unknown_outcome_after_an_unready_node_is_not_repeated(path, status, tmp_path):
+    with client_of(tmp_path, ["unready", "ready", "ready"]) as (client, requests):
+        assert (client.put(path).status_code, len(requests)) == (status, 1)
+
+
+@pytest.mark.parametrize("states", [("unready",) * 3, *sorted({*permutations(["unready", "dead", "dead"])})])
+def test_client_gets_the_503_if_no_node_is_ready(states, tmp_path):
+    with client_of(tmp_path, states) as (client, _):
+        assert [client.put("/").status_code for _ in range(6)] == [503] * 6
 
 
 def test_a_node_with_another_name_gets_no_request(tmp_path):

@@ -63,13 +63,26 @@ class Claims:
 
     async def run(self) -> None:
         """Background task: hold a secret while the cluster is unclaimed, and create one on request."""
-        machine = self._node.machine
+        await self._until_login_is_required()
         while True:
-            if machine.needs_sessions and await self._environment.detached_thread(self._is_requested):
+            if await self._environment.detached_thread(self._is_requested):
                 await self._answer_request()
-            elif machine.claim:
+            elif self._node.machine.claim:
                 await self._hold_first_claim()
             await trio.sleep(POLL_S)
+
+    async def _until_login_is_required(self) -> None:
+        """Wait without a timer, which would wake an idle development cluster for nothing."""
+        is_required = trio.Event()
+
+        def check() -> None:
+            if self._node.machine.needs_sessions:
+                is_required.set()
+
+        check()
+        self._node.clock.on_check.append(check)
+        await is_required.wait()
+        self._node.clock.on_check.remove(check)
 
     async def _hold_first_claim(self) -> None:
         machine = self._node.machine

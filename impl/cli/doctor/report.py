@@ -9,10 +9,11 @@ import msgspec
 
 from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.cli.doctor.inspection import CertificateReport, Report, Verdict, examine
+from impl.cli.ownership import keeping_owner
 from impl.cli.path_limits import check_path_length
 from impl.raft.messages import Configuration
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
-from impl.runtime.config import ConfigError, is_configured_by_environment, is_reachable, load_config
+from impl.runtime.config import ConfigError, NodeConfig, is_configured_by_environment, is_reachable, load_config
 from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_confirmation, print_error, print_result
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, StorageError
@@ -132,6 +133,15 @@ def _set_aside(directory: Path) -> int:
     return 0
 
 
+def _certificates_of(config: NodeConfig) -> list[CertificateReport]:
+    """Report on each certificate file, and on the CA's if it expires before the peer certificate."""
+    expiries = [Expiry(file) for file in (config.peer_certificate, config.http_certificate) if file is not None]
+    if config.peer_certificate is not None:
+        expiries.append(Expiry(config.peer_certificate, config.peer_ca))
+    days = {str(expiry.file): expiry.days(time.time()) for expiry in expiries}
+    return [CertificateReport(file, days[file]) for file in sorted(days)]
+
+
 def main(
     directory: Path | None,
     *,
@@ -149,14 +159,15 @@ def main(
         directory = directory or load_config(config).data_dir
         check_path_length(directory)
         if aside:
-            return _set_aside(directory)
+            with keeping_owner(directory):
+                return _set_aside(directory)
         loaded = load_config(config) if config is not None or is_configured_by_environment() else None
     except (StateUnusable, StorageError, ConfigError) as error:
         return print_error(error)
-    report = examine(directory, compare_state=compare_state, program=loaded.state_machine if loaded else None)
+    with keeping_owner(directory):  # it may create the lock files
+        report = examine(directory, compare_state=compare_state, program=loaded.state_machine if loaded else None)
     if loaded is not None:
-        files = {file for file in (loaded.peer_certificate, loaded.http_certificate) if file is not None}
-        report.certificates = [CertificateReport(str(file), Expiry(file).days(time.time())) for file in sorted(files)]
+        report.certificates = _certificates_of(loaded)
         report.is_reachable = is_reachable(loaded)
     words = msgspec.json.encode(report).decode() if as_json else "\n".join(format_report(report))
     return print_result(words, EXIT_STATUS[report.verdict])

@@ -1,7 +1,8 @@
 """Load TLS certificates, and reload them when their files change.
 
 New connections use the contexts built from the last usable files. The files are polled in a worker thread, since their
-disk may hang. If new files are unusable (for example, the key has not arrived yet), the reason is logged once.
+disk may hang. If new files are unusable, the reason is logged once. They are tried again at every poll, because they
+can become usable without a change of content: when their validity begins, or their permissions are corrected.
 
 A peer certificate is tested with an in-memory handshake before use, so a node reports its own expired, misnamed or
 wrongly signed certificate.
@@ -12,12 +13,14 @@ from __future__ import annotations
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Generic, NamedTuple, TypeVar
 
 import structlog
 import trio
 
+from impl.transport.tls.chain import read_chain
 from impl.transport.tls.expiry import Expiry
 
 POLL_INTERVAL_S = 2.0
@@ -152,7 +155,8 @@ class Certificates(Generic[Loaded]):
         self._load = load
         self._seen = _state_of(files)
         self.current = load(files)
-        self.expiry = Expiry(files.certificate)
+        self.expiry = Expiry(files.certificate, files.ca)
+        self._rejection = ""  # why the files as last seen are not in use
 
     async def watch(self, run_detached: Callable[..., Awaitable[object]], wall_clock_s: Callable[[], float]) -> None:
         """Replace ``current`` whenever the files have changed, and warn before they expire, until canceled."""
@@ -162,18 +166,34 @@ class Certificates(Generic[Loaded]):
             await run_detached(self.reload)
 
     def reload(self) -> None:
-        """Reload the files if they have changed."""
+        """Reload the files unless they are already in use."""
         seen = _state_of(self._files)
-        if seen == self._seen:
+        has_changed = seen != self._seen
+        if not has_changed and not self._rejection:
             return
         self._seen = seen
+
         try:
+            _check_period(self._files.certificate)
             self.current = self._load(self._files)
         except CertificateUnusable as error:
-            log.error("new certificate rejected, keeping the previous one", reason=str(error))
+            if has_changed or str(error) != self._rejection:
+                log.error("new certificate rejected, keeping the previous one", reason=str(error))
+            self._rejection = str(error)
         else:
-            self.expiry = Expiry(self._files.certificate)
+            self._rejection = ""
+            self.expiry = Expiry(self._files.certificate, self._files.ca)
             log.info("new certificate in use", file=str(self._files.certificate))
+
+
+def _check_period(file: Path) -> None:
+    """Raise ``CertificateUnusable`` unless a certificate is valid now. OpenSSL would serve it to clients regardless."""
+    now = datetime.now(UTC)
+    for leaf in read_chain(file)[:1]:
+        if now < leaf.start:
+            raise CertificateUnusable(f"{file} is not valid before {leaf.start}, and will be loaded then")
+        if now > leaf.end:
+            raise CertificateUnusable(f"{file} expired at {leaf.end}")
 
 
 def _state_of(files: CertificateFiles) -> list[tuple[int, int, int] | None]:

@@ -17,7 +17,8 @@ from impl.transport.tls.certificates import (
     for_clients,
     for_peers,
 )
-from impl.transport.tls.expiry import Expiry, expiry_time
+from impl.transport.tls.chain import read_chain
+from impl.transport.tls.expiry import Expiry
 from impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
 
 NAME = f"node-1.{CLUSTER}.telegraft"
@@ -108,9 +109,9 @@ def expires_in(**time):
 def test_the_end_of_a_certificate_is_read_in_both_of_its_forms(tmp_path):
     for year in (2049, 2050):  # from then on the year has four digits
         end = datetime.datetime(year, 2, 3, 4, 5, 6, tzinfo=datetime.UTC)
-        assert expiry_time(files_of_node(tmp_path, 1, expires=end).certificate) == end
+        assert read_chain(files_of_node(tmp_path, 1, expires=end).certificate)[0].end == end
     (tmp_path / "other.pem").write_text("no certificate")
-    assert expiry_time(tmp_path / "other.pem") is expiry_time(tmp_path / "none.pem") is None
+    assert read_chain(tmp_path / "other.pem") == read_chain(tmp_path / "none.pem") == []
 
 
 async def watched(certificates):
