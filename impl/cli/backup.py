@@ -27,6 +27,7 @@ from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import SnapshotUnusable
 from impl.cli.options import operate
+from impl.cli.ownership import keeping_owner
 from impl.cli.path_limits import check_path_length
 from impl.cli.stored_log import StoredLog, running_plugin
 from impl.client.operator import NodeApi, OperatorError, error_from_response
@@ -178,6 +179,7 @@ def save(config: NodeConfig, file: Path, report: Report = lambda _: None) -> Sna
     check_path_length(directory)
     identity = check_owner(disk, config)
     with ExitStack() as stack:
+        stack.enter_context(keeping_owner(directory))  # it may create the lock files
         stack.callback(lock_directory(disk, directory).release)
         log = StoredLog(disk, directory, identity)
         end, origin = log.end(), origin_of(identity)
