@@ -7,8 +7,8 @@ The log is authoritative; a snapshot at least as new as its base covers the earl
 - The stored state is behind the log's base, damaged, or from another log. The application rebuilds it from the newest
   snapshot and the log.
 
-States that no crash can produce are rejected. Entries are applied only once locally durable, so a log that ends before
-the applied index has lost acknowledged entries and possibly votes.
+States that no crash can produce go to ``log_repair``. Entries are applied only once locally durable, so a log that
+ends before the applied index has lost acknowledged entries and possibly votes.
 """
 
 from __future__ import annotations
@@ -16,25 +16,32 @@ from __future__ import annotations
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
-from typing import Generic, TypeVar
+from typing import Generic, TypeAlias, TypeVar
 
 import msgspec
 import structlog
 
+from impl.node.log_repair import LogRepair, OpenState, is_log_damage, no_stored_state
 from impl.node.state_machine import StateMachine
 from impl.raft.messages import NOBODY, Base, Entry, HardState
 from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import Disk
-from impl.storage.errors import EntriesLost, NotFormatted, SnapshotNeeded, WrongIdentity
+from impl.storage.errors import EntriesLost, NotFormatted, SnapshotNeeded, StorageError, WrongIdentity
 from impl.storage.identity import IDENTITY_FILE, Identity, ensure_directory_id, read_identity
 from impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
+from impl.storage.integrity_file import IntegrityFile
 from impl.storage.peer_pins import PINS_FILE, Pins
 from impl.storage.snapshots import Snapshot, SnapshotStore
 from impl.storage.spare_copy import needs_repair, repair
 from impl.storage.wal import Wal
 
 M = TypeVar("M", bound=StateMachine)
+
+OpenMachine: TypeAlias = Callable[[Identity, Base, list[Entry], Callable[[], Iterable[bytes] | None]], M]
+
+MAX_REPAIRS = 2
+"""A damaged snapshot can hide that the log has lost entries."""
 
 log = structlog.get_logger()
 
@@ -52,6 +59,7 @@ class OpenDirectory(msgspec.Struct, Generic[M], frozen=True):
     snapshots: SnapshotStore
     newest: Snapshot | None
     machine: M
+    integrity: IntegrityFile
 
     def close(self) -> None:
         self.machine.close()
@@ -61,20 +69,39 @@ class OpenDirectory(msgspec.Struct, Generic[M], frozen=True):
 def open_directory(
     disk: Disk,
     config: NodeConfig,
-    open_machine: Callable[[Identity, Base, list[Entry], Callable[[], Iterable[bytes] | None]], M],
+    open_machine: OpenMachine[M],
     stored_index: Callable[[Identity], int] = lambda identity: 0,
     limits: Limits = DEFAULT_LIMITS,
+    open_state: OpenState = no_stored_state,
 ) -> OpenDirectory[M]:
     """Open and recover the configured data directory. Raises ``StorageError``, and any error of the callbacks.
 
     ``open_machine`` receives the log's base and entries and a function that reads the newest snapshot, if any. It must
     return a state machine whose applied index lies within that log. ``stored_index`` returns the applied index of the
-    state that the application keeps on disk.
+    state that the application keeps on disk, and ``open_state`` opens that state for a repair.
     """
     identity = check_owner(disk, config)
+    for _ in range(MAX_REPAIRS):
+        try:
+            return _open(disk, config, identity, open_machine, stored_index, limits)
+        except StorageError as error:
+            if not is_log_damage(error):
+                raise
+            LogRepair(disk, config, identity, open_state, limits).run(error)
+    return _open(disk, config, identity, open_machine, stored_index, limits)
+
+
+def _open(
+    disk: Disk,
+    config: NodeConfig,
+    identity: Identity,
+    open_machine: OpenMachine[M],
+    stored_index: Callable[[Identity], int],
+    limits: Limits,
+) -> OpenDirectory[M]:
     max_bytes = math.inf if config.trace_file else limits.max_log_memory_bytes  # a trace starts with all entries
     wal, recovered = Wal.open(
-        disk, config.data_dir, identity, segment_bytes=limits.segment_bytes, max_memory_bytes=max_bytes
+        disk, config.data_dir, identity, segment_bytes=limits.segment_bytes, max_memory_bytes=max_bytes, check_tail=True
     )
     try:
         if recovered.torn_bytes:
@@ -84,20 +111,30 @@ def open_directory(
         repair_small_files(disk, config)
         snapshots = SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity)
         newest = snapshots.newest()
+        integrity = IntegrityFile(disk, config.data_dir)
         hard_state, base, entries = recovered.hard_state, recovered.base, recovered.entries
-        if (applied_index := stored_index(identity)) > last_index(base, entries):
+        if (applied_index := stored_index(identity)) > last_index(base, entries) and not integrity.stored.fenced:
             raise EntriesLost(config.data_dir, last_index(base, entries), applied_index)
         if newest is not None and not log_contains(newest.base, base, entries):
             hard_state, base, entries = reset_log_to(wal, newest.base, hard_state)
         if base is not None and base.index > (newest.base.index if newest is not None else 0):
             raise SnapshotNeeded(config.data_dir, base.index)
         machine = open_machine(
-            identity, base or Base(), entries, lambda: None if newest is None else snapshots.open(newest.base)
+            identity, base or Base(), entries, lambda: None if newest is None else _verified(snapshots, newest)
         )
     except BaseException:
         wal.close()
         raise
-    return OpenDirectory(identity, directory_id, pins, wal, hard_state, base, entries, snapshots, newest, machine)
+    return OpenDirectory(
+        identity, directory_id, pins, wal, hard_state, base, entries, snapshots, newest, machine, integrity
+    )
+
+
+def _verified(snapshots: SnapshotStore, snapshot: Snapshot) -> Iterable[bytes]:
+    """Check a whole snapshot before returning its payload, so that no application restores a part of a damaged one."""
+    for _ in snapshots.open(snapshot.base):
+        pass
+    return snapshots.open(snapshot.base)
 
 
 def repair_small_files(disk: Disk, config: NodeConfig) -> None:

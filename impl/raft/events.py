@@ -153,6 +153,19 @@ class DiskSpace(msgspec.Struct, frozen=True):
     full: bool
 
 
+class Forgot(msgspec.Struct, frozen=True):
+    """This member may have forgotten votes or entries, and must be fenced (``impl.raft.fence``). The driver repeats
+    the event after each restart, until ``Core.fence`` has become None."""
+
+
+class Rejoin(msgspec.Struct, frozen=True):
+    """All other voters have reported to this fenced member: the highest ``term``, and as ``floor`` the term and index
+    at which the best log ends. A repeated event only replaces the floor."""
+
+    term: int
+    floor: tuple[int, int]
+
+
 Event: TypeAlias = (
     Tick
     | Receive
@@ -166,6 +179,8 @@ Event: TypeAlias = (
     | Loaded
     | ChunkStored
     | DiskSpace
+    | Forgot
+    | Rejoin
 )
 
 

@@ -138,6 +138,8 @@ class AppendEntries(msgspec.Struct, frozen=True, array_like=True, tag=3):
     entries: tuple[Entry, ...]
     leader_commit: int
     round: int
+    prev_log_checksum: int | None = None
+    """In a probe, the checksum of the entry at ``prev_log_index``. Drivers set and check it (``divergence``)."""
 
 
 class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, tag=4):

@@ -10,8 +10,8 @@ Within a term, ``match`` never decreases and ``next`` exceeds it, so late and du
 state change clears the in-flight list, so its byte count cannot drift.
 
 A late rejection of matched entries is ignored. If the rejected append is from a round that began after the match was
-known, the follower has *lost* acknowledged entries. ``match`` stays, because the commit index depends on it; the
-follower stays behind under this leader and must be replaced.
+known, the follower has *lost* acknowledged entries. ``match`` stays, because the commit index depends on it. The
+driver has the follower fenced, which ends this term (``fence``).
 """
 
 from __future__ import annotations

@@ -74,7 +74,7 @@ class PeerStatistics(msgspec.Struct, frozen=True):
     in_flight_bytes: int
     snapshot_offset_bytes: int  # of the snapshot under way, received there; 0 without one
     active: bool  # heard from since the last check of the quorum
-    has_lost: bool = False  # entries acknowledged in this term: it stays behind until it is replaced
+    has_lost: bool = False  # entries acknowledged in this term: it is about to be fenced
     backlog: int = 0  # see ``AppendEntriesResponse``
 
 

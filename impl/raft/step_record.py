@@ -162,6 +162,7 @@ class TraceEncoder:
         json = {"type": type(message).__name__, **msgspec.structs.asdict(message)}
         del json["group"]
         json.pop("backlog", None)
+        json.pop("prev_log_checksum", None)
         if isinstance(message, AppendEntries):
             json["entries"] = self._entries(message.entries)
         elif isinstance(message, InstallSnapshot):

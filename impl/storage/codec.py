@@ -233,6 +233,11 @@ def decode_frame(seed: int, data: bytes, offset: int) -> Frame:
     return Frame(kind, sequence, previous_crc, crc, offset, end, memoryview(padded_body)[:length])
 
 
+def claimed_length_and_crc(header: bytes) -> tuple[int, int]:
+    """Return the body's length and the CRC from a frame's header, without checking them."""
+    return _FRAME_PREFIX.unpack_from(header)[2], _CRC.unpack_from(header, _FRAME_PREFIX.size)[0]
+
+
 def find_frame(seed: int, data: bytes, start: int, first_sequence: int) -> Frame | None:
     """Return the first valid frame from ``start`` on with a sequence number of at least ``first_sequence``.
 

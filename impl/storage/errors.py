@@ -1,7 +1,7 @@
 """Storage errors, with messages that advise the operator what to do next.
 
 ``StorageFailed`` is fatal: after a failed write or fsync, the disk's content is unknown until the log is reopened.
-``DiskFull`` is temporary. Errors found at startup keep the node from starting and leave the directory unchanged.
+``DiskFull`` is temporary. Errors at startup keep the node from starting, unless ``impl.node.log_repair`` mends them.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ NO_SPACE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 """The errno values for a full file system, an exhausted quota and the file size limit (``ulimit -f``)."""
 
 RECOVERY_ADVICE = (
-    "Nothing was changed. Run `telegraft doctor`; then restore the directory from an exact copy of this node's disk "
-    "at the time it stopped, or replace the node: `telegraft doctor --set-aside` keeps the files and prints the steps. "
+    "Nothing was changed. A starting node repairs its log if it can (docs/log_repair.md). If it does not start, save "
+    "its data with `telegraft backup FILE --config FILE` and restore that, or replace the node: `telegraft doctor "
+    "--set-aside` keeps the files and prints the steps. "
     "Do not empty the directory and format it as the same member, and do not use an older copy: the node could vote "
     "twice in one term and forget what it has acknowledged."
 )
@@ -98,9 +99,8 @@ class EntriesLost(StorageError):
     def __init__(self, directory: Path, last_index: int, applied_index: int) -> None:
         super().__init__(
             f"the log in {directory} ends at entry {last_index}, and the node has applied entries up to "
-            f"{applied_index}: the end of the log is lost, and with it entries that this node acknowledged. It does "
-            "not start, because a majority could then lose them. Run `telegraft doctor`, and replace the node: "
-            "`telegraft doctor --set-aside` keeps the files and prints the steps."
+            f"{applied_index}: the end of the log is lost, and with it entries that this node acknowledged. "
+            f"{RECOVERY_ADVICE}"
         )
         self.last_index = last_index
         self.applied_index = applied_index

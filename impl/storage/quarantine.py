@@ -1,6 +1,6 @@
 """Move a damaged node's files into a subfolder and reformat the directory so that the node can rejoin.
 
-A damaged log cannot be repaired in place: the node might vote twice in a term or be counted for entries it has lost. So
+With an empty directory, the node might vote twice in a term or be counted for entries that it has lost. So
 it gets a new incarnation, which does not count until the node is removed, added again and caught up by its peers.
 
 State, segments (oldest first) and snapshots move to ``damaged-<n>``, and ``identity`` moves last. An interrupted run

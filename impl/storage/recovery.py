@@ -14,13 +14,8 @@ once it has its full size and header. So a power loss can leave only the very la
 If older segments were removed, the oldest header supplies the log's state, and the entries between its base and that
 segment are a gap. A later base must cover the gap, or part of the log is missing.
 
-Limitations
------------
-Damage to a durable *last* frame looks like a torn write and is discarded, so the node may forget a vote or entries that
-it acknowledged. The same holds for damage within one frame's length of the end, a zeroed end, and deleted newest
-segments. Within the fault model (one damaged frame, not the last) nothing is lost silently. A second copy of term and
-vote would not help: recording that a frame was synced takes a second sync per frame, and entries would still be lost. A
-torn frame whose payload forges a valid later frame counts as damage: the node does not start, but loses nothing.
+Damage to a durable *last* frame also leaves such a tail. ``torn_write`` tells the two apart, for ``tail_damage``. A log
+whose end was zeroed, or whose newest segments were deleted, reads as an older log (see ``impl.node.log_guard``).
 """
 
 from __future__ import annotations
@@ -57,6 +52,7 @@ from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, WrongIde
 from impl.storage.identity import Identity
 from impl.storage.record_validation import Discontinuity, LogEnd
 from impl.storage.segments import Extent, Segment, Segments
+from impl.storage.torn_write import is_torn
 
 _ZEROS = bytes(64 * 1024)
 
@@ -95,6 +91,7 @@ class Recovery:
         self.segments = Segments()
         self.tail = Tail("", 0, 0, b"")
         self.torn_bytes = 0  # of the torn tail
+        self.tail_damage: LogDamaged | None = None  # if that tail seems to have been written completely
         self._directory = directory
         self._names = names
         self._read = read
@@ -208,6 +205,8 @@ class Recovery:
             raise self._damage(
                 path, offset, f"{problem}, but frame {later.sequence} after it, at {later.offset}, is intact"
             )
+        if not is_torn(data[offset:end], self._seed, self.next_sequence, self.chain_crc):
+            self.tail_damage = self._damage(path, offset, f"{problem}, although the last write seems complete")
 
     def _check_chain(self, path: Path, frame: Frame) -> None:
         if frame.sequence != self.next_sequence:

@@ -21,7 +21,7 @@ from model_checks.explorer.explore import explore
 from model_checks.explorer.result import Path, Result
 from model_checks.mutants import injected
 from model_checks.mutants.specification import SPECIFICATION_BUGS, SpecificationBug
-from spec import raft
+from model_checks.profiles import PROFILES
 from spec.raft.constants import Constants
 
 
@@ -87,10 +87,12 @@ def model_of(bug: SpecificationBug) -> Constants:
 def check_mutant(bug: SpecificationBug) -> Result:
     """Model-check the specification with the bug injected."""
     with injected(bug):
-        return explore(raft, model_of(bug))
+        return explore(PROFILES[bug.profile].specification, model_of(bug))
 
 
 def trace_of(bug: SpecificationBug, path: Path) -> Trace:
     """Return the trace of a counterexample, evaluated with the bug injected."""
     with injected(bug):
-        return build_trace(raft, model_of(bug), path, f"{bug.profile} (injected bug: {bug.name})")
+        return build_trace(
+            PROFILES[bug.profile].specification, model_of(bug), path, f"{bug.profile} (injected bug: {bug.name})"
+        )

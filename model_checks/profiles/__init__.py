@@ -10,9 +10,10 @@ from typing import Any, Literal
 
 from model_checks.explorer.transition_system import ExplorerError
 from model_checks.profiles import two_phase
-from model_checks.profiles.directed import DIRECTED
+from model_checks.profiles.directed import DIRECTED, FENCING
 from spec import raft, raft_tla
 from spec.chat import permissions
+from spec.raft import fencing
 from spec.raft.constants import Constants, Features
 
 Size = Literal["ci", "deep"]
@@ -325,6 +326,10 @@ PROFILES: dict[str, Profile] = {
             reaches=("configuration changed",),
         ),
         *(raft_profile(name, about, model, model, "same as the ci size") for name, (about, model) in DIRECTED.items()),
+        *(
+            Profile(name, about, fencing, model, model, "same as the ci size", BOUNDS)
+            for name, (about, model) in FENCING.items()
+        ),
         Profile(
             "chat-permissions",
             "three users invite, join, leave, remove, ban, change roles and close accounts, across an upgrade",
@@ -339,6 +344,7 @@ PROFILES: dict[str, Profile] = {
 DEFAULT_PROFILES = (
     "chat-permissions",
     *DIRECTED,
+    *FENCING,
     "liveness",
     "liveness-elections",
     "liveness-repair",

@@ -324,6 +324,33 @@ LATE_TRANSFER = LEASES._replace(
     reaches=("lease held", "transfer of an earlier term arrives"),
 )
 
+FORGOTTEN_VOTE = Constants(
+    prefix="Timeout 1; 1>2; 1x3",  # the vote of server 2 is in flight, and server 3 does not know the term
+    standing=(3,),
+    links=((1, 2), (3, 2)),
+    values=0,
+    max_term=3,
+    max_log=0,
+    max_messages=2,
+    reaches=("fenced server votes", "fence lifted"),
+)
+
+FORGOTTEN_ENTRY = Constants(
+    prefix=f"{ONE_LEADS}; ClientRequest 1 1; AppendEntries 1 2 0 1; 1>2",  # the deciding response is in flight
+    links=((1, 2),),
+    standing=(1, 3),
+    values=0,
+    max_term=4,
+    max_messages=2,
+    reaches=("committed entry forgotten", "fence lifted"),
+)
+
+FENCING: dict[str, tuple[str, Constants]] = {
+    "forgotten-vote": ("a server forgets its vote, and is fenced", FORGOTTEN_VOTE),
+    "forgotten-entry": ("a server forgets an entry that it has acknowledged, and is fenced", FORGOTTEN_ENTRY),
+}
+"""The models of ``spec.raft.fencing``."""
+
 DIRECTED: dict[str, tuple[str, Constants]] = {
     "figure-8": ("an entry of an older term is on a quorum and is still replaced (Raft paper, figure 8)", FIGURE_8),
     "late-votes": ("votes arrive after their election", LATE_VOTES),

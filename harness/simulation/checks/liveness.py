@@ -17,6 +17,7 @@ from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import POLL_S, wait_out
 from impl.chat.commands import ListMembers, UseSession
 from impl.chat.store.logical_state import NEVER_AN_ID
+from impl.node.log_guard import FENCED
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Receive
@@ -43,6 +44,8 @@ def unsettled(cluster: SimulatedCluster, members: list[int], last_indexes: dict[
     for node_id in members:
         if node_id not in nodes or nodes[node_id].raft.leadership()[1:3] != (leader.term, leader_id):
             return f"node {node_id} does not follow the leader, node {leader_id}"
+        if FENCED in nodes[node_id].raft.alarms:
+            return f"node {node_id} is still fenced"
         if (applied_index := nodes[node_id].raft.applier.applied_index) < index:
             return f"node {node_id} has applied only {applied_index} of the leader's {index} entries"
     return ""
@@ -69,6 +72,13 @@ class Liveness:
         if problem := await wait_out(lambda: unsettled(self._cluster, members(), last_indexes), self.limit_s):
             self._journal.fail("liveness", f"{self.limit_s:g} s after the last fault or action, {problem}")
             await trio.lowlevel.checkpoint()
+
+    async def wait_for_repairs(self, members: Callable[[], list[int]]) -> None:
+        """Wait until no member is fenced or about to be, because a repair needs an answer from every voter."""
+        await trio.sleep(POLL_S)  # for the nodes that are starting
+        is_damaged = any(machine.may_have_forgotten for machine in self._cluster.machines.values())
+        if is_damaged or any(FENCED in node.raft.alarms for node in self._cluster.nodes.values()):
+            await self.wait_until_settled(members)
 
     async def check_serving(self, node_ids: list[int], name: str) -> None:
         """Check that each of these nodes completes a write and a linearizable read in time."""

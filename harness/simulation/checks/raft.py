@@ -13,8 +13,9 @@ from harness.simulation.checks.liveness import unsettled
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import wait_out
+from impl.node.log_guard import LOG_END_LOST
 from impl.raft import Core
-from impl.raft.events import Effects, Event
+from impl.raft.events import Effects, Event, Rejoin
 from impl.raft.messages import AppendEntriesResponse, HardState, RequestVote, RequestVoteResponse
 
 CONVERGENCE_S = 10.0
@@ -31,6 +32,7 @@ class _Promises:
     term: int = 0  # the latest in which it voted or acknowledged
     index: int = 0  # the last entry that it acknowledged in that term
     entry: tuple[int, int | None] = (0, 0)  # the index and term of the last entry that it acknowledged in any term
+    forgotten: str = ""  # what damage or a rollback has broken, until the node has rejoined behind its fence
 
 
 class RaftInvariants:
@@ -48,27 +50,41 @@ class RaftInvariants:
         raft = process.node.raft
         core, name = raft.driver.core, f"node {process.node_id}"
         promises = self._promises.setdefault((process.node_id, raft.identity.incarnation), _Promises())
+        raft.alarms.clear(LOG_END_LOST)  # a tear within a sector looks like damage; the promises show any real loss
         raft.driver.on_step.append(partial(self._check_step, process, promises))
         self.check_promises(process.machine, name, HardState(core.term, core.voted_for), core.log.last_index)
 
     def check_promises(self, machine: Machine, name: str, state: HardState, last_index: int) -> None:
         """Check that the term, vote and log recovered from a machine's disk hold all that it has promised."""
         promises = self._promises.get((machine.node_id, machine.incarnation), _Promises())
+
+        def fail(property_name: str, detail: str) -> None:
+            if machine.may_have_forgotten:
+                promises.forgotten = detail
+            else:
+                self._journal.fail(property_name, detail)
+
         index, term = promises.entry
         is_same_term = state.term == promises.term and promises.index > 0  # so no other leader has written since
         if state.term < promises.term:
             detail = f"{name} restarts in term {state.term}, but it had voted or acknowledged in term {promises.term}"
-            self._journal.fail("vote-durability", detail)
+            fail("vote-durability", detail)
         elif promises.votes.get(state.term, state.voted_for) != state.voted_for:
             detail = f"{name} restarts without its vote for node {promises.votes[state.term]} in term {state.term}"
-            self._journal.fail("vote-durability", detail)
+            fail("vote-durability", detail)
         elif last_index < index and (is_same_term or self._committed.get(index) == term):
             detail = f"{name} restarts with a log that ends at entry {last_index}, but it had acknowledged {index}"
-            self._journal.fail("log-durability", detail)
+            fail("log-durability", detail)
 
-    def _check_step(self, process: NodeProcess, promises: _Promises, core: Core, _: Event, effects: Effects) -> None:
+    def _check_step(
+        self, process: NodeProcess, promises: _Promises, core: Core, event: Event, effects: Effects
+    ) -> None:
         if process.has_ended:
             return
+        if promises.forgotten:
+            self._check_fenced(promises, event, effects)
+        if effects.configuration is not None and len(effects.configuration.voters) == 1:
+            self._cluster.had_sole_voter = True
         if core.role == "leader" and self._leaders.get(core.term) is not process:
             self._check_new_leader(process, core)
         for message in effects.send:
@@ -90,6 +106,12 @@ class RaftInvariants:
                 self._journal.fail("state-machine-safety", f"{detail}, but that of term {term} was committed before")
             if entry.index > self._commit_index:
                 self._commit_index, self._commit_term = entry.index, core.term
+
+    def _check_fenced(self, promises: _Promises, event: Event, effects: Effects) -> None:
+        if type(event) is Rejoin:
+            promises.forgotten = ""
+        elif any(type(message) in (AppendEntriesResponse, RequestVoteResponse) for message in effects.send):
+            self._journal.fail("unfenced", f"{promises.forgotten}, and it answers peers without having been fenced")
 
     def _check_new_leader(self, process: NodeProcess, core: Core) -> None:
         journal, node_id, index = self._journal, process.node_id, self._commit_index

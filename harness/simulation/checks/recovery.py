@@ -1,7 +1,7 @@
 """Recovers copies of the nodes' disks with the production code, without disturbing the run.
 
 A missing sync shows only if the power fails soon after it, so there are many more of these trials than power losses.
-Each recovered copy is then damaged: a node must refuse such a directory, or else recover the same content from it.
+Each recovered copy is then damaged: a node must refuse it, start fenced, or recover the same content from it.
 The operator's tools must then repair the directory, and at the end tell a correct database from a changed one.
 """
 
@@ -19,6 +19,7 @@ from typing import Any
 from harness.randomness import substream
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.cluster.faults import RARE_OPERATIONS
+from harness.simulation.cluster.file_damage import damage_file
 from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.supervisor import Supervisor
@@ -72,6 +73,8 @@ class RecoveryTrials:
         self._draw(process, type(event) is Persisted)
 
     def _draw(self, process: NodeProcess, is_eligible: bool) -> None:
+        if process.machine.may_have_forgotten:
+            return  # its real restarts are checked instead
         if is_eligible and not process.has_ended and self._random.random() < TRIAL_RATE:
             Context().run(self._try, process)  # outside of the process, whose log it must not enter
 
@@ -80,7 +83,6 @@ class RecoveryTrials:
         node, disk.capacity_bytes = process.server.node.raft if process.server else None, None
         try:
             with closing(_open(process, disk, node.machine.applied_index if node else 0)) as opened:
-                opened.wal.append(opened.hard_state, ())  # damage to the last frame counts as a torn write
                 content = _content(opened)
         except StorageError as error:
             self._journal.fail("log-durability", f"{name} cannot start: {error}")
@@ -91,7 +93,9 @@ class RecoveryTrials:
         damage = self._damage(disk, opened)
         try:
             with closing(_open(process, disk)) as damaged:
-                if _content(damaged) != content:
+                # The log may reach back to an older snapshot, which then takes the place of a damaged one.
+                compared = slice(None if damaged.newest == opened.newest else -2)
+                if _content(damaged)[compared] != content[compared] and not damaged.integrity.stored.fenced:
                     self._journal.fail("unnoticed-damage", f"{name} starts with other content if {damage}")
         except (LogDamaged, SnapshotDamaged, SnapshotNeeded):
             self._journal.coverage["damaged directory refused"] += 1
@@ -140,13 +144,4 @@ class RecoveryTrials:
         others = [DATA_DIR / name for name in (IDENTITY_FILE, PINS_FILE) if name in names]
         snapshots = [opened.newest.path] if opened.newest else segments
         path = random.choice(random.choice((segments, segments, others, snapshots)))
-        size_bytes = len(disk.read_file(path).rstrip(b"\0"))
-        offset, draw = random.randrange(random.choice((size_bytes, size_bytes, min(size_bytes, 32)))), random.random()
-        if draw < 0.3 and path in segments[:-1]:
-            disk.remove(path)
-            return f"{path.name} is missing"
-        if draw > 0.8:
-            disk.open_file(path).truncate(offset)
-            return f"{path.name} is cut off at byte {offset}"
-        disk.flip_bit(path, offset, random.randrange(8))
-        return f"byte {offset} of {path.name} has a flipped bit"
+        return damage_file(disk, path, random, may_remove=path in segments[:-1])

@@ -7,6 +7,7 @@ from itertools import groupby
 
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
+from impl.node.tracing import ENDED_BY_FENCE
 from impl.raft.step_record import RecordedEnd
 from model_checks.conformance.traces.reader import TraceFile
 
@@ -48,7 +49,10 @@ class Traces:
             lines = lines_of.get(life, [])
             numbers = [line.seq for line in lines if not isinstance(line.body, RecordedEnd)]
             is_full = len(numbers) < len(lines) and size_bytes > config.trace_limit_bytes / 8
-            least = 0 if is_full else 1 + sum(at_s < steps_s[-1] for at_s in steps_s)  # the last may be buffered
+            is_fenced = any(isinstance(line.body, RecordedEnd) and line.body.why == ENDED_BY_FENCE for line in lines)
+            least = (
+                0 if is_full or is_fenced else 1 + sum(at_s < steps_s[-1] for at_s in steps_s)
+            )  # the last may be buffered
             if numbers != [*range(len(numbers))] or not least <= len(numbers) <= 1 + len(steps_s):
                 return f"has {len(numbers)} records of a process that took {len(steps_s)} steps, or not in order"
         return ""

@@ -191,7 +191,7 @@ async def _back_up(it: Injection, operator: Operator) -> None:
     try:
         index, _ = await download(NodeApi(it.target.url, operator.http), file, fresh=is_fresh)
     except OperatorError as error:
-        if "damaged" in str(error):
+        if "arrived damaged" in str(error):
             it.journal.fail("operator-response", f"{it.name} sends a backup that does not verify: {error}")
         raise
     operator.responses.check_backup(file, index, applied_index if it.target.process is process else 0)

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import os
 import sqlite3
-from collections.abc import Callable, Iterable
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -21,8 +21,9 @@ import structlog
 
 from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Connect, Origin
+from impl.chat.store.database import Connect, Origin, StateDamaged
 from impl.node.data_directory import OpenDirectory, last_index, open_directory, term_at
+from impl.node.log_repair import StoredState
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -53,6 +54,18 @@ def origin_of(identity: Identity) -> Origin:
     return Origin(identity.cluster, identity.group, identity.incarnation)
 
 
+@contextmanager
+def open_stored_state(database: Path | str, identity: Identity) -> Iterator[StoredState | None]:
+    """Open ``chat.db`` for a repair of the log. Yields None if it is missing, damaged or empty."""
+    with ExitStack() as stack:
+        state = None
+        with suppress(StateDamaged):
+            if applied_in(database, origin_of(identity)):
+                machine = stack.enter_context(closing(ChatStateMachine.open(database, origin_of(identity))))
+                state = StoredState(machine.applied_term, stack.enter_context(closing(machine.open_snapshot())))
+        yield state
+
+
 def open_chat_directory(
     disk: Disk,
     config: NodeConfig,
@@ -80,7 +93,12 @@ def open_chat_directory(
 
     file = read_identity_file(disk, config.data_dir)
     opened = open_directory(
-        disk, config, open_machine, lambda identity: applied_in(database, origin_of(identity)), limits
+        disk,
+        config,
+        open_machine,
+        lambda identity: applied_in(database, origin_of(identity)),
+        limits,
+        partial(open_stored_state, database),
     )
     opened.snapshots.has_accounts = file is not None and file.has_accounts
     return opened

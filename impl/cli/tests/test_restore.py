@@ -22,7 +22,7 @@ from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Entry, HardState
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.storage.disk import RealDisk
-from impl.storage.errors import DiskFull, EntriesLost, LogDamaged, StorageError
+from impl.storage.errors import DiskFull, LogDamaged, StorageError
 from impl.storage.identity import Identity, note_accounts, read_identity
 from impl.storage.initialization import format_directory
 from impl.storage.peer_pins import Pins
@@ -326,8 +326,23 @@ def test_an_offline_backup_uses_a_received_snapshot_that_is_ahead_of_the_log(tmp
     assert users_in(tmp_path, tmp_path / "saved") == 10
 
 
-@pytest.mark.parametrize(("applied", "error"), [(0, CannotSave), (2, EntriesLost)])
-def test_a_node_without_its_entries_gives_no_backup(tmp_path, applied, error):
-    with pytest.raises(error):
-        save(stopped_follower(tmp_path, stored=0, applied=applied), tmp_path / "saved")
+def test_offline_backup_uses_the_database_where_the_log_has_lost_entries(tmp_path, capsys):
+    save(stopped_follower(tmp_path, stored=0, applied=2), tmp_path / "saved")
+    assert users_in(tmp_path, tmp_path / "saved") == 2
+    assert "the last writes may be missing" in capsys.readouterr().err
+
+
+def test_offline_backup_reads_past_damage_and_leaves_it_in_place(tmp_path):
+    at = stopped_follower(tmp_path)
+    (segment,) = at.data_dir.glob("log-*")
+    damaged = b"X" + segment.read_bytes()[1:]
+    segment.write_bytes(damaged)
+    save(at, tmp_path / "saved")
+    assert users_in(tmp_path, tmp_path / "saved") == 5
+    assert segment.read_bytes() == damaged
+
+
+def test_a_node_without_its_entries_gives_no_backup(tmp_path):
+    with pytest.raises(CannotSave):
+        save(stopped_follower(tmp_path, stored=0, applied=0), tmp_path / "saved")
     assert not [*tmp_path.glob("saved*")]

@@ -12,6 +12,7 @@ from impl.chat.commands import CreateUser, encode_command
 from impl.chat.node.data_directory import open_chat_directory, origin_of
 from impl.chat.state_machine import ChatStateMachine
 from impl.node.data_directory import last_index, log_contains
+from impl.raft.configuration import initial_configuration
 from impl.raft.messages import NOBODY, Base, Configuration, Entry, HardState, Member
 from impl.runtime.config import NodeConfig
 from impl.storage.errors import NotFormatted, SnapshotNeeded, WrongIdentity
@@ -97,7 +98,16 @@ def test_a_node_opens_no_directory_but_its_own(owner, error, words):
 
 
 @pytest.mark.parametrize("base", [Base(1, 1, GROUP, 0), Base(50, 3, GROUP, 0)])
-def test_a_log_that_begins_behind_a_snapshot_needs_that(base):
+def test_node_without_the_snapshot_before_its_log_starts_empty_and_fenced(base):
+    disk = SimulatedDisk()
+    format_directory(disk, DIRECTORY, IDENTITY, base, segment_bytes=4096)
+    opened = open_chat_directory(disk, CONFIG, ":memory:")
+    opened.close()
+    assert (opened.base, opened.integrity.stored.fenced) == (Base(0, 0, GROUP), "its snapshot was missing")
+
+
+def test_sole_voter_without_the_snapshot_before_its_log_does_not_start():
+    base = Base(50, 3, initial_configuration([IDENTITY.node_id]))
     disk = SimulatedDisk()
     format_directory(disk, DIRECTORY, IDENTITY, base, segment_bytes=4096)
     for _ in range(2):

@@ -132,7 +132,7 @@ async def test_a_database_of_another_log_is_set_aside_and_made_anew(tmp_path, vi
 
 
 async def test_a_log_that_has_lost_what_was_applied_does_not_start(tmp_path, virtual_clock):
-    """Damage of the last write alone looks like a crash; the state knows better. Else the node would go on without what
+    """A last write whose end was zeroed looks torn; the state knows better. Else the node would go on without what
     it had acknowledged, and so could a majority."""
     async with chatting(tmp_path, 1) as chat:
         cluster = chat.cluster
@@ -140,7 +140,7 @@ async def test_a_log_that_has_lost_what_was_applied_does_not_start(tmp_path, vir
         await cluster.stop(1)
         disk, folder = cluster.machines[1].disk, chat.leader.config.data_dir
         segment = folder / max(name for name in disk.list_directory(folder) if name.startswith("log-"))
-        disk.flip_bit(segment, len(disk.read_file(segment).rstrip(b"\0")) - 1, 0)
+        disk.open_file(segment).write(len(disk.read_file(segment).rstrip(b"\0")) - 8, bytes(8))
         for _ in range(2):  # the second time the damaged write has been cut
             with pytest.raises(EntriesLost) as refused:
                 await cluster.start(1)
@@ -173,7 +173,7 @@ async def test_a_node_without_space_that_is_asked_to_take_over_refuses_and_logs_
         assert await ask_to_take_over(1) == refused, "by the leader of an earlier term"
 
 
-async def test_a_member_that_has_lost_what_it_had_acknowledged_is_logged_once(tmp_path, virtual_clock):
+async def test_a_member_that_has_lost_what_it_had_acknowledged_is_logged_once_and_fenced(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         leader, peer = chat.leader, chat.followers[0]
         await trio.sleep(1.0)  # some rounds
@@ -195,3 +195,8 @@ async def test_a_member_that_has_lost_what_it_had_acknowledged_is_logged_once(tm
         assert (error["peer"], error["acknowledged"]) == (peer, match)
         assert "replace it" in error["event"]
         assert leader.statistics().raft.peers[peer].has_lost
+
+        with structlog.testing.capture_logs() as logged:
+            await trio.sleep(3.0)
+        assert [line["event"] for line in logged if line.get("alarm") == "fenced"] == ["alarm raised", "alarm cleared"]
+        assert not any(one.has_lost for one in (await chat.cluster.leader()).statistics().raft.peers.values())

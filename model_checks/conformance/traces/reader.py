@@ -176,7 +176,7 @@ def _message(raw: Any) -> Message:
     name = raw["type"]
     if name not in MESSAGES:
         raise ValueError(f"unknown message {name!r}")
-    kind, fields = MESSAGES[name], {**raw, "group": 0, "backlog": 0}
+    kind, fields = MESSAGES[name], {**raw, "group": 0, "backlog": 0, "prev_log_checksum": None}
     if name == "AppendEntries":
         fields["entries"] = msgspec.to_builtins(_entries(raw["entries"]))
     elif name == "InstallSnapshot":

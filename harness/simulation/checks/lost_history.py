@@ -1,0 +1,80 @@
+"""Rolls a node back while the only peer that could tell is down, so that the others commit another history.
+
+Nothing can repair that, and most other checks would fail. So this is the last phase of a run, on processes that they do
+not observe. The node with the lost entries must raise a lasting alarm and keep them, and the others must go on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+
+import trio
+
+from harness.simulation.checks.liveness import Liveness
+from harness.simulation.cluster.file_damage import DirectoryCopy
+from harness.simulation.cluster.machines import Machine, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.runtime.scheduler import wait_out
+from impl.node.log_guard import LOG_DIVERGED, MARK_PERIOD_S
+
+COVERAGE = ("lost history contained",)
+
+
+async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random: Random) -> None:
+    """Run the scenario, if the cluster consists of three voters."""
+    leader = cluster.nodes.get(cluster.leader_id())
+    if leader is None or not len(cluster.machines) == len(leader.raft.driver.core.configuration.voters) == 3:
+        return
+    holder, forgetful, absent = random.sample([*cluster.machines.values()], 3)
+    liveness = Liveness(cluster, journal)
+    cluster.on_start.clear()
+
+    def run_only(*machines: Machine) -> None:
+        for machine in cluster.machines.values():
+            machine.kill()
+        for machine in machines:
+            machine.start()
+
+    async def write_on(machine: Machine) -> None:
+        await liveness.check_serving([machine.node_id] * random.choice((1, 3, 12)), "liveness")
+
+    async def require(condition: Callable[[], bool], problem: str) -> None:
+        if await wait_out(lambda: not condition(), liveness.limit_s):
+            journal.fail("silent-divergence", f"node {holder.node_id} has entries that the leader lacks, {problem}")
+            await trio.lowlevel.checkpoint()
+
+    def is_alarmed() -> bool:
+        node = cluster.nodes.get(holder.node_id)
+        return node is not None and LOG_DIVERGED in node.raft.alarms and bool(node.raft.log_guard.stored.diverged)
+
+    def is_reported() -> bool:
+        node = cluster.nodes.get(cluster.leader_id())
+        return node is not None and LOG_DIVERGED.name in node.raft.statistics().members[holder.node_id].alarms
+
+    def log_end() -> tuple[int, int]:
+        log = cluster.nodes[holder.node_id].raft.driver.core.log
+        return log.last_index, log.last_term
+
+    run_only()
+    copy = DirectoryCopy(forgetful, random)
+    run_only(holder, forgetful)
+    await write_on(holder)
+    await trio.sleep(MARK_PERIOD_S * 1.5)
+    end = log_end()
+
+    journal.note("fault", f"node {forgetful.node_id} is rolled back while node {holder.node_id} is down")
+    copy.restore()
+    forgetful.may_have_forgotten = True
+    holder.may_diverge = True
+    run_only(forgetful, absent)
+    await write_on(absent)
+    await write_on(forgetful)  # until it has applied an entry of the new history, it could still follow the old one
+
+    holder.start()
+    await require(is_alarmed, "but raises no alarm")
+    run_only(holder, forgetful, absent)
+    await require(is_reported, "but after a restart the cluster's health does not show it")
+    await require(lambda: log_end() == end, "and its log has changed")
+    await liveness.check_serving([forgetful.node_id, absent.node_id], "liveness")
+    journal.coverage[COVERAGE[0]] += 1

@@ -1,0 +1,308 @@
+"""Keeps a node that has forgotten votes or entries from doing harm, and contains the harm if nobody could tell.
+
+*Noticing.* Nodes send each other a ``Mark`` of their progress and store the marks of their peers. A handshake returns
+the stored mark, so a node learns that its directory was rolled back before it gets any other message of that peer. A
+leader also tells a member that rejects entries which it had acknowledged. ``impl.node.log_repair`` notices damage.
+
+*Fencing.* Such a node is out of service, and collects the reports with which its core rejoins (``impl.raft.fence``).
+The fence is stored before the first report is requested, and stays until the core lifts it.
+
+*Diverging.* If a leader contradicts this node's history (``impl.raft.divergence``), this node may have the only copy of
+acknowledged writes. It is then fenced for good: it never rejoins, so its log and its state stay as they are.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TypeVar
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from impl.node.alarms import AlarmKind, Alarms
+from impl.node.disk_io import RunBlocking
+from impl.node.driver import Driver
+from impl.raft.divergence import Landmark, Landmarks, conflict, contradiction
+from impl.raft.events import Forgot
+from impl.raft.fence import LogReport, awaited_voters, rejoin_event
+from impl.raft.messages import NOBODY, AppendEntries, HardState, InstallSnapshot, Message, NodeId
+from impl.storage.errors import DiskFull
+from impl.storage.integrity_file import Integrity, IntegrityFile, Mark
+
+MARK_KIND = 113
+LOSS_KIND = 114
+LOG_REQUEST_KIND = 115
+LOG_REPORT_KIND = 116
+"""Kinds of messages between nodes. The numbers are part of the wire format."""
+
+MARK_PERIOD_S = 1.0
+"""How often a mark that has changed is sent and stored. The first mark of a process is not delayed."""
+
+FENCED_PERIOD_S = 0.1
+"""How often a fenced node asks for reports, and looks whether the fence is lifted."""
+
+FENCED = AlarmKind("fenced", stops_service=True)
+LOG_DIVERGED = AlarmKind("log-diverged", stops_service=True)
+LOG_END_LOST = AlarmKind("log-end-lost", stops_service=False)
+
+T = TypeVar("T")
+
+
+class _History(msgspec.Struct, frozen=True, array_like=True):
+    """The content of ``Hello.history``."""
+
+    landmarks: tuple[Landmark, ...] = ()  # the sender's
+    mark: Mark | None = None  # the latest that the sender has of the target
+
+
+def _decode(body: bytes, kind: type[T]) -> T | None:
+    with suppress(msgspec.MsgspecError, ValueError, RecursionError):
+        return msgspec.msgpack.decode(body, type=kind)
+    return None
+
+
+class LogGuard:
+    """Fences one node when necessary, and is a witness for its peers."""
+
+    def __init__(
+        self,
+        file: IntegrityFile,
+        run_id: str,
+        driver: Driver,
+        alarms: Alarms,
+        notify: Callable[[NodeId, int, bytes], None],
+        run_blocking: RunBlocking,
+    ) -> None:
+        self._file = file
+        self._driver = driver
+        self._core = core = driver.core
+        self._alarms = alarms
+        self._notify = notify
+        self._run_blocking = run_blocking
+        self._wake = trio.Event()
+        self._next_check_s = -math.inf
+        self.handlers: dict[int, Callable[[NodeId, bytes], None]] = {
+            MARK_KIND: self._receive_mark,
+            LOSS_KIND: self._receive_loss,
+            LOG_REQUEST_KIND: self._receive_request,
+            LOG_REPORT_KIND: self._receive_report,
+        }
+
+        stored = file.stored
+        self._at_start = Mark(core.settings.incarnation, run_id, stored.runs, core.term, core.log.last_index)
+        self._runs = stored.runs + 1
+        self._marks = dict(stored.marks)
+        self._sent: dict[NodeId, Mark | None] = {}  # by each peer whose handshake was checked
+        self._conflicts: dict[NodeId, str] = {}  # the peers with another history
+
+        kept = [landmark for landmark in stored.landmarks if landmark.log_index <= core.log.last_index]
+        self.landmarks = Landmarks(kept)
+        self.landmarks.committed(core.log.slice(1, core.commit_index))
+
+        self._fenced = ""  # the reason
+        self._fences = 0  # in this process
+        self._has_rejoined = False
+        self._reports: dict[NodeId, LogReport] = {}
+        self._diverged = ""
+        if stored.diverged:
+            self._diverge(stored.diverged)
+        elif stored.fenced or len(kept) < len(stored.landmarks):
+            self._fence(stored.fenced or "its log had lost committed entries")
+        if stored.unrepaired:
+            alarms.activate(
+                LOG_END_LOST,
+                "the end of the log was damaged and no other voter has a copy, so the last writes may be lost. Check "
+                f"them, move {stored.unrepaired} out of the data directory, and restart the node",
+            )
+
+    @property
+    def stored(self) -> Integrity:
+        return self._file.stored
+
+    async def run(self) -> None:
+        """Background task: store and send marks, and lead a fenced node back. Raises ``StorageFailed``."""
+        while True:
+            self._wake = trio.Event()
+            if self._has_rejoined and self._core.fence is None:
+                self._fenced = ""
+            if (wanted := self._to_store()) != self.stored:
+                with suppress(DiskFull):
+                    await self._run_blocking(self._file.save, wanted)
+
+            if self._fenced and self.stored.fenced:
+                self._request_reports()
+            elif not self._fenced and not self.stored.fenced:
+                self._alarms.clear(FENCED)
+                self._send_marks()
+
+            with trio.move_on_after(FENCED_PERIOD_S if self._fenced else math.inf):
+                await self._wake.wait()
+
+    def check(self) -> None:
+        """Do the periodic work. Call it when time has passed, so that an idle node needs no timer for it."""
+        if (now_s := trio.current_time()) < self._next_check_s:
+            return
+        self._next_check_s = now_s + MARK_PERIOD_S
+        self._send_marks()
+        for peer, progress in self._core.progress.items():
+            if progress.has_lost:
+                self._notify(peer, LOSS_KIND, msgspec.msgpack.encode(self._core.term))
+        if self._to_store() != self.stored:
+            self._wake.set()
+
+    def _to_store(self) -> Integrity:
+        wanted = replace(self.stored, fenced=self._fenced, diverged=self._diverged)
+        if self._sent or self.stored.landmarks:  # a node without peers writes nothing
+            wanted = replace(wanted, landmarks=self.landmarks.all(), marks=dict(self._marks))
+        if self._sent:  # otherwise, restarts alone could hide a rollback
+            wanted = replace(wanted, runs=self._runs)
+        return wanted
+
+    # --- noticing ----------------------------------------------------------------------------------------------------
+
+    def introduce(self, peer: NodeId) -> bytes:
+        """Return the ``history`` for the handshake of a new connection to a peer."""
+        if peer in self._sent:
+            self._sent[peer] = None  # the last mark may not have arrived
+            self._wake.set()
+        return msgspec.msgpack.encode(_History(self.landmarks.all(), self._marks.get(peer)))
+
+    def admit(self, peer: NodeId, encoded_history: bytes) -> None:
+        """Check the handshake of an accepted peer, before any of its messages."""
+        self._conflicts.pop(peer, None)
+        history = _decode(encoded_history, _History)
+        if history is None:  # an earlier release
+            self._sent.pop(peer, None)
+            return
+        if problem := conflict(self.landmarks.all(), history.landmarks):
+            self._conflicts[peer] = problem
+        if history.mark is not None and history.mark.incarnation == self._at_start.incarnation:
+            self._check_mark(peer, history.mark)
+        self._sent[peer] = None
+        self._wake.set()
+
+    def _check_mark(self, peer: NodeId, mark: Mark) -> None:
+        start = self._at_start
+        if mark.run_id == start.run_id:  # a virtual machine can be rolled back with its memory
+            is_ahead = mark.term > self._core.term or mark.index > self._core.log.last_index
+        else:
+            self._runs = max(self._runs, mark.runs + 1)
+            was_ahead = mark.runs > start.runs or mark.term > start.term or mark.index > start.index
+            is_ahead = was_ahead and not self._fences  # one fence covers all that earlier processes knew
+        if is_ahead:
+            self._fence(f"its data directory is older than node {peer} has seen it")
+
+    def _send_marks(self) -> None:
+        core = self._core
+        if self._fenced or self.stored.runs != self._runs:
+            return  # a mark replaces the one that shows a rollback
+        is_term_durable = core.durability.holds(HardState(core.term, core.voted_for))
+        term = core.term if is_term_durable else self._at_start.term
+        mark = replace(self._at_start, runs=self._runs, term=term, index=core.released_index)
+        for peer, sent in self._sent.items():
+            if sent != mark:
+                self._sent[peer] = mark
+                self._notify(peer, MARK_KIND, msgspec.msgpack.encode(mark))
+
+    def _receive_mark(self, source: NodeId, body: bytes) -> None:
+        if (mark := _decode(body, Mark)) is None:
+            return
+        if source not in self._marks or self._marks[source].run_id != mark.run_id:
+            self._wake.set()
+        self._marks[source] = mark
+
+    def _receive_loss(self, source: NodeId, body: bytes) -> None:
+        if _decode(body, int) == self._core.term:  # a repeated notice is from before the term in which it rejoined
+            self._fence(f"it lacks entries that it had acknowledged to node {source}")
+
+    # --- fencing -----------------------------------------------------------------------------------------------------
+
+    def _fence(self, reason: str) -> None:
+        if self._fenced or self._diverged:
+            return
+        self._fenced = reason
+        self._fences += 1
+        self._has_rejoined = False
+        self._reports = {}
+        self._driver.post(Forgot())
+        self._show_fence()
+        self._wake.set()
+
+    def _show_fence(self) -> None:
+        awaited = ", ".join(map(str, awaited_voters(self._own_report(), self._reports.values())))
+        if awaited:
+            remedy = f"It waits for every other voter to run this release and answer; missing: {awaited}"
+        else:
+            remedy = "It waits for a leader to repair its log"
+        self._alarms.activate(FENCED, f"the node may have forgotten votes or entries: {self._fenced}. {remedy}")
+
+    @property
+    def _request(self) -> bytes:
+        """Names the current fence, so that no earlier report counts."""
+        return f"{self._at_start.run_id}-{self._fences}".encode()
+
+    @property
+    def _needs_reports(self) -> bool:
+        """Without a leader, the best log may have lost an unsynced end since. Under one, the floor must not recede
+        from a node that is catching up."""
+        return bool(self._fenced) and (not self._has_rejoined or self._core.leader_id == NOBODY)
+
+    def _request_reports(self) -> None:
+        if self._needs_reports:
+            for peer in self._sent:
+                self._notify(peer, LOG_REQUEST_KIND, self._request)
+            self._try_to_rejoin()
+
+    def _own_report(self) -> LogReport:
+        core = self._core
+        position = (0, 0) if self._diverged else (core.log.last_term, core.log.last_index)
+        return LogReport(core.node_id, core.settings.incarnation, core.term, position, core.configuration)
+
+    def _receive_request(self, source: NodeId, request: bytes) -> None:
+        self._notify(source, LOG_REPORT_KIND, msgspec.msgpack.encode((request, self._own_report())))
+
+    def _receive_report(self, source: NodeId, body: bytes) -> None:
+        request, report = _decode(body, tuple[bytes, LogReport]) or (b"", None)
+        if report is None or request != self._request or not self._needs_reports:
+            return
+        # This node can never get the entries of another history.
+        self._reports[source] = replace(report, position=(0, 0)) if source in self._conflicts else report
+        self._try_to_rejoin()
+
+    def _try_to_rejoin(self) -> None:
+        self._show_fence()
+        event = rejoin_event(self._own_report(), self._reports.values())
+        if event is not None and self._core.fence is not None:  # ``Forgot`` may still be queued
+            self._driver.take(event)
+            self._has_rejoined = True
+
+    # --- diverging ---------------------------------------------------------------------------------------------------
+
+    def accepts(self, message: Message) -> bool:
+        """Return whether the core may get a message now. The driver calls this just before the step."""
+        if self._diverged:
+            return False
+        if type(message) is not AppendEntries and type(message) is not InstallSnapshot:
+            return message.source not in self._conflicts
+        core = self._core
+        if core.fence is not None and core.fence.floor is None:
+            return False  # it cannot tell yet whether that leader is current
+        problem = self._conflicts[message.source] if message.source in self._conflicts else contradiction(core, message)
+        if problem and message.term >= core.term:
+            self._diverge(f"the leader, node {message.source}, has another history: {problem}")
+        return not problem
+
+    def _diverge(self, reason: str) -> None:
+        self._diverged = reason
+        self._fenced = ""
+        self._driver.post(Forgot())
+        self._alarms.activate(
+            LOG_DIVERGED,
+            f"{reason}. A data directory was probably rolled back, and this node may have the only copy of "
+            "acknowledged writes. Stop it and save them (telegraft backup --config); then restore that backup, or "
+            "replace this node",
+        )
+        self._wake.set()

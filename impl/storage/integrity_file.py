@@ -1,0 +1,67 @@
+"""Stores what a node knows about the integrity of its own log and of its peers' logs (see ``impl.node.log_guard``)."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+from impl.raft.divergence import Landmark
+from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
+from impl.storage.disk import Disk
+from impl.storage.errors import LogDamaged
+
+INTEGRITY_FILE = "log.integrity"
+INTEGRITY_DRAFT = "log.integrity.draft"
+INTEGRITY_FORMAT = 1
+
+
+class Mark(msgspec.Struct, frozen=True, array_like=True):
+    """How far a data directory has durably come. No crash lowers ``runs``, ``term`` or ``index``."""
+
+    incarnation: int
+    run_id: str  # of the process that announced it
+    runs: int
+    term: int
+    index: int  # of a committed entry
+
+
+class Integrity(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The content of the file."""
+
+    format: int
+    fenced: str = ""  # why the node may have forgotten votes or entries
+    diverged: str = ""  # how a leader has contradicted its log
+    unrepaired: str = ""  # the folder with a damaged log of which no other voter had a copy
+    runs: int = 0  # the processes that have met a peer
+    landmarks: tuple[Landmark, ...] = ()
+    marks: dict[int, Mark] = {}  # the latest of each peer
+
+
+class IntegrityFile:
+    """The file of one data directory. One thread at a time may call ``save``."""
+
+    def __init__(self, disk: Disk, directory: Path) -> None:
+        """Load the file, if there is one. Raises ``FormatTooNew`` or ``StorageFailed``."""
+        self._disk = disk
+        self._directory = directory
+        self.stored = self._read()
+
+    def _read(self) -> Integrity:
+        file = self._directory / INTEGRITY_FILE
+        content = read_if_exists(self._disk, file)
+        if content is None:
+            return Integrity(INTEGRITY_FORMAT)
+        try:
+            stored = decode_line(file, content, Integrity, "it", oldest=INTEGRITY_FORMAT, newest=INTEGRITY_FORMAT)
+        except LogDamaged:
+            return Integrity(INTEGRITY_FORMAT, fenced=f"{INTEGRITY_FILE} was damaged")  # it may have held a fence
+        if stored.unrepaired and stored.unrepaired not in self._disk.list_directory(self._directory):
+            return msgspec.structs.replace(stored, unrepaired="")  # the operator has taken the folder away
+        return stored
+
+    def save(self, integrity: Integrity) -> None:
+        """Replace the file durably. Raises ``StorageFailed``, or ``DiskFull``, which changes nothing."""
+        directory = self._directory
+        replace_file(self._disk, directory / INTEGRITY_FILE, directory / INTEGRITY_DRAFT, encode_line(integrity))
+        self.stored = integrity

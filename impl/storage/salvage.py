@@ -1,0 +1,174 @@
+"""Reads what is intact in a damaged log. Read-only; ``impl.node.log_repair`` acts on the result.
+
+Every valid header and frame is used, also after the damage. A lost frame may have replaced earlier entries, so each
+gap starts a new *run* of entries. Takes memory for all entries of the log.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from itertools import zip_longest
+from pathlib import Path
+
+from impl.raft.configuration import configuration_of
+from impl.raft.messages import Base, Entry, HardState
+from impl.storage.codec import (
+    FORMAT_VERSION,
+    FRAME_HEADER_BYTES,
+    RECORD,
+    Frame,
+    InvalidEncoding,
+    UnsupportedFormat,
+    decode_record,
+    decode_segment_header,
+    find_frame,
+    first_sequence_of,
+    frame_seed,
+)
+from impl.storage.disk import Disk
+from impl.storage.errors import FormatTooNew, WrongIdentity, disk_operation
+from impl.storage.identity import Identity
+from impl.storage.recovery import end_of_data
+from impl.storage.torn_write import is_torn
+
+
+class Salvage:
+    """The intact parts of the segments ``names``. Raises ``WrongIdentity``, ``FormatTooNew`` or ``StorageFailed``."""
+
+    def __init__(self, disk: Disk, directory: Path, names: Sequence[str], identity: Identity) -> None:
+        self.hard_state = HardState()
+        self.bases: list[Base] = []
+        self.last_index = 0
+        """Where the log ended, as far as the intact parts show."""
+        self.may_lack_end = True
+        """Whether a lost frame may have held later entries."""
+        self.is_cut = True
+        """Whether the newest segment has lost its end, and with it any number of frames."""
+        self._runs: list[list[Entry]] = []
+        self._is_after_gap = True
+        self._base: Base | None = None  # the current one, unless a gap has followed it
+        self._terms_before: dict[tuple[int, int], int] = {}  # by the index and term of an entry that follows a base
+        self._identity = identity
+        self._seed = frame_seed(identity)
+        self._sequence = 1
+        self._crc = 0
+
+        for name, successor in zip_longest(names, names[1:]):
+            with disk_operation("read", directory / name):
+                data = disk.read_file(directory / name)
+            self._read_segment(directory / name, data, first_sequence_of(successor or "") or math.inf)
+
+    def _read_segment(self, path: Path, data: bytes, end_sequence: float) -> None:
+        offset, size_bytes = self._read_header(path, data)
+        while (frame := find_frame(self._seed, data, offset, self._sequence)) and frame.sequence < end_sequence:
+            self._read_frame(frame)
+            offset = frame.end
+        if end_sequence < math.inf:
+            return
+
+        end = end_of_data(data, offset)
+        ends_in_free_space = end == offset and len(data) - end >= FRAME_HEADER_BYTES
+        self.is_cut = len(data) < size_bytes and not ends_in_free_space
+        if self.is_cut or not is_torn(data[offset:end], self._seed, self._sequence, self._crc):
+            self.may_lack_end = True
+
+    def _read_header(self, path: Path, data: bytes) -> tuple[int, float]:
+        """Return where the frames begin, and the size with which the file was made; infinity if that is unknown."""
+        first_sequence = first_sequence_of(path.name) or 0
+        if first_sequence != self._sequence:
+            self._note_gap()
+        self._sequence = first_sequence
+        try:
+            header, offset, self._crc = decode_segment_header(data)
+        except UnsupportedFormat as other:
+            raise FormatTooNew(path, other.version, FORMAT_VERSION) from other
+        except InvalidEncoding:
+            self._note_gap()
+            return 0, math.inf
+        if header.identity != self._identity:
+            raise WrongIdentity(path, str(header.identity), str(self._identity))
+        self._follow(header.hard_state, header.base)
+        self._end_at(header.last_index)
+        return offset, header.size_bytes
+
+    def _read_frame(self, frame: Frame) -> None:
+        if (frame.sequence, frame.previous_crc) != (self._sequence, self._crc):
+            self._note_gap()
+        self._sequence = frame.sequence + 1
+        self._crc = frame.crc
+        try:
+            record = decode_record(frame.body if frame.kind == RECORD else b"")
+        except ValueError:
+            self._note_gap()
+            return
+
+        self._follow(record.hard_state, record.base)
+        if record.base is not None and record.drops:
+            self._runs = []
+            self._end_at(record.base.index)
+        if record.entries:
+            self._end_at(record.entries[0].index - 1)
+            if self._is_after_gap or not self._runs or self._runs[-1][-1].index != self.last_index:
+                self._runs.append([])
+            self._runs[-1] += record.entries
+            self._is_after_gap = False
+            self.last_index = record.entries[-1].index
+        if self._base is not None and self._runs and not self._is_after_gap:
+            first = self._runs[-1][0]
+            if first.index == self._base.index + 1:
+                self._terms_before[first.index, first.term] = self._base.term
+
+    def _note_gap(self) -> None:
+        self._base = None
+        self._is_after_gap = True
+        self.may_lack_end = True
+
+    def _follow(self, hard_state: HardState | None, base: Base | None) -> None:
+        if hard_state is not None:
+            self.hard_state = hard_state
+        if base is not None:
+            self._base = base
+            self.bases.append(base)
+            self.last_index = max(self.last_index, base.index)
+
+    def _end_at(self, index: int) -> None:
+        """Record that the log ended at ``index`` at this point, and drop the entries that it no longer had."""
+        while self._runs and self._runs[-1][0].index > index:
+            self._runs.pop()
+            self._is_after_gap = True
+        for run in self._runs[-1:]:
+            del run[index + 1 - run[0].index :]
+        self.last_index = index
+        self.may_lack_end = False
+
+    def entries_after(self, base: Base, *, is_sole_voter: bool) -> list[Entry]:
+        """Return the entries that certainly follow ``base`` in some leader's log."""
+        entries: list[Entry] = []
+        last: Base | Entry = base
+        for run in self._runs:
+            first = run[0]
+            if run[-1].index <= last.index:
+                continue
+            if first.index <= last.index:
+                continues = run[last.index - first.index].term == last.term
+            else:
+                # Entries of one term are from one log. A sole voter never replaces any.
+                is_linked = last.term in (0, first.term, self._terms_before.get((first.index, first.term)))
+                continues = first.index == last.index + 1 and (is_linked or is_sole_voter)
+            if not continues:
+                break
+            entries += run[last.index + 1 - first.index :]
+            last = run[-1]
+        return entries
+
+    def base_at(self, index: int, term: int, known: Base) -> Base:
+        """Return a base with the latest configuration up to ``index`` that is intact, or else that of ``known``."""
+        bases = (base for base in (known, *self.bases) if base.configuration_index <= index)
+        configurations = {base.configuration_index: base.configuration for base in bases}
+        for run in self._runs:
+            for entry in run:
+                if entry.index <= index and (configuration := configuration_of(entry)):
+                    configurations[entry.index] = configuration
+        latest = max(configurations)
+        return Base(index, term, configurations[latest], latest)
