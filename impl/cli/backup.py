@@ -11,17 +11,19 @@ committed must never reach the node's own database, so the state is rebuilt next
 from __future__ import annotations
 
 import math
+import shutil
 import sqlite3
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import httpx2
 
-from impl.chat.node.data_directory import DATABASE, origin_of
+from impl.chat.node.data_directory import DATABASE, open_stored_state, origin_of
 from impl.chat.recovery import applied_in, replayed
 from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.chat.store.logical_state import UnusableEntry
@@ -33,6 +35,7 @@ from impl.cli.stored_log import StoredLog, running_plugin
 from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import header_formats
 from impl.node.data_directory import check_owner
+from impl.node.log_repair import LogRepair, is_log_damage
 from impl.plugin.process import ProcessFailed
 from impl.raft.messages import Entry
 from impl.runtime.config import ConfigError, NodeConfig, load_config
@@ -174,6 +177,36 @@ def save(config: NodeConfig, file: Path, report: Report = lambda _: None) -> Sna
     Unlike an online backup, which needs a quorum to verify the operator's token, this works without one. It only reads
     the data directory. Raises ``CannotSave``, ``ConfigError``, ``StorageError``, ``StateUnusable`` and ``OSError``.
     """
+    try:
+        return _save(config, file, report)
+    except StorageError as damage:
+        if not is_log_damage(damage):
+            raise
+        with _repaired_copy(config, file, damage) as repaired:
+            return _save(repaired, file, report)
+
+
+@contextmanager
+def _repaired_copy(config: NodeConfig, file: Path, damage: StorageError) -> Iterator[NodeConfig]:
+    """Copy a damaged data directory next to ``file`` and repair the copy. Raises ``damage`` if entries are missing."""
+    disk = RealDisk()
+    with TemporaryDirectory(prefix=f"{file.name}.", dir=file.parent) as folder:
+        copy = config.model_copy(update={"data_dir": Path(folder)})
+        skipped = shutil.ignore_patterns("damaged-*", "*.sock*", f"{DATABASE}-search*", Path(folder).name)
+        with ExitStack() as stack:
+            stack.callback(lock_directory(disk, config.data_dir).release)
+            shutil.copytree(config.data_dir, folder, ignore=skipped, dirs_exist_ok=True)
+        open_state = partial(open_stored_state, copy.data_dir / DATABASE)
+        LogRepair(disk, copy, check_owner(disk, copy), open_state, for_backup=True).run(damage)
+        print(
+            f"warning: {config.data_dir} is damaged, so the backup is made from its intact parts. If the end of the "
+            "log is among the damage (telegraft doctor), the last writes may be missing",
+            file=sys.stderr,
+        )
+        yield copy
+
+
+def _save(config: NodeConfig, file: Path, report: Report) -> Snapshot:
     check_sqlite_version()
     disk, directory = RealDisk(), config.data_dir
     check_path_length(directory)

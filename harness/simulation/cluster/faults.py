@@ -17,6 +17,7 @@ from random import Random
 import msgspec
 import trio
 
+from harness.simulation.cluster import file_damage
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault
@@ -339,4 +340,7 @@ FAULT_KINDS: dict[str, Callable[[Injection], Awaitable[None]]] = {
     "failed-write": partial(_disk_error, names=WRITES),
     "failed-sync": partial(_disk_error, names=SYNCS),
     "lost-database": _lose_database,
+    "damaged-log": file_damage.damage_log,
+    "damaged-snapshot": file_damage.damage_snapshot,
+    "rollback": file_damage.roll_back,
 }

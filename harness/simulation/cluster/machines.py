@@ -121,6 +121,11 @@ class Machine:
     def format(self, *, joins: bool) -> None:
         """Give the stopped machine a new disk with an empty data directory, as ``telegraft init [--join]`` does."""
         self.joins = joins
+        self.may_have_forgotten = False
+        """Whether a fault has damaged the log or a snapshot on this disk, or has rolled it back."""
+        self.rollbacks = 0
+        self.may_diverge = False
+        """Whether the other nodes have lost entries that this one has committed."""
         self.incarnation = FIRST_INCARNATION + 1 + self._random.getrandbits(62) if joins else FIRST_INCARNATION
         self.disk = SimulatedDisk(self._random.getrandbits(32))
         self.database_dir = self._new_folder()
@@ -292,6 +297,8 @@ class SimulatedCluster:
         self.kills_companion: Callable[[NodeProcess], bool] = lambda _: False
         """Decides whether a separate state-machine process dies before it responds to a request that changes it."""
         self.is_stopping = False
+        self.had_sole_voter = voters == 1
+        """Whether any log has held a configuration in which one node commits alone."""
         self.initial_members = tuple(range(1, voters + 1))
         self.machines = {node_id: Machine(self, node_id) for node_id in self.initial_members}
 

@@ -152,6 +152,7 @@ class Nemesis:
                 broken.add(node_id)
         healthy = [node_id for node_id in machines if node_id not in broken]
         await self.supervisor.wait_until_undisturbed(healthy)
+        await self._liveness.wait_for_repairs(self._members)
         async with trio.open_nursery() as nursery:
             for node_id in sorted(broken):
                 kind, seed = random.choice(LASTING_FAULTS), random.getrandbits(16)

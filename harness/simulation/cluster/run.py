@@ -22,6 +22,7 @@ from harness.simulation.checks.bounds import Bounds
 from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.checks.idle import IdleChecker
 from harness.simulation.checks.liveness import check_latency
+from harness.simulation.checks.lost_history import check_lost_history
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.checks.recovery import RecoveryTrials
@@ -160,6 +161,8 @@ class Simulation:
                 self._traces.check()
                 if self.log.is_specified:
                     await self._trials.check_verification(self.log.entries)
+                if self.plan.seed % 2 and any(fault.kind == "rollback" for fault in self.plan.faults):
+                    await check_lost_history(self.cluster, self.journal, substream(self.plan.seed, "lost history"))
 
     def _kills_companion(self, process: NodeProcess) -> bool:
         if self.plan.mode == "calm" or process.has_ended or self._kills.random() >= COMPANION_KILL_RATE:

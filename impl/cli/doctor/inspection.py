@@ -37,6 +37,7 @@ from impl.storage.errors import (
 )
 from impl.storage.identity import IDENTITY_FILE, IDENTITY_FORMAT, Identity, lock_directory, read_identity_file
 from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted, last_quarantine_number
+from impl.storage.integrity_file import IntegrityFile
 from impl.storage.peer_pins import PINS_FILE, Pins
 from impl.storage.quarantine import NODE_FILE_PREFIXES
 from impl.storage.recovery import Recovery
@@ -205,6 +206,8 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
         report.segments = found.segment_reports()
         report.term, report.voted_for = found.hard_state.term, found.hard_state.voted_for
         report.base, report.last_index, report.torn_bytes = found.base, found.end.last_index, found.torn_bytes
+    if found.tail_damage is not None:
+        raise found.tail_damage
     if report.torn_bytes:
         report.verdict = "torn tail"
         report.advice = (
@@ -216,8 +219,13 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
     if report.applied_index is not None and report.applied_index > report.last_index:
         report.mark_damaged(
             f"The log ends at entry {report.last_index}, and chat.db has applied entries up to {report.applied_index}: "
-            "the end of the log is lost, and with it entries that may have been acknowledged. The node does not start, "
-            f"because a majority could then lose them. {RECOVERY_ADVICE}"
+            "the end of the log is lost, and with it entries that may have been acknowledged. "
+            f"{RECOVERY_ADVICE}"
+        )
+    if diverged := IntegrityFile(disk, directory).stored.diverged:
+        report.mark_damaged(
+            f"The log has diverged: {diverged}. It may hold the only copy of acknowledged writes. Save them with "
+            "`telegraft backup FILE --config FILE`; then restore that, or replace the node with --set-aside."
         )
     if report.verdict != "damaged":
         _check_snapshots(directory / SNAPSHOTS_FOLDER, report)
@@ -239,10 +247,7 @@ def _check_snapshots(directory: Path, report: Report) -> None:
         return
     missing = f"The log begins after entry {begin}, and no snapshot covers the earlier entries"
     if damaged is None:
-        advice = (
-            f"{missing}: the node does not start. If one was moved away, put it back and run doctor again. If it is "
-            f"gone: {RECOVERY_ADVICE}"
-        )
+        advice = f"{missing}. If one was moved away, put it back and run doctor again. If it is gone: {RECOVERY_ADVICE}"
     elif complete[-1].index >= begin:  # startup reads only its header, unless it needs the state
         advice = (
             f"{report.damaged_file}: {damaged.problem}. {missing} intact: leave it where it is, and start the "
@@ -251,7 +256,7 @@ def _check_snapshots(directory: Path, report: Report) -> None:
             "node must be replaced: `telegraft doctor --set-aside` keeps the files and prints the steps."
         )
     else:
-        advice = f"{report.damaged_file}: {damaged.problem}. {missing}: the node does not start. {RECOVERY_ADVICE}"
+        advice = f"{report.damaged_file}: {damaged.problem}. {missing}. {RECOVERY_ADVICE}"
     report.mark_damaged(advice)
 
 

@@ -322,7 +322,7 @@ def test_a_damaged_snapshot_that_the_log_needs_is_not_to_be_moved_away(directory
     flip(snapshot)
     doctor(directory, 0)
     flip(snapshot, 20)
-    doctor(directory, 1, "the node does not start")  # the snapshot cannot even say what it is
+    doctor(directory, 1, "A starting node repairs its log")  # the snapshot cannot even say what it is
     snapshot.rename(directory / "elsewhere")
     doctor(directory, 1, "no snapshot covers the earlier entries", "put it back")
     assert main(directory, aside=True) == 0

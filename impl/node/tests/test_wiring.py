@@ -82,7 +82,8 @@ async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_pa
         directories = {node_id: cluster.nodes[node_id].raft.peer_verifier.directory_id for node_id in (1, 2, 3)}
         hello = node.raft.introduce(2)
         pins = tuple(sorted(hello.pins, key=lambda pin: pin.node_id))  # they are listed as the node met them
-        assert replace(hello, pins=pins) == Hello(
+        assert hello.history
+        assert replace(hello, pins=pins, history=b"") == Hello(
             version=WIRE_VERSION,
             cluster=machines.CLUSTER_NAME,
             source=3,
