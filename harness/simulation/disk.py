@@ -165,6 +165,7 @@ class SimulatedDisk:
         self.operations = 0
         self.failures = 0  # errors raised by armed faults or a full disk
         self.observe: Callable[[int, str, Path], None] | None = None
+        self.hides_paths: Callable[[], bool] | None = None  # while it is true, only open files can be used
         self._random = Random(seed)
         self._root = _Directory()
         self._locks: dict[tuple[str, ...], SimulatedLock] = {}
@@ -241,6 +242,9 @@ class SimulatedDisk:
 
     def file_size(self, path: Path) -> int:
         return len(self._file(path).current)
+
+    def file_id(self, path: Path) -> object:
+        return id(self._file(path))
 
     def open_file(self, path: Path, *, create: bool = False) -> SimulatedFile:
         if create:
@@ -331,6 +335,8 @@ class SimulatedDisk:
 
     def _node(self, path: Path) -> _Node:
         self._check_power()
+        if self.hides_paths is not None and self.hides_paths():
+            raise _error(errno.ENOENT, path)
         node: _Node = self._root
         for name in _parts(path):
             if not isinstance(node, _Directory):
@@ -360,6 +366,7 @@ class SimulatedFile:
         self._disk = disk
         self._path = path
         self._file = file
+        self.file_id: object = id(file)
         self._process = disk._process
         self._open = True
 

@@ -25,12 +25,17 @@ import msgspec
 import structlog
 
 from impl.plugin.rows import Rows
+from impl.runtime.output import ERROR
+from impl.runtime.output_queue import relay_lines
 
 SILENCE_S: Final = 10.0
 """Timeout between two lines from the process; allows for an overloaded machine."""
 
 START_S: Final = 20.0
 """Startup timeout; allows for slow imports on a busy machine."""
+
+LAST_OUTPUT_S: Final = 0.5
+"""How long to wait for the last output of a process that has ended. Its own children may keep the pipe open."""
 
 MAX_LINE_BYTES: Final = 1024 * 1024
 """Limit on one line from the process, such as a query result."""
@@ -87,6 +92,7 @@ class PluginProcess:
         self.program: Final = program
         self._process: subprocess.Popen[bytes] | None = None
         self._socket: socket.socket
+        self._relay: threading.Thread | None = None
         self._is_aborted = False
         self._lock = threading.Lock()  # serializes ``start`` and ``abort``
 
@@ -109,9 +115,12 @@ class PluginProcess:
                 [sys.executable, "-I", "-S", str(LAUNCH), str(os.getpid()), *command],
                 stdin=theirs.fileno(),
                 stdout=theirs.fileno(),
+                stderr=subprocess.PIPE if ERROR.enqueue else None,  # a blocked log must not block the plug-in either
                 start_new_session=True,
                 env={**os.environ, **ENVIRONMENT},
             )
+        if self._process.stderr is not None:
+            self._relay = relay_lines(self._process.stderr)
         self._socket = ours
         self._input = ours.makefile("rb")
         ours.settimeout(START_S)
@@ -205,6 +214,8 @@ class PluginProcess:
         if process is not None:
             process.kill()
             process.wait()
+            if self._relay is not None:
+                self._relay.join(LAST_OUTPUT_S)
             self._input.close()
             self._socket.close()
 

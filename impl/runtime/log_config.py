@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+import atexit
 import logging
 import sys
 from typing import TextIO, cast
 
 import structlog
 
-from impl.runtime.output import ERROR
+from impl.runtime.output import ERROR, Stream
+from impl.runtime.output_queue import OutputQueue
+
+
+def queue_default_log() -> None:
+    """If the program has not configured structlog, keep its default log on standard output from blocking a node."""
+    if structlog.is_configured() or sys.stdout is not sys.__stdout__:
+        return
+    stream = Stream("stdout")
+    queue = OutputQueue(stream)
+    stream.enqueue = queue.put
+    atexit.register(queue.drain)
+    structlog.configure(logger_factory=structlog.WriteLoggerFactory(cast("TextIO", stream)))
 
 
 def configure_logging() -> None:

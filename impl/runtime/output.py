@@ -17,7 +17,7 @@ from __future__ import annotations
 import io
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TextIO
 
@@ -34,15 +34,25 @@ class Stream:
         """Lines, or parts of lines, that could not be written."""
         self.why = ""
         """The reason for the last loss."""
+        self.enqueue: Callable[[str], None] | None = None
+        """If set, it takes the lines and writes them later; see ``impl.runtime.output_queue``."""
 
     def write(self, text: str) -> int:
         """Write complete lines, or drop them. Never raises."""
+        if self.enqueue is not None:
+            self.enqueue(text)
+        elif not self.write_now(text):
+            self.lost += 1
+        return len(text)
+
+    def write_now(self, text: str) -> bool:
+        """Write complete lines, which may block. Return whether that succeeded."""
         try:
             self._write(text)
         except (OSError, ValueError) as error:  # the disk is full, the pipe has no reader, or the stream is closed
-            self.lost += 1
             self.why = getattr(error, "strerror", None) or str(error)
-        return len(text)
+            return False
+        return True
 
     def _write(self, text: str) -> None:
         stream: TextIO | None = self._stream or getattr(sys, self._name)

@@ -55,6 +55,9 @@ class AlreadyLocked(Exception):
 class DiskFile(Protocol):
     """An open file that can be written. All offsets and sizes are in bytes."""
 
+    file_id: object
+    """What ``Disk.file_id`` returns for a path that names this file."""
+
     def write(self, offset: int, data: bytes) -> None:
         """Write all of ``data`` at ``offset``, growing the file if needed. It is durable only after ``sync``."""
         ...
@@ -114,6 +117,10 @@ class Disk(Protocol):
         """Return the size of a file in bytes. Raises ``FileNotFoundError``."""
         ...
 
+    def file_id(self, path: Path) -> object:
+        """Return a value that tells this file from all others that exist or are open. Raises ``FileNotFoundError``."""
+        ...
+
     def open_file(self, path: Path, *, create: bool = False) -> DiskFile:
         """Open an existing file for writing, or with ``create`` a new one (``FileExistsError`` if it exists)."""
         ...
@@ -141,6 +148,23 @@ class Disk(Protocol):
         ...
 
 
+def find_file(disk: Disk, path: Path) -> object:
+    """Return the id of the file at ``path``, or None if none can be reached there."""
+    try:
+        return disk.file_id(path)
+    except OSError:
+        return None
+
+
+def sync_output_directory(disk: Disk, path: Path) -> None:
+    """Sync a directory that a command has written to, unless it cannot be read or its file system has no such call."""
+    try:
+        disk.sync_directory(path)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP, errno.ENOSYS, errno.EBADF, errno.EACCES, errno.EPERM):
+            raise
+
+
 def full_sync(descriptor: int) -> None:
     """Make a file or directory durable. Use it instead of ``os.fsync``, which on macOS stops at the drive's cache."""
     if sys.platform == "darwin":
@@ -157,6 +181,8 @@ def full_sync(descriptor: int) -> None:
 class RealFile:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
+        status = os.fstat(descriptor)
+        self.file_id: object = (status.st_dev, status.st_ino)
 
     def write(self, offset: int, data: bytes) -> None:
         written = os.pwrite(self._descriptor, data, offset)
@@ -232,6 +258,10 @@ class RealDisk:
 
     def file_size(self, path: Path) -> int:
         return path.stat().st_size
+
+    def file_id(self, path: Path) -> object:
+        status = os.stat(path)
+        return status.st_dev, status.st_ino
 
     def open_file(self, path: Path, *, create: bool = False) -> RealFile:
         flags = os.O_RDWR | os.O_CLOEXEC | (os.O_CREAT | os.O_EXCL if create else 0)

@@ -98,6 +98,7 @@ REFUSING: dict[str, tuple[float, ...]] = {
     "keep_alive_timeout_s": (0.3, 2.0),
     "send_timeout_s": (1.5,),
     "graceful_timeout_s": (0.0, 0.1),
+    "disk_check_s": (0.1,),
 }
 """The limits at which a correct node refuses a request, lets it time out, or closes a connection."""
 

@@ -82,6 +82,10 @@ async def test_nothing_but_heartbeats_and_their_answers_wakes_an_idle_cluster(tm
     assert rounds == pytest.approx(IDLE_S / 0.06, abs=1)
     assert counted.of.pop("impl.transport.tcp.TcpNetwork._serve") == 4 * rounds, "two heartbeats and their answers"
     assert counted.of.pop("impl.http.server.Connections._close_idle") <= 6, "each server sweeps twice a minute"
+    checks = 3 * (IDLE_S / DEFAULT_LIMITS.disk_check_s + 1)
+    assert counted.of.pop("impl.node.disk_watchdog.DiskWatchdog.run") <= 2 * checks, (
+        "each disk is inspected on a thread"
+    )
     nodes = {name: turns for name, turns in counted.of.items() if name.startswith("impl.")}
     assert sum(nodes.values()) <= 1, nodes
 

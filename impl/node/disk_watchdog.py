@@ -1,0 +1,258 @@
+"""Takes a node out of service while its disk hangs or its files are gone, and withholds its acknowledgments meanwhile.
+
+*Hangs.* A call on the log's or the state machine's thread hangs once ``HANG_CHECKS`` consecutive checks have seen it
+without progress. Checks are counted instead of seconds, so a pause of the process counts as one. While the log is idle,
+the watchdog syncs the lock file now and then, on a thread of its own.
+
+*Missing files.* An open file stays writable after it is deleted, moved or replaced, but the next process would not find
+what is written to it. So a log write counts as durable only if its segment still has its name afterwards. That lookup
+runs on the event loop: the disk has just responded, and the log's thread would have to wait for the GIL once more. The
+other files are looked up at each check.
+
+The node keeps running, because its open files may be the only copy of the data (``impl.node.rescue``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from impl.node.alarms import AlarmKind, Alarms
+from impl.node.environment import Environment
+from impl.node.worker_thread import Worker
+from impl.raft.messages import Base
+from impl.runtime.config import NodeConfig
+from impl.runtime.event_loop import current_time
+from impl.storage.disk import find_file
+from impl.storage.errors import SnapshotMissing, StorageFailed, disk_operation, is_out_of_space
+from impl.storage.identity import IDENTITY_FILE, LOCK_FILE
+from impl.storage.peer_pins import PINS_FILE
+from impl.storage.snapshots import Snapshot
+from impl.storage.wal import Wal
+
+DISK_HUNG = AlarmKind("disk-hung", stops_service=True)
+STATE_MACHINE_HUNG = AlarmKind("state-machine-hung", stops_service=True)
+FILES_MISSING = AlarmKind("files-missing", stops_service=True)
+
+HANG_CHECKS = 15
+"""At one check per second, this is longer than any request waits, and than a plug-in may be silent."""
+
+CHECKS_PER_PROBE = 3
+"""How many checks pass without a log write before the watchdog syncs a file itself."""
+
+
+class WatchedWorker(Worker):
+    """A worker that knows for how many checks its current call has been running."""
+
+    def __init__(self, worker: Worker, on_recovery: Callable[[], None]) -> None:
+        self._worker = worker
+        self._on_recovery = on_recovery
+        self.is_busy = False
+        self.is_excused = False
+        """Whether the current call may take any time. The call itself may set it."""
+        self.checks = 0
+        self.before_result: Callable[[], Awaitable[None]] | None = None
+
+    @property
+    def hangs(self) -> bool:
+        return self.checks > HANG_CHECKS
+
+    def count_check(self) -> None:
+        if self.is_busy and not self.is_excused:
+            self.checks += 1
+
+    def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
+        self.is_busy = True
+        self.is_excused = False
+        self._worker.begin(function, *arguments)
+
+    async def result(self) -> Any:
+        try:
+            result = await self._worker.result()
+        except Exception:  # but not a cancellation, after which the call may still run
+            self._ended()
+            raise
+        self._ended()
+        if self.before_result is not None:
+            await self.before_result()
+        return result
+
+    def _ended(self) -> None:
+        self.is_busy = False
+        if self.checks:
+            self.checks = 0
+            self._on_recovery()
+
+    def close(self) -> None:
+        self._worker.close()
+
+
+class DiskWatchdog:
+    """Watches one data directory. The node must use ``log_thread`` and ``state_thread`` in place of its workers."""
+
+    def __init__(
+        self,
+        environment: Environment,
+        config: NodeConfig,
+        wal: Wal,
+        alarms: Alarms,
+        *,
+        log_thread: Worker,
+        state_thread: Worker,
+        missing_state_file: Callable[[], str],
+    ) -> None:
+        self._disk = environment.disk
+        # An election timeout of several seconds says that the operator expects long delays.
+        self._interval_s = environment.limits.disk_check_s * max(config.election_ticks * config.tick_ms / 1000, 1)
+        self._directory = config.data_dir
+        self._wal = wal
+        self._alarms = alarms
+        self._missing_state_file = missing_state_file
+
+        self.log_thread = WatchedWorker(log_thread, self._update_alarms)
+        self.log_thread.before_result = self._confirm_write
+        self.state_thread = WatchedWorker(state_thread, self._update_alarms)
+        self._thread = WatchedWorker(environment.worker("disk watchdog", 0.0), self._update_alarms)
+
+        self._missing = ""  # the name of a file that is gone
+        self._is_healthy = True
+        self._is_closed = False
+        self._updated = trio.Event()
+        self._idle_checks = 0
+        self._due_s = 0.0
+        self._removed_segments = 0
+        self._has_seen_pins = False
+        self._confirmed_segment = wal.path
+
+        self._lock_path = config.data_dir / LOCK_FILE
+        with disk_operation("open", self._lock_path):
+            self._lock_content = self._disk.read_file(self._lock_path) or b"\n"
+            self._lock_file = self._disk.open_file(self._lock_path)  # now, because descriptors can run out later
+
+    def close(self) -> None:
+        if not self._is_closed and not self._thread.is_busy:  # a running call may still use the file
+            self._lock_file.close()
+        self._is_closed = True
+        self._thread.close()
+
+    # --- hangs -------------------------------------------------------------------------------------------------------
+
+    def check_if_due(self, snapshot: Snapshot | None) -> None:
+        """Count the running calls and start an inspection, once per interval. ``snapshot`` is the newest one."""
+        now_s = current_time()
+        if now_s < self._due_s:
+            return
+        self._due_s = max(self._due_s + self._interval_s, now_s + self._interval_s / 2)
+
+        if self.log_thread.checks and (removed := self._wal.statistics().removed_segments) != self._removed_segments:
+            self._removed_segments = removed  # one call may remove many segments, with a sync for each
+            self.log_thread.checks = 0
+        for worker in (self.log_thread, self.state_thread, self._thread):
+            worker.count_check()
+            if worker.hangs:
+                self._update_alarms()
+
+        if not self._thread.is_busy:
+            self._idle_checks += 1
+            self._thread.begin(self._inspect, snapshot, self._idle_checks % CHECKS_PER_PROBE == 0)
+
+    def _inspect(self, snapshot: Snapshot | None, probes: bool) -> str | Snapshot:
+        """Return the name of a missing file, or else the snapshot if that is missing, or else ""."""
+        if name := self._find_missing():
+            return name
+        if probes:
+            self._probe()
+        return "" if snapshot is None or self._exists(snapshot.path) else snapshot
+
+    def _probe(self) -> None:
+        """Rewrite the lock file and sync it. Raises ``StorageFailed``."""
+        try:
+            self._lock_file.write(0, self._lock_content)
+            self._lock_file.sync()
+        except OSError as error:
+            if not is_out_of_space(error):  # a full disk has responded
+                raise StorageFailed("write", self._lock_path, error) from error
+
+    # --- missing files -----------------------------------------------------------------------------------------------
+
+    async def run(self, on_snapshot_lost: Callable[[Base, SnapshotMissing], None]) -> None:
+        """Background task: act on the results of inspections. Raises ``StorageFailed``."""
+        previous: str | Snapshot = ""
+        while True:
+            missing = await self._thread.result()
+            is_confirmed = missing == previous  # one lookup can race with the node's own replacement of a file
+            previous = missing
+            if isinstance(missing, Snapshot):
+                self._missing = ""  # the node can take another
+                if is_confirmed:
+                    on_snapshot_lost(missing.base, SnapshotMissing(missing.path))
+            elif is_confirmed or not missing:
+                self._missing = missing
+            if self._missing or not self._is_healthy:
+                self._update_alarms()
+
+    def _find_missing(self) -> str:
+        if not self._wal.is_in_place():
+            return self._wal.path.name
+        if not self._has_lock():
+            return LOCK_FILE
+        for name in (IDENTITY_FILE, *self._wal.needed_segments()):
+            if not self._exists(self._directory / name):
+                return name
+
+        if self._exists(self._directory / PINS_FILE):
+            self._has_seen_pins = True
+        elif self._has_seen_pins:
+            return PINS_FILE
+        return self._missing_state_file()
+
+    def _exists(self, path: Path) -> bool:
+        return find_file(self._disk, path) is not None
+
+    def _has_lock(self) -> bool:
+        return find_file(self._disk, self._lock_path) == self._lock_file.file_id
+
+    async def _confirm_write(self) -> None:
+        """Return once a finished log write may be acknowledged."""
+        self._idle_checks = 0
+        wal = self._wal
+        while True:
+            while not self._is_healthy:
+                await self._updated.wait()
+            # A new segment has its name even if it was created in a directory that has replaced this node's.
+            if wal.is_in_place() and (wal.path is self._confirmed_segment or self._has_lock()):
+                self._confirmed_segment = wal.path
+                return
+            self._missing = wal.path.name
+            self._update_alarms()
+
+    # --- alarms ------------------------------------------------------------------------------------------------------
+
+    def _update_alarms(self) -> None:
+        limit_s = HANG_CHECKS * self._interval_s
+        details = {}
+        if self.log_thread.hangs or self._thread.hangs:
+            details[DISK_HUNG] = (
+                f"the disk has not responded for {limit_s:g} s: check the disk and the kernel log, or replace the node"
+            )
+        if self.state_thread.hangs:
+            details[STATE_MACHINE_HUNG] = (
+                f"the state machine has not responded for {limit_s:g} s: check its disk, and its process if it has one"
+            )
+        if self._missing:
+            details[FILES_MISSING] = (
+                f"the data directory, or its file {self._missing}, was deleted, moved or replaced: move it back. If no "
+                "other node has the data, do not stop this one before you have rescued it (see docs/recovery.md)"
+            )
+
+        for kind in (FILES_MISSING, DISK_HUNG, STATE_MACHINE_HUNG):
+            if kind in details:
+                self._alarms.activate(kind, details[kind])
+            else:
+                self._alarms.clear(kind)
+        self._is_healthy = not details
+        self._updated.set()
+        self._updated = trio.Event()
