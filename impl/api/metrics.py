@@ -29,6 +29,7 @@ from impl.chat.node.node import ChatStatistics
 from impl.http.counters import HttpCounters
 from impl.node.group_commit import SYNC_BUCKETS_S
 from impl.node.service import NodeStatus
+from impl.runtime.output import ERROR
 from impl.transport.tcp import NetworkStatistics
 
 Family = type[CounterMetricFamily | GaugeMetricFamily]
@@ -72,6 +73,7 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         "telegraft_server_snapshot_received_bytes": ("Snapshot bytes received.", node.transfers.received_bytes),
         "telegraft_server_messages_told": ("Messages queued for subscribers.", node.subscriptions.delivered),
         "telegraft_server_listeners_behind": ("Times a subscriber fell behind.", node.subscriptions.fallen_behind),
+        "telegraft_server_log_lines_dropped": ("Lines that standard error did not take.", ERROR.lost),
         "telegraft_disk_wal_write_bytes": ("Payload of entries written to the log.", persistence.written_bytes),
     }  # fmt: skip
     gauges = {

@@ -41,7 +41,7 @@ from impl.raft.messages import Entry
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import ERROR, print_confirmation, print_error, report_errors
 from impl.runtime.stall import run_until_stalled
-from impl.storage.disk import RealDisk, RealFile
+from impl.storage.disk import RealDisk, RealFile, sync_output_directory
 from impl.storage.errors import DiskFull, EntriesLost, FormatTooNew, SnapshotDamaged, StorageError, StorageFailed
 from impl.storage.identity import lock_directory, read_identity_file
 from impl.storage.snapshot_file import verify_snapshot
@@ -128,6 +128,16 @@ def progress_display(clock: Callable[[], float] = time.monotonic) -> Iterator[Re
             ERROR.write_status("")
 
 
+def _publish(draft: Path, file: Path) -> None:
+    """Give a synced backup its name. Raises ``OSError``, and then leaves no file that could pass for a durable one."""
+    draft.rename(file)
+    try:
+        sync_output_directory(RealDisk(), file.parent)
+    except OSError:
+        file.unlink()
+        raise
+
+
 @contextmanager
 def _draft_of(file: Path) -> Iterator[RealFile]:
     """Yield a temporary file next to ``file``, readable only by its owner because it holds all messages. On success,
@@ -143,9 +153,7 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
         finally:
             out.close()
         verify_snapshot(disk, draft)
-        draft.rename(file)
-        with suppress(OSError):  # some network file systems cannot sync a directory
-            disk.sync_directory(file.parent)
+        _publish(draft, file)
     except OSError as error:
         raise OperatorError(
             f"{file} cannot be written ({error.strerror or error}): choose an existing, writable directory with enough "
@@ -247,9 +255,7 @@ def _save(config: NodeConfig, file: Path, report: Report) -> Snapshot:
                 f"the state of {directory} cannot be rebuilt in {file.parent}: {error}. Check the free space there, "
                 "the option state_machine, and `telegraft doctor`"
             ) from error
-        saved.path.rename(file)
-    with suppress(OSError):  # some network file systems cannot sync a directory
-        disk.sync_directory(file.parent)
+        _publish(saved.path, file)
     return saved
 
 

@@ -25,7 +25,7 @@ from impl.cli.ownership import keeping_owner
 from impl.runtime.config import ConfigError
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.output import print_confirmation, print_error
-from impl.storage.disk import RealDisk, full_sync
+from impl.storage.disk import RealDisk, full_sync, sync_output_directory
 from impl.transport.peer_tls import check_cluster_name, node_name
 
 CA_DAYS = 3650
@@ -75,7 +75,11 @@ class Authority:
             raise CannotCertify(f"the CA in {folder} cannot be read: {error}") from error
 
     def _create(self) -> None:
+        created = [folder for folder in (self._folder, *self._folder.parents) if not folder.exists()]
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for folder in created:
+            sync_output_directory(RealDisk(), folder.parent)
+
         key = ec.generate_private_key(ec.SECP256R1())
         common_name = f"Telegraft {self._cluster}"[:MAX_COMMON_NAME_CHARACTERS]
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
@@ -83,7 +87,11 @@ class Authority:
         draft = _draft(name, name, key.public_key(), is_ca=True)
         certificate = draft.add_extension(own, critical=False).sign(key, hashes.SHA256())
         _write(self._key_file, _pem(key), replace=False)
-        _write(self.file, certificate.public_bytes(Encoding.PEM), replace=False, mode=0o644)
+        try:
+            _write(self.file, certificate.public_bytes(Encoding.PEM), replace=False, mode=0o644)
+        except OSError:
+            self._key_file.unlink()  # half of a CA would block the next attempt
+            raise
 
     def certify(self, node_id: int, hosts: list[str]) -> Path:
         """Issue a node's certificate and return its path. Raises ``CannotCertify`` if the file exists."""
@@ -183,16 +191,20 @@ def _write(file: Path, content: bytes, *, replace: bool, mode: int = PRIVATE_MOD
     at = file.with_name(f"{file.name}.new") if replace else file
     if replace:
         at.unlink(missing_ok=True)  # left by a killed command
-    with open(os.open(at, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as out:
+    descriptor = os.open(at, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    try:
+        with open(descriptor, "wb") as out:
+            if replace:
+                _copy_access(file, descriptor)
+            out.write(content)
+            out.flush()
+            full_sync(descriptor)
         if replace:
-            _copy_access(file, out.fileno())
-        out.write(content)
-        out.flush()
-        full_sync(out.fileno())
-    if replace:
-        at.replace(file)
-    with suppress(OSError):  # some network file systems cannot sync a directory
-        RealDisk().sync_directory(file.parent)
+            at.replace(file)
+        sync_output_directory(RealDisk(), file.parent)
+    except OSError:
+        at.unlink(missing_ok=True)  # the next attempt would take it for complete and durable
+        raise
 
 
 def _copy_access(file: Path, descriptor: int) -> None:

@@ -54,10 +54,11 @@ def run_node(
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     with fast_imports():
         from impl.cli import node_process
-        from impl.runtime import shutdown
+        from impl.runtime import output_queue, shutdown
     if end_with_parent:
         shutdown.end_with_parent(parent_id)
-    return node_process.main(None if config is None else Path(config), bootstrap=bootstrap)
+    with output_queue.queued_output():
+        return node_process.main(None if config is None else Path(config), bootstrap=bootstrap)
 
 
 @_ignoring_hangups()
@@ -65,7 +66,8 @@ def run_state_machine(data_dir: str, *, parent_id: int | None = None) -> int:
     """Run a node's state machine in this process until it or the parent stops, and return the exit code."""
     with fast_imports():
         from impl.chat.out_of_process import server
-        from impl.runtime import shutdown
+        from impl.runtime import output_queue, shutdown
     if parent_id is not None:
         shutdown.end_with_parent(parent_id)
-    return server.main(Path(data_dir))
+    with output_queue.queued_output():
+        return server.main(Path(data_dir))

@@ -110,6 +110,10 @@ class Application:
     """The exceptions of the state machine's storage engine, if it has one."""
     is_disk_full: Callable[[Exception], bool] = is_out_of_space
     """Return whether an ``OSError`` or a storage error means that the disk is full. May block."""
+    missing_file: Callable[[], str] = lambda: ""
+    """Return the name of a file of the state machine that was deleted or replaced, or "". Runs on any thread."""
+    can_be_rescued: bool = True
+    """Whether the state machine can open a snapshot after the data directory is deleted."""
     has_subscribers: Callable[[], bool] = lambda: False
     """Return whether clients of this node wait for new entries, so that a follower must apply them without delay."""
 

@@ -83,6 +83,8 @@ class Limits:
     the cost per entry to a third and leaves a follower free to respond to its leader."""
     commit_entries: int = 2048
     """Writes per transaction: enough to amortize the commit."""
+    disk_check_s: float = 1.0
+    """The interval at which a node checks that its disk responds and its files exist."""
     commit_period_s: float = 0.25
     """Maximum time that a transaction stays open."""
     max_turn_queries: int = 32

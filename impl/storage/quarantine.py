@@ -62,6 +62,8 @@ def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_LIMIT
             before = _read_owner(disk, directory, names)
         except QuarantineInterrupted as cut:
             folder = cut.folder
+            with disk_operation("sync", folder):  # the interrupted command may not have
+                disk.sync_directory(folder)
             before = _read_owner(disk, folder, disk.list_directory(folder))
         else:
             folder = directory / f"damaged-{last_quarantine_number(names) + 1}"

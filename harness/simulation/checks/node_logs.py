@@ -12,7 +12,7 @@ from typing import NoReturn
 import structlog
 
 from harness.simulation.checks import timestamps
-from harness.simulation.cluster import file_damage, second_bootstrap
+from harness.simulation.cluster import file_damage, second_bootstrap, storage_outages
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
@@ -93,7 +93,7 @@ class NodeLogs:
         if has_traceback:
             trace = traceback.format_exc()
             self._journal.fail("exception", f"node {process.node_id}: {message}: {trace.splitlines()[-1]}", (), trace)
-        elif file_damage.explains(process, message, fields):
+        elif file_damage.explains(process, message, fields) or storage_outages.explains(process, message, fields):
             pass
         elif message.startswith(UNEXPECTED_WARNINGS) or (
             level == "error" and not self._is_explained(process, message, fields.get("peer", 0))

@@ -6,6 +6,7 @@ for example because its target is already down, it returns without being counted
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
@@ -22,6 +23,7 @@ from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedC
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault
 from harness.simulation.cluster.second_bootstrap import bootstrap_again
+from harness.simulation.cluster.storage_outages import move_directory
 from harness.simulation.cluster.supervisor import Supervisor
 from impl.chat.node.data_directory import DATABASE
 
@@ -292,8 +294,10 @@ async def _disk_error(it: Injection, names: tuple[str, ...]) -> None:
     def fail(process: NodeProcess, operation: str) -> None:
         disk = it.target.disk
         disk.capacity_bytes = None  # a write to a full disk would report only that
-        (disk.fail_nth_write if operation in WRITES else disk.fail_nth_sync)(1)
         it.supervisor.expect_disk_error(process, operation)
+        if operation == "sync_directory" and it.random.random() < 0.5:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        (disk.fail_nth_write if operation in WRITES else disk.fail_nth_sync)(1)
 
     await it.last(f"{it.name} fails its {await it.at_disk_operation(names, fail)}")
 
@@ -335,6 +339,7 @@ FAULT_KINDS: dict[str, Callable[[Injection], Awaitable[None]]] = {
     "clock-step": _clock_step,
     "slow-disk": _slow_disk,
     "hung-disk": _hung_disk,
+    "moved-directory": move_directory,
     "full-disk": _full_disk,
     "full-database": partial(_full_disk, choices=("database",)),
     "failed-write": partial(_disk_error, names=WRITES),

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import trio
 
+from harness.simulation.cluster import storage_outages
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from impl.cli.node_process import hand_over_timeout_s
@@ -107,6 +108,8 @@ class Supervisor:
         if error is None and process not in self._terminated:
             self._journal.fail("unexpected-exit", f"{name} exits without an error or a signal")
         for cause in () if error is None else leaf_exceptions(error):
+            if storage_outages.explains_exit(process, cause):
+                continue
             has_no_room_to_start = process.server is None and _is_disk_full(cause)
             if not has_no_room_to_start and not (isinstance(cause, StorageFailed) and process in self._failed):
                 trace = "".join(traceback.format_exception(cause))

@@ -126,6 +126,8 @@ class ChatNode:
             is_short=partial(is_short, limits=limits),
             storage_errors=(sqlite3.Error,),
             is_disk_full=partial(is_disk_full, database=machine.path),
+            missing_file=machine.missing_file,
+            can_be_rescued=config.chat_process == "none",  # a process is reached through a socket in the directory
             has_subscribers=self.subscriptions.has_subscribers,
             announce=lambda hello: msgspec.structs.replace(
                 hello, schema=SCHEMA_VERSION, has_program=has_program, has_accounts=self._auth.has_accounts

@@ -208,6 +208,7 @@ class StateMachineProxy(BaseStateMachine):
             )
         self._credit_bytes = opened.credit_bytes
         self._committed_index, self._applied = begin, reached - begin
+        self._remember_files()
         self._is_open = True
         self._cache_status(opened.status)
 

@@ -38,6 +38,7 @@ from impl.node.state_machine import Application
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import NORMAL, Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
+from impl.runtime.log_config import queue_default_log
 from impl.runtime.output import leaf_exceptions
 from impl.storage.disk import RealDisk
 from impl.storage.errors import AlreadyFormatted, NotFormatted, StorageError
@@ -432,6 +433,7 @@ async def open_node(
         if not callable(method) or inspect.iscoroutinefunction(method):
             raise ConfigError(f"The state machine must be an object with a synchronous method {name}()")
     config = _configure(node_id, peers, Path(data_dir), options)
+    queue_default_log()
     with _as_config_error():
         security = peer_security(config)
     with bound_contextvars(node=node_id):  # labels log lines, since one process may run several nodes
