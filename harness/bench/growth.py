@@ -10,6 +10,7 @@ import math
 import os
 import re
 import statistics
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -26,7 +27,7 @@ import msgspec
 import trio
 
 from harness.bench.framework import BenchmarkError, Figure, interleave, run, timed
-from harness.bench.load.cluster import THIS_RELEASE, Counters, discover, fetch_counters, running
+from harness.bench.load.cluster import THIS_RELEASE, Counters, discover, fetch, fetch_counters, running
 from harness.bench.load.generator import Address
 from harness.chat.cluster import Cluster, Node, prepare_direct, prepare_node, url
 from harness.cluster.node import HOST
@@ -51,6 +52,10 @@ TIMEOUT_S = 900.0
 
 IDLE_S, IDLE_SHARE = 0.5, 0.1
 """Nodes are idle once they use on average less than this share of a core for this long."""
+
+LOAD_STEP_S = 0.25
+MAX_BASELINE_S = 15.0
+"""How long throughput is measured before a comparison of states, and again after it."""
 
 _unused_ids = count(10)
 
@@ -192,9 +197,46 @@ def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None
             delete_s, _ = timed(partial(call, leader.http, "DELETE", "/v1/users/me/messages", leaver))
             figures.append(Figure(f"deleting a user's {DELETED_TEXTS} texts", delete_s * 1000, "ms", target=100))
             figures.append(Figure("peak RSS", max(map(_peak_rss_mb, nodes)), "MB", "below", 300))
+            is_last = size == plan.messages or time.monotonic() > deadline_s
+            if is_last:  # it adds messages
+                figures += _comparison_figures(population, leader, MAX_BASELINE_S * min(sent / TARGET_SIZE, 1))
             report(sent, [figure for figure in figures if not math.isnan(figure.value)])
-            if time.monotonic() > deadline_s:
+            if is_last:
                 return
+
+
+def _comparison_figures(population: Population, leader: Node, baseline_s: float) -> list[Figure]:
+    """Measure what one full comparison of states costs a saturated cluster, and spread that over its period."""
+
+    def rate_until(is_over: Callable[[], bool]) -> float:
+        start_s = time.monotonic()
+        before = population.sent
+        while population.sent == before or not is_over():
+            population.fill(sys.maxsize, time.monotonic() + min(LOAD_STEP_S, baseline_s))
+        return (population.sent - before) / (time.monotonic() - start_s)
+
+    def undisturbed_rate() -> float:
+        end_s = time.monotonic() + baseline_s
+        return rate_until(lambda: time.monotonic() > end_s)
+
+    rate_before = undisturbed_rate()
+    with ThreadPoolExecutor(1) as pool:
+        comparison = pool.submit(timed, partial(call, leader.http, "POST", "/v1/cluster/comparisons"))
+        rate_during = rate_until(comparison.done)
+    duration_s, (compared, _) = comparison.result()
+    if not set(compared["members"].values()) <= {"confirmed", "alone"}:
+        raise BenchmarkError(f"the comparison of states under load did not succeed: {compared}")
+    rate = max(rate_before, undisturbed_rate())  # a snapshot may have slowed one of them
+
+    metrics = fetch(leader.http, "GET", "/metrics").decode()
+    pause_s = float(re.findall(r"^telegraft_server_state_comparison_interval_seconds\S* (\S+)", metrics, re.M)[0])
+    lost_percent = 100 * (1 - rate_during / rate)
+    rates = f"{rate_during:,.0f} instead of {rate:,.0f} messages/s"
+    return [
+        Figure("comparison of states under load", duration_s, "s", detail=f"then a pause of {pause_s:,.0f} s"),
+        Figure("throughput lost during it", lost_percent, "%", detail=rates),
+        Figure("throughput lost to comparisons", lost_percent * duration_s / (duration_s + pause_s), "%", target=5),
+    ]
 
 
 def _copy_figures(plan: Plan, size: int, leader: Node, folder: Path, read: Callable[[Address], object]) -> list[Figure]:

@@ -9,13 +9,13 @@ is
 - ahead of the log, or at an index where the log has another term, which means that it belongs to another log. Callers
   first rule out a truncated log with ``applied_in``.
 
-The last replaced file is kept for inspection. A file of another program or a newer release, or one without read
+The last damaged file is kept for inspection. A file of another program or a newer release, or one without read
 permission, is left alone and raises ``StateUnusable``.
 
 *Verifying.* SQLite has no page checksums, but snapshots and the log do. ``verify`` (``telegraft doctor
 --compare-state``) builds a copy from them and compares every logical row, and SQLite's ``integrity_check`` compares
 each index with its table. This does not cover unused pages, or a snapshot that was already wrong when it was taken;
-compare two nodes' digests for that. The copy needs as much disk space as the database. If the process is killed, the
+the nodes' comparisons find that. The copy needs as much disk space as the database. If the process is killed, the
 next comparison or node start removes it.
 """
 
@@ -24,7 +24,7 @@ from __future__ import annotations
 import hashlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
@@ -33,12 +33,12 @@ from sqlite_utils import Database
 
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import (
-    AUXILIARY_SUFFIXES,
     IN_MEMORY,
     Connect,
     Origin,
     StateDamaged,
     StateUnusable,
+    derived_data_problems,
     is_corruption,
     lock_database,
     open_database,
@@ -53,7 +53,7 @@ from impl.chat.store.logical_state import (
     progress_of,
     rows_of,
 )
-from impl.chat.store.snapshots import SCRATCH_SUFFIX, place_database, prepare_state, remove_database, remove_leftovers
+from impl.chat.store.snapshots import SCRATCH_SUFFIX, place_database, prepare_state, remove_leftovers, set_aside
 from impl.raft.messages import Entry
 from impl.storage.disk import Disk, RealDisk
 
@@ -63,8 +63,6 @@ if TYPE_CHECKING:
 
 # --- replacing the database -------------------------------------------------------------------------------------
 
-SET_ASIDE_SUFFIX: Final = ".set-aside"
-"""The suffix under which the last replaced database is kept."""
 
 M = TypeVar("M", bound=ChatStateMachine)
 
@@ -97,10 +95,16 @@ def applied_in(path: str | Path, origin: Origin) -> int:
 
 
 def rebuild(
-    path: str | Path, origin: Origin, blocks: Iterable[bytes] | None, log: LogExtent, disk: Disk | None = None
+    path: str | Path,
+    origin: Origin,
+    blocks: Iterable[bytes] | None,
+    log: LogExtent,
+    disk: Disk | None = None,
+    *,
+    is_damaged: bool = True,
 ) -> None:
     """Replace the file at ``path`` with the state in a snapshot (None for the initial state), and set the old file
-    aside.
+    aside if it ``is_damaged``.
 
     After a crash at any point, either the new state is in place or ``open_or_rebuild`` rebuilds again. Raises
     ``SnapshotUnusable``, ``StateUnusable``, ``OSError`` or ``sqlite3.Error``; the old file then remains, unless the
@@ -118,7 +122,8 @@ def rebuild(
                 f"holds entries {log.base_index + 1} to {log.last_index}. Replace this node with a new one, which gets "
                 "its state from the others"
             )
-        _set_aside(disk, file)
+        if is_damaged:
+            set_aside(disk, file)
         assert prepared.path is not None
         place_database(disk, prepared.path, file)
     finally:
@@ -151,9 +156,11 @@ def open_or_rebuild(
             machine.install(prepare_state(IN_MEMORY, newest(), origin))
             return machine, reason
         machine.close()
+        is_damaged = machine.applied_index >= log.base_index  # one that is only behind must not replace the last copy
     except StateDamaged as error:
         reason = str(error)
-    rebuild(path, origin, newest(), log, disk)
+        is_damaged = True
+    rebuild(path, origin, newest(), log, disk, is_damaged=is_damaged)
     return machine_class.open(path, origin, disk, connect), reason
 
 
@@ -170,15 +177,6 @@ def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term
             f"{log.term_at(applied_index)}: the state belongs to another log"
         )
     return None
-
-
-def _set_aside(disk: Disk, file: Path) -> None:
-    """Add ``SET_ASIDE_SUFFIX`` to the names of the database and its auxiliary files, replacing any earlier ones."""
-    aside = file.with_name(file.name + SET_ASIDE_SUFFIX)
-    remove_database(disk, aside)
-    for suffix in ("", *AUXILIARY_SUFFIXES):
-        with suppress(FileNotFoundError):
-            disk.rename(file.with_name(file.name + suffix), aside.with_name(aside.name + suffix))
 
 
 # --- verifying the database -------------------------------------------------------------------------------------
@@ -264,9 +262,8 @@ def _compare(actual: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:
             found = _digest_of_table(actual, table, horizon_ms) if table.name in known else hashlib.blake2b().digest()
             if found != expected:
                 problems.append(f"the rows of its table {table.name} differ from the log")
-        broken = actual.execute("PRAGMA integrity_check(10)").fetchall()
-        problems += [f"SQLite reports {line}" for (line,) in broken if line != "ok"]
-    except sqlite3.DatabaseError as error:
+        problems += derived_data_problems(actual)
+    except (sqlite3.DatabaseError, UnicodeDecodeError) as error:  # the latter: SQLite's message quotes damaged bytes
         problems.append(f"it cannot be read completely: {error}")
     return problems
 

@@ -20,6 +20,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
 import httpx2
 
@@ -59,12 +60,21 @@ The backup holds this node's whole log. If you restore it:
 - Its last writes take effect, even if their clients got no acknowledgment or an error.
 If several nodes survive, back up each, and restore the file with the highest term, and then the highest entry."""
 
+CONFIRMED = "confirmed: a majority of the voters had the same state"
+UNCONFIRMED = "unconfirmed: no majority of several replicas is known to have had the same state"
+
 Report = Callable[[str], None]
 """Receives a description of the progress, many times a second."""
 
 
-async def download(api: NodeApi, file: Path, *, fresh: bool, report: Report = lambda _: None) -> tuple[int, int]:
-    """Save a node's snapshot to a new file, and return its last log index and its size in bytes."""
+class Downloaded(NamedTuple):
+    last_index: int
+    size_bytes: int
+    is_confirmed: bool
+
+
+async def download(api: NodeApi, file: Path, *, fresh: bool, report: Report = lambda _: None) -> Downloaded:
+    """Save a node's snapshot to a new file."""
     start_bytes = (await api.status()).snapshot_progress_bytes  # also fails fast if the node is down
     url = f"{api.url}/v1/cluster/snapshot{'?fresh=true' if fresh else ''}"
     prepared_bytes = size_bytes = 0
@@ -78,7 +88,7 @@ async def download(api: NodeApi, file: Path, *, fresh: bool, report: Report = la
             report(f"the node is preparing its snapshot: {prepared_bytes / 1e6:,.0f} MB written and verified")
         return prepared_bytes, size_bytes
 
-    async def receive() -> int:
+    async def receive() -> Downloaded:
         nonlocal size_bytes
         async with api.http.stream("GET", url, timeout=None) as response:
             if not response.is_success:
@@ -91,12 +101,13 @@ async def download(api: NodeApi, file: Path, *, fresh: bool, report: Report = la
                 report(f"received {size_bytes / 1e6:,.0f} of {total_bytes / 1e6:,.0f} MB")
         if size_bytes != total_bytes:
             raise OperatorError(f"the download ended early, after {size_bytes} bytes: try again")
-        return int(response.headers[header_formats.SNAPSHOT_INDEX_HEADER])
+        is_confirmed = response.headers.get(header_formats.SNAPSHOT_CONFIRMED_HEADER) == "true"
+        return Downloaded(int(response.headers[header_formats.SNAPSHOT_INDEX_HEADER]), size_bytes, is_confirmed)
 
     try:
         with _draft_of(file) as draft:
-            index = await run_until_stalled(receive, progress, STALL_TIMEOUT_S)
-            if index is None:
+            downloaded = await run_until_stalled(receive, progress, STALL_TIMEOUT_S)
+            if downloaded is None:
                 raise OperatorError(
                     f"the backup from {api.url} made no progress for {STALL_TIMEOUT_S:g} s, after {size_bytes:,} "
                     "bytes: check the node and its disk, or use another node"
@@ -105,7 +116,7 @@ async def download(api: NodeApi, file: Path, *, fresh: bool, report: Report = la
         raise OperatorError(
             f"{api.url} stopped responding ({type(error).__name__}): try again, or use another node"
         ) from error
-    return index, size_bytes
+    return downloaded
 
 
 @contextmanager
@@ -265,13 +276,14 @@ def main(file: Path, cluster: str, config: Path | None, *, fresh: bool, offline:
     if file.exists():
         return print_error(f"{file} exists: choose another name")
 
-    async def download_from(api: NodeApi) -> tuple[int, int]:
+    async def download_from(api: NodeApi) -> Downloaded:
         with progress_display() as report:
             return await download(api, file, fresh=fresh, report=report)
 
     if config is None and not offline:
-        index, size_bytes = operate(cluster, download_from)
-        print_confirmation(f"{file}: everything up to entry {index}, {size_bytes:,} bytes")
+        index, size_bytes, is_confirmed = operate(cluster, download_from)
+        confirmation = CONFIRMED if is_confirmed else UNCONFIRMED
+        print_confirmation(f"{file}: everything up to entry {index}, {size_bytes:,} bytes\n{confirmation}")
         return 0
     try:
         with progress_display() as report:
@@ -280,5 +292,5 @@ def main(file: Path, cluster: str, config: Path | None, *, fresh: bool, offline:
         known = (CannotSave, ConfigError, StorageError, StateUnusable, OSError)
         return report_errors(raised, known, (StorageFailed, DiskFull))
     summary = f"{file}: everything up to entry {saved.base.index}, {saved.size_bytes:,} bytes, term {saved.base.term}"
-    print_confirmation(f"{summary}\n{WHAT_MAY_BE_LOST}")
+    print_confirmation(f"{summary}\n{UNCONFIRMED}\n{WHAT_MAY_BE_LOST}")
     return 0

@@ -321,10 +321,13 @@ def table(group: Json) -> str:
         is_current = member["match_index"] and shown["state"] not in ("unreachable", "no-leader", "unknown")
         contact_ms = member.get("last_contact_ms")
         contact = "?" if contact_ms is None else f"{contact_ms / 1000:.1f} s ago"
+        last = member.get("comparison")
+        compared = f"{last['result']} {last['age_ms'] / 1000:.0f} s ago" if last else "not compared"
         leads = " (leads)" if member["node_id"] == group["leader_id"] else ""
         lines.append(
             f"{member['node_id']:>5}  {member['role']:<8} {member['behind'] if is_current else '?':>6} behind  "
             f"{shown['state']:<11}  contact {contact:<11}  applied {shown['applied_index']:<8}  "
-            f"version {shown['version']:<6}  {member['url'] or '-'}{leads}  incarnation {shown['incarnation']}"
+            f"version {shown['version']:<6}  state {compared:<20}  "
+            f"{member['url'] or '-'}{leads}  incarnation {shown['incarnation']}"
         )
     return "\n".join(lines)

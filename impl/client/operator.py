@@ -138,9 +138,17 @@ class NodeApi:
     async def post(self, path: str, body: Json) -> None:
         await self._send("POST", path, body)
 
-    async def request(self, method: str, path: str, body: Json | None, headers: dict[str, str] | None = None) -> Json:
+    async def request(
+        self,
+        method: str,
+        path: str,
+        body: Json | None,
+        headers: dict[str, str] | None = None,
+        *,
+        timeout_s: float | None = None,
+    ) -> Json:
         """Send a request to any endpoint of the node and return the JSON object in its response."""
-        return self._decoded(decode_object, await self._send(method, path, body, headers))
+        return self._decoded(decode_object, await self._send(method, path, body, headers, timeout_s))
 
     def _decoded(self, decode: Callable[[bytes], Decoded], response: httpx2.Response) -> Decoded:
         try:
@@ -151,7 +159,12 @@ class NodeApi:
             ) from error
 
     async def _send(
-        self, method: str, path: str, body: Json | None, headers: dict[str, str] | None = None
+        self,
+        method: str,
+        path: str,
+        body: Json | None,
+        headers: dict[str, str] | None = None,
+        timeout_s: float | None = None,
     ) -> httpx2.Response:
         deadline = trio.current_time() + self.leader_timeout_s
         failovers_left = len(self.urls) - 1
@@ -160,7 +173,7 @@ class NodeApi:
                 await self._choose()
             try:
                 response = await self.http.request(
-                    method, self.url + path, json=body, headers=headers, timeout=REQUEST_TIMEOUT_S
+                    method, self.url + path, json=body, headers=headers, timeout=timeout_s or REQUEST_TIMEOUT_S
                 )
             except httpx2.RequestError as error:
                 self._is_chosen = False

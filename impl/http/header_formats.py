@@ -35,6 +35,7 @@ other addresses than the nodes advertise."""
 TERM_HEADER = "Telegraft-Term"
 """Response: the node's current term, in decimal."""
 
+SNAPSHOT_CONFIRMED_HEADER = "Telegraft-Snapshot-Confirmed"
 SNAPSHOT_INDEX_HEADER = "Telegraft-Snapshot-Index"
 """Response: the log index at which the snapshot in the body ends, in decimal."""
 

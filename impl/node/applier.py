@@ -27,6 +27,7 @@ from __future__ import annotations
 
 import heapq
 import math
+from bisect import insort
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
@@ -62,6 +63,7 @@ class ApplierStatistics(msgspec.Struct):
 
     queries: int = 0  # answered
     restored: int = 0  # snapshots restored
+    rebuilds: int = 0  # those of them that replaced a diverged state
     backlog: int = 0  # committed entries not yet applied (gauge)
     waiting_queries: int = 0  # gauge
 
@@ -73,6 +75,15 @@ class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
     token: Token
     query: Any
     future: Future[Any]
+
+
+class _Job(msgspec.Struct, frozen=True):
+    """Work that needs the state machine for itself, once log entry ``index`` is applied."""
+
+    index: int
+    run: Callable[[Any], Any]
+    release: Callable[[Any], None]
+    future: Future[tuple[Any]]
 
 
 def _is_due(heap: list[_WaitingQuery], index: int) -> bool:
@@ -94,7 +105,7 @@ class Applier(Generic[M]):
 
     machine: M
     """Other tasks may only read its properties; method calls go through ``between_batches``."""
-    _restore: Callable[[M, Base], None]  # loads a snapshot into the machine
+    _read_snapshot: Callable[[Base], Iterable[bytes]]  # blocks
     _run_blocking: RunBlocking
     _disk_monitor: DiskMonitor
     tokens: InitVar[Tokens]
@@ -114,7 +125,8 @@ class Applier(Generic[M]):
         self._snapshot: Base | None = None  # to be restored before the entries
         self._queries: list[_WaitingQuery] = []  # a heap of the short ones, by read index; includes abandoned ones
         self._long_queries: list[_WaitingQuery] = []  # likewise
-        self._jobs: deque[tuple[Callable[[M], Any], Callable[[Any], None], Future[tuple[Any]]]] = deque()
+        self._jobs: list[_Job] = []  # sorted by index
+        self._rebuilt: trio.Event | None = None  # exists while ``_snapshot`` is to replace a diverged state
         self._wake = Wakeup()
         self._has_delayed = trio.Event()  # set while entries wait for a batch
         self._applied = trio.Event()  # set while applied entries are uncommitted
@@ -142,6 +154,10 @@ class Applier(Generic[M]):
             self._wake.notify()
             return
         self._queued_index = self._last_index
+        if self._jobs:  # one of them may have to run between these entries
+            self._entries.extend(entries)
+            self._wake.notify()
+            return
         is_inline = not may_delay and len(entries) <= self._limits.max_inline_entries and self._is_idle
         if is_inline and not self._entries and not self._counters.waiting_queries and self._can_run_inline(()):
             try:
@@ -163,6 +179,14 @@ class Applier(Generic[M]):
         self._last_index = self._queued_index = base.index
         self._snapshot = base
         self._wake.notify()
+
+    async def rebuild(self, base: Base) -> None:
+        """Replace the state with the stored snapshot at ``base``, an applied entry. The log is replayed from there."""
+        last_index = max(self._last_index, self.machine.applied_index)
+        self.take_snapshot(base)
+        self._last_index = last_index
+        self._rebuilt = trio.Event()
+        await self._rebuilt.wait()
 
     async def query(self, query: Any, index: int, deadline: float = math.inf) -> Any:
         """Answer a query once the log entry at ``index`` has been applied (0: do not wait). Raises ``NotDone``, or
@@ -193,16 +217,33 @@ class Applier(Generic[M]):
     async def between_batches(self, job: Callable[[M], T], release: Callable[[T], None] = lambda _: None) -> T:
         """Run a short job on the worker thread with exclusive access to the state machine. If the caller is cancelled,
         the result is passed to ``release`` for cleanup."""
-        with self._futures.open() as future:
-            self._jobs.append((job, release, future))
-            self._wake.notify()
-            try:
-                (result,) = await future.wait()
-            except trio.Cancelled:
-                if isinstance(future.value, tuple):  # the result arrived just after the cancellation
-                    release(future.value[0])
-                raise
-            return cast("T", result)
+        return await self.schedule(job, release, 0)()
+
+    def schedule(self, job: Callable[[M], T], release: Callable[[T], None], index: int) -> Callable[[], Awaitable[T]]:
+        """Queue a job like ``between_batches``, to run right after entry ``index``, or at once if the state is past it.
+        Return a function that waits for the result, which the caller must call."""
+        future = self._futures.open()
+        queued = _Job(index, job, release, future)
+        insort(self._jobs, queued, key=lambda one: one.index)
+        self._wake.notify()
+
+        async def wait() -> T:
+            with future:
+                try:
+                    (result,) = await future.wait()
+                except trio.Cancelled:
+                    if queued in self._jobs and index:  # that entry may never be applied
+                        self._jobs.remove(queued)
+                    if isinstance(future.value, tuple):  # the result arrived just after the cancellation
+                        release(future.value[0])
+                    raise
+                return cast("T", result)
+
+        return wait
+
+    @property
+    def _has_due_job(self) -> bool:
+        return bool(self._jobs) and self._jobs[0].index <= self.machine.applied_index
 
     async def run(self) -> None:
         """Background task: apply entries and answer queries. Raises if the state machine becomes unusable."""
@@ -247,6 +288,9 @@ class Applier(Generic[M]):
                 return  # it has arrived meanwhile, and comes before the entries that are queued now
         sizes_bytes = [len(entry.payload) for entry in islice(self._entries, self._limits.max_apply_entries)]
         count = count_within_bytes(sizes_bytes, self._limits.max_apply_bytes)
+        for job in self._jobs:
+            if job.index and job.index >= self.machine.applied_index:
+                count = min(count, job.index - self.machine.applied_index)
         entries = [self._entries.popleft() for _ in range(count)]
         await self._apply(entries, self._queries, self._limits.max_turn_queries)
         if self._long_queries:
@@ -255,17 +299,17 @@ class Applier(Generic[M]):
         has_more = self._entries or (entries and self._queued_index < self._last_index)
         if has_more or _is_due(self._queries, index) or _is_due(self._long_queries, index):
             self._wake.notify()
-        if self.machine.uncommitted and (self._commit_is_due or self._jobs):
+        if self.machine.uncommitted and (self._commit_is_due or self._has_due_job):
             await self._retry_while_disk_full(lambda: self._run_blocking(self.machine.commit))
             self._committed.set()
         self._commit_is_due = False
-        while self._jobs:
-            job, release, future = self._jobs.popleft()
-            result = await self._run_blocking(job, self.machine)
-            if future.is_open:
-                future.put((result,))
+        while self._has_due_job:
+            job = self._jobs.pop(0)
+            result = await self._run_blocking(job.run, self.machine)
+            if job.future.is_open:
+                job.future.put((result,))
             else:
-                release(result)
+                job.release(result)
 
     async def _refill(self) -> None:
         """Queue the next entries from the log. It lacks them only if a received snapshot is about to be restored."""
@@ -317,10 +361,17 @@ class Applier(Generic[M]):
         return is_disk_healthy and not self._application.may_block and all(map(self._application.is_short, queries))
 
     async def _replace(self, base: Base) -> None:
-        if base.index <= self.machine.applied_index:
+        rebuilt = self._rebuilt
+        self._rebuilt = None
+        if rebuilt is None and base.index <= self.machine.applied_index:
             return  # its entries have been applied already
-        await self._retry_while_disk_full(lambda: self._run_blocking(self._restore, self.machine, base))
+        replace = self.machine.restore if rebuilt is None else self.machine.rebuild
+        await self._retry_while_disk_full(lambda: self._run_blocking(lambda: replace(self._read_snapshot(base))))
+
         self._counters.restored += 1
+        if rebuilt is not None:
+            self._counters.rebuilds += 1
+            rebuilt.set()
         log.info("state replaced by a snapshot", index=base.index)
         self._on_restored(base)
 

@@ -87,14 +87,20 @@ class SnapshotTransfers:
     def send_chunk(self, wanted: SendChunk) -> None:
         """Queue the Raft core's request to read a chunk of a snapshot and send it to another member."""
         self._wanted[wanted.target] = wanted
-        now, reached = trio.current_time(), (wanted.base.index, wanted.offset)
-        transfer = self._transfers.get(wanted.target)
+        self.note_request(wanted.target, wanted.base.index, wanted.offset)
+        self._send_wake.set()
+
+    def note_request(self, peer: NodeId, index: int, offset: int) -> None:
+        """Count the transfer of the snapshot at ``index`` to a peer as active."""
+        now = trio.current_time()
+        reached = (index, offset)
+        transfer = self._transfers.get(peer)
         if transfer is None or now >= transfer.requested_s + self._limits.transfer_active_s:
-            transfer = self._transfers[wanted.target] = _Transfer(reached, now, now)  # the one before is over
+            transfer = self._transfers[peer] = _Transfer(reached, now, now)  # the one before is over
         transfer.requested_s = now
         if reached > transfer.reached:
-            transfer.reached, transfer.progressed_s = reached, now
-        self._send_wake.set()
+            transfer.reached = reached
+            transfer.progressed_s = now
 
     async def send_chunks(self) -> None:
         """Background task: read the requested snapshot chunks and send them to peers. Raises ``StorageError``."""

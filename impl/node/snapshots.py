@@ -6,6 +6,11 @@ it, which keeps the cost per message constant, or when a member, a backup or era
 log is compacted, except for the last ``keep_entries`` and the entries that a slightly lagging member needs; otherwise
 that member could need one snapshot after another.
 
+A snapshot is written during a comparison (``impl.node.comparison``), and stays a draft until a majority has confirmed
+its bytes. So a damaged state replaces neither this node's log nor a peer's state, and a snapshot can be sent whoever is
+up. It needs no confirmation if there is nobody to compare with, or if a leader has lost its last one and cannot
+commit without sending one. An unconfirmed backup is kept apart, and only while it is read.
+
 No snapshot is taken during a transfer, because only the newest can be sent. Stalled transfers do not count, so a
 member's full disk cannot make the leader's log grow. If the newest snapshot is found damaged or missing, another is
 taken immediately, since lagging members depend on it.
@@ -18,9 +23,10 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -28,19 +34,23 @@ import structlog
 import trio
 
 from impl.node.applier import Applier
+from impl.node.comparison import ASK_S, DISPUTED, DIVERGED, Comparisons, Participation
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
 from impl.node.log_reader import LogReader
-from impl.node.service import NotDone
+from impl.node.service import BackupReader, BackupView, NotDone
 from impl.node.snapshot_transfer import SnapshotTransfers
 from impl.node.state_machine import SnapshotAbandoned, SnapshotSource
+from impl.node.tally import TRUSTED
 from impl.raft.events import Compact
 from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import Base, Entry
+from impl.raft.quorum import has_quorum
 from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from impl.runtime.stall import run_until_stalled
 from impl.storage.errors import DiskFull, SnapshotMissing, StorageFailed
-from impl.storage.snapshots import Snapshot, SnapshotStore
+from impl.storage.snapshots import Snapshot, SnapshotStore, SnapshotWriter
 
 LOG_TO_SNAPSHOT_RATIO = 2
 """The log grows to this multiple of a large snapshot before the next is taken. The state then grows geometrically
@@ -48,6 +58,10 @@ between snapshots, so all of them together cost a small multiple of the last."""
 
 RENEWAL_RATIO = 0.25
 """From this multiple on, replaying the log takes a member longer than waiting for a new snapshot."""
+
+SHARED_EXPORT_BYTES = 1024 * 1024
+"""A snapshot of this size is taken in a peer's comparison once it is half due. The members then stay in step, and none
+exports its state only for the others' snapshots."""
 
 BACKUP_ATTEMPTS = 8
 """How many abandoned snapshots fail a backup. The chat's state machine tolerates twice as many concurrent writes after
@@ -68,6 +82,35 @@ class SnapshotStatistics(msgspec.Struct):
     entries_since: int = 0  # applied since the newest
 
 
+class _Draft:
+    """A snapshot that awaits its confirmation. A full disk does not end the export, whose digest the peers need."""
+
+    def __init__(self, store: SnapshotStore, base: Base) -> None:
+        self._create = partial(store.create, base)
+        self._writer: SnapshotWriter | None = None
+        self._error: Exception | None = None
+
+    def write(self, block: bytes) -> None:
+        if self._error is not None:
+            return
+        try:
+            self._writer = self._writer or self._create()
+            self._writer.write(block)
+        except (DiskFull, FileNotFoundError) as error:
+            self._error = error
+            self.abort()
+
+    def finish(self) -> Snapshot:
+        if self._error is not None:
+            raise self._error
+        self._writer = self._writer or self._create()
+        return self._writer.finish()
+
+    def abort(self) -> None:
+        if self._writer is not None:
+            self._writer.abort()
+
+
 @dataclass(eq=False, repr=False)
 class Snapshotter:
     """Takes, retains and reads the snapshots of one node."""
@@ -79,6 +122,7 @@ class Snapshotter:
     _log_reader: LogReader
     _run_blocking: RunBlocking
     _transfers: SnapshotTransfers
+    _comparisons: Comparisons
     newest: Snapshot | None
     """The newest snapshot that is complete on this node."""
     _limits: Limits = DEFAULT_LIMITS
@@ -89,6 +133,11 @@ class Snapshotter:
         self._bytes_since = self._log_reader.bytes_between(self._newest_index + 1, self._counted_index)
         self._due = trio.Event()
         self._taking = trio.Lock()
+        self._requests = 0  # tasks that wait for the next comparison to write a snapshot
+        self._confirmed: Base | None = None  # of the last snapshot that this process knows a majority to agree with
+        self._unconfirmed = self._store.sibling("unconfirmed")
+        self._unconfirmed_lock = trio.Lock()  # held while a backup uses that store
+        self._may_have_leftovers = True  # in that store, from before a crash
         self._is_lost = False  # the newest snapshot is lost, and not replaced yet
         self._readers: Counter[int] = Counter()  # active backup readers, by snapshot index
         self._reading = trio.Lock()  # held by one backup at a time, which leaves threads for other work
@@ -103,7 +152,19 @@ class Snapshotter:
     @property
     def progress_bytes(self) -> int:
         """A count that grows while a snapshot is written, received, verified or imported."""
-        return self._store.progress_bytes
+        return self._store.progress_bytes + self._unconfirmed.progress_bytes + self._comparisons.progress_bytes
+
+    @property
+    def _needs_confirmation(self) -> bool:
+        return self._comparisons.is_possible and bool(self._driver.core.peers)
+
+    @property
+    def _is_suspect(self) -> bool:
+        return DIVERGED in self._comparisons.alarms or DISPUTED in self._comparisons.alarms
+
+    def may_send(self, base: Base) -> bool:
+        """Return whether a snapshot may go to a peer. That of a diverged node may be the cause, unless confirmed."""
+        return base == self._confirmed or DIVERGED not in self._comparisons.alarms
 
     # --- taking ------------------------------------------------------------------------------------------------------
 
@@ -115,11 +176,13 @@ class Snapshotter:
         if self._is_due():
             self._due.set()
 
-    def _is_due(self) -> bool:
-        config, newest_bytes = self._config, self.newest.size_bytes if self.newest else 0
-        if self._entries_since < config.snapshot_entries and self._bytes_since < config.snapshot_bytes:
+    def _is_due(self, share: float = 1.0) -> bool:
+        """Return whether the log has grown by this share of what requires a snapshot."""
+        config = self._config
+        newest_bytes = self.newest.size_bytes if self.newest else 0
+        if self._entries_since < share * config.snapshot_entries and self._bytes_since < share * config.snapshot_bytes:
             return self._is_lost
-        return newest_bytes <= config.snapshot_bytes or self._log_bytes >= newest_bytes * LOG_TO_SNAPSHOT_RATIO
+        return newest_bytes <= config.snapshot_bytes or self._log_bytes >= share * newest_bytes * LOG_TO_SNAPSHOT_RATIO
 
     @property
     def _log_bytes(self) -> int:
@@ -140,13 +203,42 @@ class Snapshotter:
             await self._due.wait()
             self._due = trio.Event()
             await self._wait_for_transfers()
-            taken = self._counters.taken
             if self._is_due():
-                await self.take()
-                if self._counters.taken == taken:
-                    await trio.sleep(self._limits.snapshot_pause_s)
+                await self._take_due()
             if self._is_due():
                 self._due.set()
+
+    async def _take_due(self) -> None:
+        """Make one attempt at the snapshot that is due, and pause if it fails."""
+        taken = self._counters.taken
+        failed = self._counters.failed
+        pause_s = self._limits.snapshot_pause_s
+        if not self._needs_confirmation:
+            await self._take_alone(self._store)
+        else:
+            part = await self._comparisons.compare(is_full=False, unless=lambda: self._is_suspect or not self._is_due())
+            if self._is_lost and self._is_needed_for_quorum():
+                await self._take_alone(self._store)
+            if self._counters.failed == failed:
+                pause_s = ASK_S
+            if part is not None:
+                pause_s = max(pause_s, self._comparisons.min_pause_s)
+        if self._counters.taken == taken and self._is_due():
+            await trio.sleep(pause_s)
+
+    def _is_needed_for_quorum(self) -> bool:
+        """Return whether this leader has a quorum only with members that wait for a snapshot, and so cannot confirm
+        one."""
+        core = self._driver.core
+        timeout_ticks = self._config.election_ticks
+        heard = {
+            peer: one
+            for peer, one in core.progress.items()
+            if one.silent_ticks is not None and one.silent_ticks < timeout_ticks
+        }
+        current = [peer for peer, one in heard.items() if one.match >= core.log.base.index]
+        has_quorum_with_all = has_quorum(core.configuration, [core.node_id, *heard])
+        return has_quorum_with_all and not has_quorum(core.configuration, [core.node_id, *current])
 
     async def _wait_for_transfers(self) -> None:
         """Wait until no snapshot is being sent to a peer, or the newest snapshot is found damaged or missing."""
@@ -161,36 +253,133 @@ class Snapshotter:
     async def take(self, attempts: int = 1) -> Snapshot | None:
         """Take a snapshot and compact the log. Return the newest snapshot, or None on failure. If the state machine
         abandons the snapshot, start again, up to ``attempts`` times in all."""
+        if self._needs_confirmation:
+            return await self._take_with_peers(self._applier.applied_index, attempts)
+        return await self._take_alone(self._store, attempts)
+
+    async def confirmed(self, index: int) -> Snapshot | None:
+        """Return a confirmed snapshot that includes ``index``, taking one if needed, or None if that fails."""
+        await self._take_with_peers(index, attempts=1)
+        return self.newest if self._has_confirmed(index) else None
+
+    def _has_confirmed(self, index: int) -> bool:
+        return self.newest is not None and self.newest.base == self._confirmed and self._newest_index >= index
+
+    async def _take_with_peers(self, index: int, attempts: int) -> Snapshot | None:
+        taken = self._counters.taken
+
+        def is_done() -> bool:
+            return self._has_confirmed(index) or (self._counters.taken > taken and self._newest_index >= index)
+
+        self._requests += 1
+        try:
+            for _ in range(attempts):
+                failed = self._counters.failed
+                part = await self._comparisons.compare(is_full=False, unless=is_done)
+                if part is None or (part.was_read and (part.result not in TRUSTED or self._counters.failed > failed)):
+                    break
+        finally:
+            self._requests -= 1
+        return self.newest if is_done() else None
+
+    def _wants_snapshot(self) -> bool:
+        if self._taking.locked() or not self._needs_confirmation:
+            return False
+        if self._requests or self._is_lost:
+            return True
+        is_large = max(self.newest.size_bytes if self.newest else 0, self._bytes_since) >= SHARED_EXPORT_BYTES
+        return trio.current_time() >= self._transfers.sends_until_s() and self._is_due(0.5 if is_large else 1.0)
+
+    async def export(self, part: Participation) -> None:
+        """Read the state for a comparison. If a snapshot is wanted, write it meanwhile, and keep it if confirmed."""
+        base = self._base_at(part.round.index) if self._wants_snapshot() else None
+        if base is None or self._has_confirmed(base.index):
+            await self._comparisons.read(part)
+            return
+
+        async with self._taking:
+            started_s = trio.current_time()
+            draft = _Draft(self._store, base)
+            snapshot = None
+            try:
+                await self._comparisons.read(part, draft.write)
+                if part.result in TRUSTED:
+                    snapshot = await self._run_blocking(draft.finish)
+                elif not part.was_read:
+                    self._note_failure("the state machine abandoned the export")
+            except (DiskFull, FileNotFoundError) as error:  # a draft can be removed meanwhile
+                self._note_failure(str(error))
+            finally:
+                if snapshot is None:
+                    with trio.CancelScope(shield=True):
+                        await self._run_blocking(draft.abort)
+            if snapshot is not None:
+                await self._keep(snapshot, started_s, is_confirmed=part.result == "confirmed")
+
+    async def _take_alone(self, store: SnapshotStore, attempts: int = 1) -> Snapshot | None:
+        """Take a snapshot without a comparison, unless the last one has cast doubt on the state."""
+        if self._is_suspect:
+            return None
         for _ in range(attempts):
             try:
-                return await self._try_to_take()
+                return await self._try_to_take(store)
             except (DiskFull, FileNotFoundError, SnapshotAbandoned) as error:  # a draft can be removed meanwhile
-                self._counters.failed += 1
-                log.warning("snapshot failed; will retry", error=str(error))
+                self._note_failure(str(error))
                 if not isinstance(error, SnapshotAbandoned):
                     break
         return None
 
-    async def _try_to_take(self) -> Snapshot | None:
+    def _note_failure(self, problem: str) -> None:
+        self._counters.failed += 1
+        log.warning("snapshot failed; will retry", error=problem)
+
+    async def _try_to_take(self, store: SnapshotStore) -> Snapshot | None:
         async with self._taking:
-            started = trio.current_time()
+            started_s = trio.current_time()
             state = await self._applier.between_batches(
                 lambda machine: machine.open_snapshot(), lambda unread: unread.close()
             )
             try:
                 base = self._base_at(state.applied_index)
-                if base is None:
+                if base is None or base.index == self._newest_index:
                     return self.newest
-                snapshot = await self._run_blocking(self._write, base, state)
+                snapshot = await self._run_blocking(self._write, base, state, store)
             finally:
                 state.close()
-            self._counters.taken += 1
-            seconds = self._counters.last_seconds = trio.current_time() - started
-            self._set_newest(snapshot)
-            self._driver.post(Compact(base, self._compaction_limit(self._before_kept(base.index))))
-            await self.remove_older()
-            log.info("snapshot taken", index=base.index, bytes=snapshot.size_bytes, seconds=seconds)
+            if store is self._unconfirmed:
+                return snapshot
+            await self._keep(snapshot, started_s, is_confirmed=False)
             return self.newest
+
+    def _write(self, base: Base, state: SnapshotSource, store: SnapshotStore) -> Snapshot:
+        started_s = self._comparisons.environment.timer_s()
+        snapshot = store.save(base, state.write_to)
+        self._comparisons.note_export(self._comparisons.environment.timer_s() - started_s)
+        return snapshot
+
+    async def _keep(self, snapshot: Snapshot, started_s: float, *, is_confirmed: bool) -> None:
+        self._counters.taken += 1
+        seconds = self._counters.last_seconds = trio.current_time() - started_s
+        self.adopt(snapshot, is_confirmed=is_confirmed)
+        await self.remove_older()
+        index = snapshot.base.index
+        log.info("snapshot taken", index=index, bytes=snapshot.size_bytes, seconds=seconds, confirmed=is_confirmed)
+
+    async def copy_from(self, other: SnapshotStore, base: Base) -> Snapshot:
+        """Store a peer's snapshot. This node may be drafting one of the same name. Raises ``DiskFull``."""
+        async with self._taking:
+            return await self._run_blocking(self._store.copy_from, other, base)
+
+    def adopt(self, snapshot: Snapshot, *, is_confirmed: bool) -> None:
+        """Make a stored snapshot of an applied entry the newest, and compact the log."""
+        base = snapshot.base
+        self._confirmed = base if is_confirmed else None
+        self._set_newest(snapshot)
+        self._driver.post(Compact(base, self._compaction_limit(self._before_kept(base.index))))
+
+    def restored(self, base: Base) -> None:
+        """Note that a snapshot has replaced the state, which may have been further."""
+        self._counted_index = base.index
 
     async def cover(self, index: int) -> Snapshot | None:
         """Return a snapshot that includes ``index``, taking one if needed, or None if that is not possible now."""
@@ -225,15 +414,12 @@ class Snapshotter:
 
     def _base_at(self, index: int) -> Base | None:
         """Return the metadata (``Base``) for a new snapshot at log index ``index``. Return None if an existing snapshot
-        already covers that index, or if this node has not joined a cluster yet."""
+        is later, or if this node has not joined a cluster yet."""
         core = self._driver.core
-        if index <= self._newest_index or index < core.log.base.index:
+        if index < max(self._newest_index, 1) or index < core.log.base.index:
             return None
         base = core.base_at(index)
         return base if base.configuration.voters else None
-
-    def _write(self, base: Base, state: SnapshotSource) -> Snapshot:
-        return self._store.save(base, state.write_to)
 
     def _set_newest(self, snapshot: Snapshot) -> None:
         """Make a complete snapshot the newest, unless a newer one was received while it was taken."""
@@ -250,6 +436,54 @@ class Snapshotter:
         if self.newest is not None:
             oldest = min([self.newest.base.index, *self._readers])
             await self._run_blocking(self._store.retain, oldest)
+        if self._may_have_leftovers and not self._unconfirmed_lock.locked():
+            async with self._unconfirmed_lock:
+                await self._run_blocking(self._unconfirmed.clear)
+                self._may_have_leftovers = False
+
+    # --- backups -----------------------------------------------------------------------------------------------------
+
+    @asynccontextmanager
+    async def backup(self, *, fresh: bool, timeout_s: float) -> AsyncIterator[BackupReader]:
+        """Open a snapshot for reading as a backup; see ``impl.node.service.ClusterService``."""
+
+        async def progress() -> int:
+            return self.progress_bytes
+
+        async def prepare() -> Snapshot | None:
+            failed = self._counters.failed
+            snapshot = await self.verified(fresh=fresh)
+            if snapshot is None and self._needs_confirmation and self._counters.failed == failed:
+                await stack.enter_async_context(self._unconfirmed_lock)
+                stack.push_async_callback(self._remove_unconfirmed)
+                self._unconfirmed.has_accounts = self._store.has_accounts
+                with suppress(NotDone), self._stopping_node_on_failure():
+                    return await self._take_alone(self._unconfirmed, BACKUP_ATTEMPTS)
+            return snapshot
+
+        async with AsyncExitStack() as stack:
+            snapshot = await run_until_stalled(prepare, progress, timeout_s)
+            if snapshot is None or not self.may_send(snapshot.base):
+                raise NotDone("no-snapshot", self._why_no_backup(timeout_s))
+            is_confirmed = snapshot.base == self._confirmed and self._store.owns(snapshot)
+            view = BackupView(self._config.cluster, snapshot.base.index, snapshot.size_bytes, is_confirmed)
+            with self.held(snapshot):
+                yield BackupReader(view, partial(self.read, snapshot))
+
+    def _why_no_backup(self, timeout_s: float) -> str:
+        if self._is_suspect:
+            return (
+                f"the state of node {self._config.node_id} differs from that of its peers: ask another node, or stop "
+                "this one and back up its snapshot and log with --config"
+            )
+        return (
+            f"node {self._config.node_id} could not take a snapshot in time: it failed, or made no progress for "
+            f"{timeout_s:g} s. See the node's log, or ask another node"
+        )
+
+    async def _remove_unconfirmed(self) -> None:
+        with trio.CancelScope(shield=True), suppress(NotDone, DiskFull), self._stopping_node_on_failure():
+            await self._run_blocking(self._unconfirmed.clear)
 
     async def verified(self, *, fresh: bool) -> Snapshot | None:
         """Return the newest snapshot; take a new one if ``fresh`` is set or there is no intact one. None on failure."""
@@ -303,10 +537,11 @@ class Snapshotter:
 
     async def read(self, snapshot: Snapshot, offset: int, limit_bytes: int, *, reverify: bool = False) -> bytes:
         """Return a chunk of a snapshot file. Raises ``NotDone`` if the snapshot is gone."""
+        store = self._store if self._store.owns(snapshot) else self._unconfirmed
         try:
             async with self._reading:
                 with self._stopping_node_on_failure():
-                    data, _ = await self._run_blocking(self._store.read, snapshot.base, offset, limit_bytes, reverify)
+                    data, _ = await self._run_blocking(store.read, snapshot.base, offset, limit_bytes, reverify)
         except SnapshotMissing as error:
             self.missing(snapshot.base, error)
             raise NotDone("snapshot-gone", str(error)) from error

@@ -72,6 +72,8 @@ class CommittedLog(SpecifiedLog):
             return
         last, restored_before = self._positions[process]
         restored = process.node.raft.applier.statistics().restored
+        if restored > restored_before and process.node.raft.applier.statistics().rebuilds:
+            last = 0  # a rebuilt state may be earlier than the one that it replaces
         for entry, reply in zip(entries, replies, strict=True):
             fail, applies = partial(self._fail_at, process.node_id, entry.index), f"applies entry {entry.index}"
             if not last < entry.index <= (self.last_index if restored > restored_before else last) + 1:

@@ -39,6 +39,9 @@ class _End:
         data, self._received = self._received[:size], self._received[size:]
         return bytes(data)
 
+    def shutdown(self, how: int) -> None:
+        self.close()
+
     def close(self) -> None:
         self.is_closed = True
         while not self.peer.is_closed and self._wait is not _deadlock:

@@ -1,4 +1,4 @@
-"""Cluster endpoints: membership, leadership transfer and snapshot download."""
+"""Cluster endpoints: membership, leadership transfer, comparison of states and snapshot download."""
 
 from __future__ import annotations
 
@@ -63,6 +63,18 @@ class ClusterEndpoints(EndpointGroup):
         return schemas.LeadershipTransferred(target=body.target)
 
     @Operation(
+        "POST",
+        "/v1/cluster/comparisons",
+        problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND),
+        admin_only=True,
+        cost=costs.BACKUP,
+    )
+    async def compare_states(self) -> schemas.StatesCompared:
+        """Compare the members' states at one log index. Responds once they have read all their data."""
+        view = await self._cluster.compare()
+        return schemas.StatesCompared(verdict=view.verdict, index=view.index, members=view.members)
+
+    @Operation(
         "GET",
         "/v1/cluster/snapshot",
         problems=(problems.NOT_DONE, problems.NOT_FOUND, problems.FOREIGN_PAGE),
@@ -96,6 +108,7 @@ class _Download(Response):
                 "Content-Type": "application/octet-stream",
                 "Content-Length": str(snapshot.view.size_bytes),
                 header_formats.SNAPSHOT_INDEX_HEADER: str(snapshot.view.index),
+                header_formats.SNAPSHOT_CONFIRMED_HEADER: "true" if snapshot.view.is_confirmed else "false",
                 header_formats.CLUSTER_HEADER: snapshot.view.cluster,
             }
             await send({"type": "http.response.start", "status": 200, "headers": list(encoded(headers.items()))})

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from impl.chat import commands
-from impl.node.service import BackupView, ClusterView, MemberView, NodeStatus, NotDone
+from impl.node.service import BackupView, ClusterView, ComparisonView, MemberView, NodeStatus, NotDone
 
 STATUS = NodeStatus(
     cluster="test",
@@ -166,6 +166,9 @@ class FakeCluster:
         self.forced = force
         self._note((expected_index, expected_term, members, voters))
         return 15
+
+    async def compare(self):
+        return ComparisonView(12, {1: "confirmed", 2: "confirmed", 3: "diverged"})
 
     async def transfer(self, target, *, timeout_s):
         self._note(target)

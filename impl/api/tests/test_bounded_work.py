@@ -242,6 +242,7 @@ def chat_cases(data, config):
         case("GET /v1/cluster", caller="eve"),
         case("GET /v1/cluster/health"),
         case("GET /v1/cluster/snapshot", "fresh=true", caller="eve"),
+        case("POST /v1/cluster/comparisons", caller="eve"),
         case("POST /v1/cluster/transfer", "", {"target": 0}, caller="eve", status=409),
         case(
             "POST /v1/cluster/changes",

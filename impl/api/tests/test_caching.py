@@ -105,6 +105,7 @@ WRITES = {
         "/v1/cluster/changes",
         {"expected_index": 0, "expected_term": 0, "members": [MEMBER], "voters": [1]},
     ),
+    "POST /v1/cluster/comparisons": ("/v1/cluster/comparisons", None),
     "POST /v1/cluster/transfer": ("/v1/cluster/transfer", {"target": 0}),
 }
 

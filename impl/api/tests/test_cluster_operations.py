@@ -38,6 +38,12 @@ async def test_health_that_an_earlier_leader_does_not_report_is_unknown():
     assert answer.json["members"][0].items() >= unknown.items()
 
 
+async def test_comparison_with_a_diverged_member_has_the_verdict_different():
+    answer = await call(create_app(FakeService(), cluster=FakeCluster()), "POST", "/v1/cluster/comparisons", user=None)
+    members = {"1": "confirmed", "2": "confirmed", "3": "diverged"}
+    assert (answer.status, answer.json) == (200, {"verdict": "different", "index": 12, "members": members})
+
+
 async def test_a_change_is_passed_on_sorted():
     cluster = FakeCluster()
     body = json.dumps(CHANGE).encode()

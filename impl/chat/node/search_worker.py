@@ -40,12 +40,18 @@ class SearchWorker:
         self._lock = trio.Lock()
         self._changed = trio.Event()
         self._expired_ms = 0  # of the last ``erase_before``, until that is done
+        self._must_reopen = False
         self.status = IndexStatus()
         """The status after the last step."""
 
     def notify(self) -> None:
-        """Note that the state has been committed or replaced."""
+        """Note that the state has been committed."""
         self._changed.set()
+
+    def state_replaced(self) -> None:
+        """Note that the state has been replaced. If it was damaged, the files of its index are gone too."""
+        self._must_reopen = True
+        self.notify()
 
     def erase_before(self, expired_ms: int) -> None:
         """Have the words of the texts that were deleted before this leader timestamp erased from the index's file."""
@@ -101,6 +107,9 @@ class SearchWorker:
         machine = self._applier.machine
         if not isinstance(machine, ChatStateMachine):
             return machine.search_step(query, expired_ms)  # the process that has the state has the index, too
+        if self._must_reopen:
+            self._must_reopen = False
+            self._index.close()
         with closing(machine.open_reader()) as state:
             return self._index.step(state, query, expired_ms)
 

@@ -1,6 +1,7 @@
 """Compares a stopped node's chat state with a temporary copy rebuilt from its snapshot and log.
 
-``chat.db`` is the only file without checksums, so this is the only way to detect a flipped bit in it.
+``chat.db`` is the only file without checksums, so a flipped bit shows only in a comparison. Damage that the snapshot
+already holds is in both copies; only the peers can tell that (``impl.node.comparison``).
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ class Node:
 @pytest.mark.parametrize(("fresh", "query"), [(False, ""), (True, "?fresh=true")])
 async def test_a_backup_is_the_snapshot_that_was_asked_for(tmp_path, fresh, query):
     node = Node()
-    assert await node.save(tmp_path / "backup", fresh=fresh) == (12, len(a_snapshot()))
+    assert await node.save(tmp_path / "backup", fresh=fresh) == (12, len(a_snapshot()), False)
     assert (tmp_path / "backup").read_bytes() == a_snapshot()
     assert node.asked == ["/v1/status", f"/v1/cluster/snapshot{query}"]
 

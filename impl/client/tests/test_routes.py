@@ -23,6 +23,7 @@ ELSEWHERE = {
     "GET /v1/cluster": "telegraft member list",
     "GET /v1/cluster/health": "telegraft cluster health",
     "POST /v1/cluster/changes": "telegraft member add, remove, replace: they look at the group first",
+    "POST /v1/cluster/comparisons": "telegraft cluster compare",
     "POST /v1/cluster/transfer": "telegraft member transfer",
     "GET /v1/cluster/snapshot": "telegraft backup",
     "GET /v1/state-machine/digests": "telegraft doctor compares those of all nodes",

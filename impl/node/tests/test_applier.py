@@ -111,7 +111,7 @@ class Task:
         self.machine = places()
         self.applier = Applier(
             self.machine,
-            self._restore,
+            self._read_snapshot,
             run_blocking,
             self.room,
             Tokens(),
@@ -129,7 +129,7 @@ class Task:
     async def _read_log(self, first: int, last: int):
         raise AssertionError("no entry has been evicted")
 
-    def _restore(self, machine: ChatStateMachine, base: Base):
+    def _read_snapshot(self, base: Base):
         raise AssertionError("nobody has sent a snapshot")
 
 
@@ -295,7 +295,8 @@ async def test_entries_that_wait_when_a_snapshot_arrives_are_in_it_and_not_appli
 ):
     task = Task(places=places)
     log = [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, 8))]
-    monkeypatch.setattr(task.applier, "_restore", lambda machine, base: machine.apply(log[: base.index]))
+    monkeypatch.setattr(task.applier, "_read_snapshot", lambda base: base)
+    monkeypatch.setattr(task.machine, "restore", lambda base: task.machine.apply(log[: base.index]))
     async with trio.open_nursery() as nursery:
         task.applier.take(log[:3])
         task.applier.take_snapshot(Base(5, 1))
@@ -480,12 +481,13 @@ async def test_a_snapshot_for_which_there_is_no_space_is_restored_once_there_is(
     task = Task()
     restored = []
 
-    def restore(machine, base):
+    def restore(base):
         if trio.current_time() < 2.0:
             raise OSError(errno.ENOSPC, "No space left on device")
-        machine.apply(no_ops(1, base.index))
+        task.machine.apply(no_ops(1, base.index))
 
-    monkeypatch.setattr(task.applier, "_restore", restore)
+    monkeypatch.setattr(task.applier, "_read_snapshot", lambda base: base)
+    monkeypatch.setattr(task.machine, "restore", restore)
     monkeypatch.setattr(task.applier, "_on_restored", restored.append)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task.applier.run)

@@ -21,6 +21,7 @@ EXERCISED_ELSEWHERE = {
     "GET /v1/cluster/health",
     "GET /v1/cluster/snapshot",
     "POST /v1/cluster/changes",
+    "POST /v1/cluster/comparisons",
     "POST /v1/cluster/transfer",
     "POST /v1/state-machine/commands",
     "POST /v1/state-machine/queries",

@@ -31,7 +31,7 @@ async def test_a_request_that_times_out_closes_its_connection(request_, tmp_path
     opened, open_snapshot, open_reader = [], ChatStateMachine.open_snapshot, state_machine.open_reader
 
     def recorded(method):
-        return lambda *arguments: opened.append(method(*arguments)) or opened[-1]
+        return lambda *arguments, **options: opened.append(method(*arguments, **options)) or opened[-1]
 
     monkeypatch.setattr(ChatStateMachine, "open_snapshot", recorded(open_snapshot))
     monkeypatch.setattr(state_machine, "open_reader", recorded(open_reader))
@@ -42,6 +42,7 @@ async def test_a_request_that_times_out_closes_its_connection(request_, tmp_path
             with suppress(NotDone):
                 await request_(chat, step * 0.04)
             await trio.sleep(1)
+        await chat.leader.compare()  # so that no periodic comparison is reading
         assert opened
         for reader in opened:
             with pytest.raises(sqlite3.ProgrammingError, match="closed database"):

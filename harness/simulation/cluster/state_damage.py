@@ -1,0 +1,185 @@
+"""Damages the database of a stopped or running node, and checks that the damage neither spreads nor lasts.
+
+A node checks a small database before it starts, so a stopped node gets a flipped bit in any table or index, and all
+other checks apply as usual. A running node serves from its state until the next comparison. It therefore gets a row
+that no client reads, and that shows wherever the state is copied.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from random import Random
+from typing import TYPE_CHECKING
+
+import trio
+
+from harness.simulation.cluster.damaged_node import aim_at_damaged_node, damaged_node
+from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.runtime.scheduler import POLL_S, wait_out
+from impl.chat.node.data_directory import DATABASE
+from impl.node.state_marker import UNVERIFIED
+from impl.runtime.limits import DEFAULT_LIMITS
+from impl.storage.errors import SnapshotDamaged
+from impl.storage.snapshot_file import verify_snapshot
+
+if TYPE_CHECKING:
+    from harness.simulation.cluster.faults import Injection
+
+WRONG_ROW = "a row that no entry has written"
+
+REPAIR_S = 20.0
+"""The time in which a healthy cluster must compare its states and rebuild the odd one."""
+
+ALARMS = ("state-diverged", "state-disputed")
+
+LOST_VOTERS = {"change-role": 1, "replace-disk": 1, "concurrent-changes": 7}
+"""The most voters that each operator action takes away."""
+
+
+def flip_bit(database: Path, random: Random) -> str:
+    """Flip a bit in the root page of a table that has rows, or of one of its indexes. Return the name, if any."""
+    with closing(sqlite3.connect(database)) as connection:  # closing it moves the -wal file into the database
+        (page_bytes,) = connection.execute("PRAGMA page_size").fetchone()
+        trees = connection.execute("SELECT name, tbl_name, rootpage FROM sqlite_schema WHERE rootpage").fetchall()
+        filled = [
+            (name, page)
+            for name, table, page in sorted(trees)
+            if table != "progress" and connection.execute(f"SELECT 1 FROM {table} LIMIT 1").fetchall()
+        ]
+    if not filled:
+        return ""
+
+    name, page = random.choice(filled)
+    content = bytearray(database.read_bytes())
+    used = [offset for offset in range((page - 1) * page_bytes, page * page_bytes) if content[offset]]
+    content[random.choice(used)] ^= 1 << random.randrange(8)
+    database.write_bytes(content)
+    return str(name)
+
+
+def _has_intact_snapshot(machine: Machine) -> bool:
+    """Return whether a running node has what it needs to check its database at its next start."""
+    raft = machine.cluster.nodes[machine.node_id].raft
+    if raft.snapshotter.newest is None:
+        return not raft.driver.core.log.base.index
+    try:
+        verify_snapshot(machine.disk, raft.snapshotter.newest.path)
+    except (SnapshotDamaged, FileNotFoundError):
+        return False
+    return True
+
+
+async def damage_stopped_state(it: Injection) -> None:
+    aim_at_damaged_node(it)
+    if it.target.node_id not in it.cluster.nodes or it.target.config().state_machine is not None:
+        return  # a node with a plug-in does not replay its log to check its database
+    if not _has_intact_snapshot(it.target):
+        return
+    it.cluster.limits = replace(it.cluster.limits, startup_check_bytes=DEFAULT_LIMITS.startup_check_bytes)
+    with it.supervisor.holding(it.target):
+        it.target.kill()
+        if name := flip_bit(it.target.database_dir / DATABASE, it.random):
+            await it.last(f"{it.name} is killed, and a bit flips in {name} of its {DATABASE}")
+
+
+async def damage_running_state(it: Injection) -> None:
+    aim_at_damaged_node(it)
+    if it.cluster.fewest_voters < 2:
+        return  # nothing contradicts a sole voter
+    while not _add_wrong_row(it.target.process):
+        await trio.sleep(POLL_S)
+        if it.cluster.fewest_voters < 2:
+            return
+    it.cluster.has_wrong_row = True
+    await it.last(f"the {DATABASE} of {it.name} gets {WRONG_ROW}")
+
+
+def _database_of(process: NodeProcess | None) -> sqlite3.Connection | None:
+    if process is None or process.server is None or (process.companion and not process.companion.server.machine):
+        return None
+    return process.state_machine.database.conn
+
+
+def _add_wrong_row(process: NodeProcess | None) -> bool:
+    """Add the row, as part of the open transaction if there is one. Return False if that is not possible now."""
+    connection = _database_of(process)
+    if process is None or connection is None or process.machine.is_database_full:
+        return False
+    with suppress(sqlite3.ProgrammingError):  # the node has closed its database
+        was_open = connection.in_transaction
+        connection.execute("INSERT OR IGNORE INTO closed_names VALUES (?)", (WRONG_ROW,))
+        if not was_open:
+            connection.commit()
+        return True
+    return False
+
+
+def _has_wrong_row(process: NodeProcess | None) -> bool:
+    connection = _database_of(process)
+    select = "SELECT 1 FROM closed_names WHERE name = ?"
+    return connection is not None and bool(connection.execute(select, (WRONG_ROW,)).fetchall())
+
+
+def explains_alarm(process: NodeProcess, alarm: str, detail: str) -> bool:
+    """Return whether a damaged file explains an alarm. Only the damaged node may conclude that it has diverged."""
+    cluster = process.machine.cluster
+    if alarm == "state-diverged" and process.node_id != damaged_node(cluster):
+        return False
+    return alarm in ALARMS and (cluster.has_wrong_row or detail.startswith(UNVERIFIED))
+
+
+class StateDamage:
+    """Checks that a wrong row reaches no other node, and that its node is rebuilt."""
+
+    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+        self._cluster = cluster
+        self._journal = journal
+        cluster.on_start.append(lambda process: process.node.raft.on_applied.append(partial(self._check, process)))
+
+    def _check(self, process: NodeProcess, *_batch: object) -> None:
+        if not self._cluster.has_wrong_row or process.has_ended or process.node_id == damaged_node(self._cluster):
+            return
+        if not process.machine.is_database_full and _has_wrong_row(process):
+            self._journal.fail("damage-spread", f"node {process.node_id} has received {WRONG_ROW}")
+
+    def permits(self, action: str) -> bool:
+        """Note that an operator action begins, unless it could make a damaged node the sole voter."""
+        fewest = self._cluster.fewest_voters - LOST_VOTERS.get(action, 0)
+        if fewest < 2 and self._cluster.has_wrong_row:
+            return False
+        self._cluster.fewest_voters = fewest
+        return True
+
+    async def wait_for_repair(self) -> None:
+        """Once all faults have healed, wait until no member has a wrong row or an alarm about its state."""
+        if damaged_node(self._cluster) and (problem := await wait_out(self._step_of_repair, REPAIR_S)):
+            self._journal.fail("damage-remains", f"{REPAIR_S:g} s after the last fault, {problem}")
+
+    def _step_of_repair(self) -> str:
+        """Describe what remains to be repaired. If two voters report a dispute, act as their operator."""
+        cluster = self._cluster
+        leader = cluster.nodes.get(cluster.leader_id())
+        if leader is None:
+            return "there is no leader"
+        configuration = leader.raft.driver.core.configuration
+        members = [cluster.machines[member.node_id] for member in configuration.members]
+        for machine in sorted(members, key=lambda machine: machine.node_id != damaged_node(cluster)):
+            if machine.node_id not in cluster.nodes:
+                return f"node {machine.node_id} is down"
+            alarms = [name for name in cluster.nodes[machine.node_id].raft.alarms.details() if name in ALARMS]
+            if _has_wrong_row(machine.process):
+                if alarms and len(configuration.voters) == 2 and machine.node_id in configuration.voters:
+                    self._journal.note("operator", f"the operator removes the disputed {DATABASE}", machine.node_id)
+                    machine.kill()
+                    for file in sorted(machine.database_dir.glob(f"{DATABASE}*")):
+                        file.unlink()
+                    machine.start()
+                return f"node {machine.node_id} still has {WRONG_ROW}"
+            if alarms:
+                return f"node {machine.node_id} still has the alarm {alarms[0]}"
+        return ""

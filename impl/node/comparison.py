@@ -1,0 +1,493 @@
+"""Compares the states of the replicas: periodically, after a start, for each snapshot, and on request.
+
+*A round.* The leader announces its commit index. The announcement precedes any later commit on the same stream, so each
+member can stop there and open a view of its state. It exports the view on a thread, hashes the bytes, and sends the
+digest to the leader, which passes the digests on. Each member then draws its own conclusion (``impl.node.tally``).
+Nothing is logged or resent: a member that misses a round asks for another.
+
+*Snapshots.* A member that needs a snapshot writes the bytes that it hashes, so comparing it costs no second export.
+Other rounds are *full*: they also verify what snapshots omit, such as indexes.
+
+*Pace.* The pause after a full round is a multiple of the time that an export has taken, which bounds the share of the
+time spent on them whatever the size of the state.
+
+No comparison takes place while a member runs an earlier release.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import msgspec
+import structlog
+import trio
+
+from impl.node.alarms import AlarmKind, Alarms
+from impl.node.applier import Applier
+from impl.node.disk_io import RunBlocking
+from impl.node.driver import Driver
+from impl.node.environment import Environment
+from impl.node.member_versions import FORMAT_6, MemberVersions
+from impl.node.service import EARLIER_RELEASE, ComparisonResult, ComparisonView, LastComparison, NotDone
+from impl.node.state_machine import Application, SnapshotAbandoned, SnapshotSource, StateMachine
+from impl.node.tally import TRUSTED, Reading, Round, Tally
+from impl.raft.messages import NOBODY, Configuration, NodeId
+from impl.raft.progress import Progress
+from impl.runtime.stall import run_until_stalled
+
+COMPARISON_KIND = 105
+"""The kind of the messages between nodes. The number is part of the wire format."""
+
+PAUSE_RATIO = 50
+"""The pause between periodic rounds, as a multiple of the duration of an export."""
+
+IDLE_PAUSE_RATIO = 200
+"""The same if nothing was written since the last round."""
+
+MIN_PAUSE_RATIO = 20
+"""The same before a round for a node that has started, and before failed work is repeated."""
+
+MIN_PAUSE_S = 1.0
+
+MAX_BACKOFF_S = 60.0
+"""The longer a cluster is idle, the longer it pauses, up to this."""
+
+ASK_S = 0.25
+"""The time after which a member repeats its request for a round."""
+
+MIN_PATIENCE_S = 2.0
+PATIENCE_RATIO = 10
+"""A member waits for peers that are this many times slower than itself."""
+
+MAX_RUNNING_ROUNDS = 2
+"""The rounds that a member works on at a time. The next may be announced before it has finished the last."""
+
+KEPT_ROUNDS = 16
+"""The rounds for which late digests are still accepted."""
+
+DIVERGED = AlarmKind("state-diverged", stops_service=True)
+DISPUTED = AlarmKind("state-disputed", stops_service=False)
+SNAPSHOTS_DIFFER = AlarmKind("snapshots-differ", stops_service=False)
+
+log = structlog.get_logger()
+
+
+class _Request(msgspec.Struct, frozen=True, array_like=True, tag=0):
+    is_full: bool
+    is_paced: bool = False
+
+
+class _Announcement(msgspec.Struct, frozen=True, array_like=True, tag=1):
+    round: Round
+
+
+class _Readings(msgspec.Struct, frozen=True, array_like=True, tag=2):
+    round_id: str
+    readings: dict[NodeId, Reading]
+
+
+_Message = _Request | _Announcement | _Readings
+_decoder: msgspec.msgpack.Decoder[_Message] = msgspec.msgpack.Decoder(_Message)
+
+
+class ComparisonStatistics(msgspec.Struct):
+    """Counters since process start, and the current pace."""
+
+    rounds: int = 0  # in which this node read its state
+    seconds: float = 0.0  # spent on exports that wrote no snapshot
+    interval_s: float = 0.0  # between periodic rounds (gauge)
+    age_s: float = 0.0  # since the last round, or else since the start (gauge)
+
+
+@dataclass(eq=False)
+class Participation:
+    """This node's part in one round."""
+
+    round: Round
+    leader_id: NodeId
+    number: int  # counts the rounds of this process
+    tally: Tally
+    state: SnapshotSource | None = None
+    damage: Exception | None = None  # why the state is unreadable
+    was_read: bool = False
+    result: ComparisonResult = "unconfirmed"
+    duration_s: float = 0.0
+    done: trio.Event = field(default_factory=trio.Event)
+
+    @property
+    def is_complete(self) -> bool:
+        return all(member in self.tally.readings for member in self.round.invited)
+
+    def is_final(self, member: NodeId) -> bool:
+        return self.is_complete or self.tally.is_final(member)
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class Comparisons:
+    """Takes part in the comparisons of states and, on the leader, begins them."""
+
+    run_id: str
+    driver: Driver
+    applier: Applier[Any]
+    application: Application
+    versions: MemberVersions
+    alarms: Alarms
+    environment: Environment
+    run_blocking: RunBlocking
+    notify: Callable[[NodeId, int, bytes], None]
+    start_task: Callable[..., None]
+    export: Callable[[Participation], Awaitable[None]]
+    """Calls ``read``, with or without writing a snapshot."""
+    on_diverged: Callable[[Participation], None]
+
+    def __post_init__(self) -> None:
+        self._node_id = self.driver.core.node_id
+        self._rounds: dict[str, Participation] = {}  # oldest first
+        self._running: list[Participation] = []
+        self._begun = self._concluded = 0  # numbers of participations
+        self._changed = trio.Event()
+        self._cost_s = 0.0  # the longest export since, and including, the last full round
+        self._full_s = -math.inf  # when that round ended
+        self._full_index = 0
+        self._idle_since_s = 0.0  # when the first round at that index ended
+        self._started_s = math.inf
+        self._next_check_s = -math.inf
+        self._needs_check = self.driver.core.term > 0  # a new node has no state to check
+        self._last: LastComparison | None = None
+        self._last_s = self.environment.timer_s()
+        self._counters = ComparisonStatistics()
+        self.progress_bytes = 0
+        """A count that grows while a state is exported."""
+
+    @property
+    def is_possible(self) -> bool:
+        """Whether this node is a member, and all members take part in comparisons."""
+        return self.driver.core.configuration.member(self._node_id) is not None and self.versions.supports(FORMAT_6)
+
+    @property
+    def must_abstain(self) -> bool:
+        """Whether this node is out of service for another reason. If its log is in doubt or its files are gone, its
+        state proves nothing, and may be the only copy of some writes."""
+        return any(kind != DIVERGED for kind in self.alarms.all_blocking())
+
+    @property
+    def patience_s(self) -> float:
+        """How long to wait for a peer to export its state."""
+        return MIN_PATIENCE_S + PATIENCE_RATIO * self._cost_s
+
+    @property
+    def min_pause_s(self) -> float:
+        """How long to wait before repeating work that makes all members export their states."""
+        return max(MIN_PAUSE_S, MIN_PAUSE_RATIO * self._cost_s)
+
+    @property
+    def _interval_s(self) -> float:
+        interval_s = max(self.environment.limits.comparison_period_s, PAUSE_RATIO * self._cost_s)
+        if self.driver.core.commit_index > self._full_index:
+            return interval_s
+        idle_s = self._full_s - self._idle_since_s
+        return max(interval_s, IDLE_PAUSE_RATIO * self._cost_s, min(idle_s, MAX_BACKOFF_S))
+
+    def note_export(self, duration_s: float) -> None:
+        """Adapt the pace to the duration of an export: the state may have grown since the last full round."""
+        self._cost_s = max(self._cost_s, duration_s)
+
+    # --- asking for a round ------------------------------------------------------------------------------------------
+
+    def check(self) -> None:
+        """Have the state compared after the start, and then periodically. Call it when time has passed."""
+        now_s = trio.current_time()
+        if now_s < self._next_check_s:
+            return
+        self._next_check_s = now_s + ASK_S
+        self._started_s = min(self._started_s, now_s)
+        if self.driver.core.leader is not None and now_s >= max(self._full_s, self._started_s) + self._interval_s:
+            self._ask(_Request(is_full=True))
+        elif self._needs_check and not self.driver.backlog and not self._running and self._has_paused():
+            self._ask(_Request(is_full=True, is_paced=True))
+
+    async def end_exports_on_exit(self) -> None:
+        """Background task: when the node stops, end the running exports, for which it would have to wait."""
+        try:
+            await trio.sleep_forever()
+        finally:
+            for part in self._running:
+                _close(part.state)
+
+    def _has_paused(self) -> bool:
+        return trio.current_time() >= self._full_s + self.min_pause_s
+
+    async def compare(self, *, is_full: bool, unless: Callable[[], bool] = lambda: False) -> Participation | None:
+        """Take part in a new round. Return None if the leader begins none, or if ``unless`` becomes true first."""
+        begun = self._begun
+        deadline = trio.current_time() + self.patience_s
+        while True:
+            for part in self._rounds.values():
+                if part.number > begun and part.round.is_full >= is_full:
+                    await part.done.wait()
+                    return part
+            if unless():
+                return None
+
+            changed = self._changed
+            if self._running:
+                deadline = trio.current_time() + self.patience_s
+            if not self._running or is_full:
+                is_asked = self._ask(_Request(is_full))
+                if not is_asked or trio.current_time() >= deadline:
+                    return None
+            with trio.move_on_after(ASK_S):
+                await changed.wait()
+
+    async def compare_all(self) -> ComparisonView:
+        """Run a full round, and return the result of every member. Raises ``NotDone``."""
+        if not self.versions.supports(FORMAT_6):
+            raise NotDone(EARLIER_RELEASE, "a member runs an earlier release that cannot compare states: upgrade it")
+        part = await self.compare(is_full=True)
+        if part is None:
+            raise NotDone("no-leader", f"node {self._node_id} found no leader to begin a comparison")
+        await self._wait_until(lambda: part.is_complete)
+        members = [member.node_id for member in self.driver.core.configuration.members]
+        return ComparisonView(part.round.index, {member: part.tally.result(member) for member in members})
+
+    def _ask(self, request: _Request) -> bool:
+        leader_id = self.driver.core.leader_id
+        if leader_id == NOBODY or not self.is_possible or self.must_abstain:
+            return False
+        self._send(leader_id, request)
+        return True
+
+    # --- messages ----------------------------------------------------------------------------------------------------
+
+    def _send(self, target: NodeId, message: _Message) -> None:
+        if target == self._node_id:
+            self._handle(target, message)
+        else:
+            self.notify(target, COMPARISON_KIND, msgspec.msgpack.encode(message))
+
+    def receive(self, source: NodeId, body: bytes) -> None:
+        try:
+            message = _decoder.decode(body)
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            return
+        self._handle(source, message)
+
+    def _handle(self, source: NodeId, message: _Message) -> None:
+        match message:
+            case _Request():
+                if self._may_announce(source, message):
+                    self._announce(source, is_full=message.is_full)
+            case _Announcement():
+                if source == self.driver.core.leader_id:
+                    self._join(source, message.round)
+                else:
+                    self._send(source, _Readings(message.round.round_id, {self._node_id: Reading()}))
+            case _Readings():
+                if (part := self._rounds.get(message.round_id)) is not None:
+                    self._count(part, message.readings)
+
+    def _may_announce(self, source: NodeId, request: _Request) -> bool:
+        core = self.driver.core
+        if core.leader is None or not self.is_possible or core.configuration.member(source) is None:
+            return False
+        if core.log.term_at(core.commit_index) != core.term:
+            return False  # a follower may have applied more than this leader knows to be committed
+        if request.is_paced and not self._has_paused():
+            return False
+        # A full round does not wait for those of snapshots, which may follow each other without a pause.
+        is_busy = any(part.round.is_full >= request.is_full for part in self._running)
+        return not is_busy and len(self._running) < MAX_RUNNING_ROUNDS
+
+    def _announce(self, requester: NodeId, *, is_full: bool) -> None:
+        core = self.driver.core
+        peers = [peer for peer, progress in core.progress.items() if _can_take_part(progress)]
+        announced = Round(
+            round_id=f"{self.run_id}-{self._begun}",
+            index=core.commit_index,
+            is_full=is_full,
+            configuration=Configuration(voters=core.configuration.voters, outgoing=core.configuration.outgoing),
+            invited=tuple(sorted({self._node_id, requester, *peers})),
+        )
+        for member in announced.invited:
+            self._send(member, _Announcement(announced))
+
+    def _count(self, part: Participation, readings: dict[NodeId, Reading]) -> None:
+        """Add readings to a round. Its leader passes them on to the members that wait for them."""
+        tally = part.tally
+        served = [member for member in tally.readings if not part.round.is_full and part.is_final(member)]
+        tally.readings.update(readings)
+        self._notify_waiters()
+        if part.leader_id == self._node_id and len(tally.readings) > 1:
+            for member in sorted(tally.readings.keys() - {self._node_id, *served}):
+                self._send(member, _Readings(part.round.round_id, tally.readings))
+
+    def _notify_waiters(self) -> None:
+        self._changed.set()
+        self._changed = trio.Event()
+
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
+        with trio.move_on_after(self.patience_s):
+            while not condition():
+                await self._changed.wait()
+
+    # --- taking part -------------------------------------------------------------------------------------------------
+
+    def _join(self, leader_id: NodeId, announced: Round) -> None:
+        self._begun += 1
+        part = Participation(announced, leader_id, self._begun, Tally(announced.configuration))
+        self._rounds[announced.round_id] = part
+        finished = [one for one in self._rounds.values() if one.done.is_set()]
+        for oldest in finished[:-KEPT_ROUNDS]:
+            del self._rounds[oldest.round.round_id]
+
+        if len(self._running) >= MAX_RUNNING_ROUNDS or self.must_abstain:
+            self._report(part, Reading())
+            part.done.set()
+            return
+        self._running.append(part)
+        # The job is scheduled before the next message, which may commit later entries.
+        opened = self.applier.schedule(partial(self._open, part), _close, announced.index)
+        self.start_task(self._take_part, part, opened)
+        self._notify_waiters()
+
+    def _open(self, part: Participation, machine: StateMachine) -> SnapshotSource | None:
+        """On the state machine's thread, open a view of the state if it is still at the round's index."""
+        if machine.applied_index != part.round.index:
+            return None
+        started_s = self.environment.timer_s()
+        try:
+            return machine.open_snapshot(verify=part.round.is_full)
+        except self.application.storage_errors as error:
+            if self.application.is_damage(error):
+                part.damage = error
+            else:
+                log.warning("the state cannot be opened for a comparison", error=str(error))
+            return None
+        finally:
+            part.duration_s = self.environment.timer_s() - started_s
+
+    async def _take_part(self, part: Participation, opened: Callable[[], Awaitable[SnapshotSource | None]]) -> None:
+        async def applied_index() -> object:
+            index = self.applier.applied_index
+            is_opening = index == part.round.index and not self.driver.core.durability.disk_full
+            return trio.current_time() if is_opening else index  # capturing a state in memory may take long
+
+        try:
+            part.state = await run_until_stalled(opened, applied_index, MIN_PATIENCE_S)
+            await (self.read(part) if part.state is None else self.export(part))
+        finally:
+            _close(part.state)
+            part.state = None
+            self._running.remove(part)
+        if part.round.is_full:
+            self._full_s = trio.current_time()
+            if part.round.index != self._full_index:
+                self._idle_since_s = self._full_s
+            self._full_index = part.round.index
+            self._needs_check = part.result not in TRUSTED
+        part.done.set()
+        self._notify_waiters()
+
+    async def read(self, part: Participation, write: Callable[[bytes], object] | None = None) -> None:
+        """Export the state, also to ``write``, compare its digest with the others, and set ``part.result``."""
+        reading = Reading(is_damaged=part.damage is not None)
+        if part.state is not None:
+            reading = await self.run_blocking(self._digest, part, part.state, write)
+            if part.round.is_full and reading.digest is not None:
+                self._cost_s = 0.0
+            self.note_export(part.duration_s)
+            if write is None:
+                self._counters.seconds += part.duration_s
+        self._report(part, reading)
+        if reading == Reading():
+            return
+
+        await self._wait_until(partial(part.is_final, self._node_id))
+        part.was_read = True
+        part.result = part.tally.result(self._node_id)
+        self._counters.rounds += 1
+        if part.number > self._concluded:  # otherwise, a later round has overtaken it
+            self._concluded = part.number
+            self._conclude(part)
+
+    def _digest(self, part: Participation, state: SnapshotSource, write: Callable[[bytes], object] | None) -> Reading:
+        exported = hashlib.sha256()
+
+        def consume(block: bytes) -> None:
+            exported.update(block)
+            self.progress_bytes += len(block)
+            if write is not None:
+                write(block)
+
+        started_s = self.environment.timer_s()
+        try:
+            with suppress(SnapshotAbandoned):
+                state.write_to(consume)
+                return Reading(self.application.digest(state, exported.digest()))
+        except self.application.storage_errors as error:
+            if not self.application.is_damage(error):
+                raise
+            part.damage = error
+        finally:
+            part.duration_s += self.environment.timer_s() - started_s
+        return Reading(is_damaged=part.damage is not None)
+
+    def _report(self, part: Participation, reading: Reading) -> None:
+        own = {self._node_id: reading}
+        self._count(part, own)
+        if part.leader_id != self._node_id:
+            self._send(part.leader_id, _Readings(part.round.round_id, own))
+
+    def _conclude(self, part: Participation) -> None:
+        index = part.round.index
+        has_odd_hint = part.tally.has_odd_hint(self._node_id)
+        self._last = LastComparison("unconfirmed" if has_odd_hint else part.result, index, age_ms=0)
+        self._last_s = self.environment.timer_s()
+
+        if part.result == "diverged":
+            self.on_diverged(part)
+        if part.result == "disputed":
+            self._needs_check = True
+            groups = " against ".join("+".join(map(str, group)) for group in part.tally.groups())
+            self.alarms.activate(
+                DISPUTED,
+                f"the states differ at entry {index} (node {groups}) and no majority agrees, so none is replaced and "
+                "no snapshot is taken: start the missing voters, or see 'States that differ' in docs/recovery.md",
+            )
+        elif part.result != "unconfirmed":
+            self.alarms.clear(DISPUTED)
+
+        if has_odd_hint:
+            self.alarms.activate(
+                SNAPSHOTS_DIFFER,
+                f"its snapshot at entry {index} matches that of no majority: either its state differs, or equal states "
+                "give different bytes. Define state_digest(), so that the node can tell and repair it",
+            )
+        elif part.result == "confirmed":
+            self.alarms.clear(SNAPSHOTS_DIFFER)
+
+    # --- status ------------------------------------------------------------------------------------------------------
+
+    def last(self) -> LastComparison | None:
+        """Return the last round in which this process read its state."""
+        return self._last and self._last.after(self.environment.timer_s() - self._last_s)
+
+    def statistics(self) -> ComparisonStatistics:
+        age_s = self.environment.timer_s() - self._last_s
+        return msgspec.structs.replace(self._counters, interval_s=self._interval_s, age_s=age_s)
+
+
+def _can_take_part(progress: Progress) -> bool:
+    has_answered = progress.silent_ticks is not None
+    return has_answered and progress.reachable and progress.snapshot is None
+
+
+def _close(state: SnapshotSource | None) -> None:
+    if state is not None:
+        state.close()

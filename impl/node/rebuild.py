@@ -1,0 +1,233 @@
+"""Rebuilds a state that differs from the majority's, and sends snapshots to peers that do so.
+
+The node goes out of service, and creates the file ``diverged`` so that it stays so after a restart. It fetches a
+confirmed snapshot from a member of the majority, sets its state aside, installs the snapshot, and applies its log from
+there. It serves again once a comparison has confirmed the result. Any step may be interrupted and repeated.
+
+Raft is not involved: the node keeps its log and its vote, and goes on replicating.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import structlog
+import trio
+
+from impl.node.alarms import Alarms
+from impl.node.applier import Applier
+from impl.node.comparison import DIVERGED, Comparisons, Participation
+from impl.node.disk_io import RunBlocking
+from impl.node.driver import Driver
+from impl.node.environment import Environment
+from impl.node.member_versions import FORMAT_6
+from impl.node.service import NotDone
+from impl.node.snapshot_transfer import SnapshotTransfers
+from impl.node.snapshots import Snapshotter
+from impl.node.state_marker import DIFFERED, UNVERIFIED, create_marker, read_marker, remove_marker
+from impl.node.tally import TRUSTED
+from impl.raft.messages import Base, NodeId
+from impl.runtime.event_loop import Wakeup
+from impl.storage.errors import DiskFull
+from impl.storage.snapshots import SnapshotStore
+
+FETCH_KIND = 106
+CHUNK_KIND = 107
+"""Kinds of messages between nodes. The numbers are part of the wire format."""
+
+
+RESEND_S = 1.0
+"""The time after which a chunk is requested again."""
+
+
+REMEDY = "it serves again once a majority has confirmed or replaced the state. Check its disk and memory"
+
+log = structlog.get_logger()
+
+
+class _Fetch(msgspec.Struct, frozen=True, array_like=True):
+    """Asks for a chunk of the confirmed snapshot at ``index``, or else for the first chunk of a later one."""
+
+    index: int
+    offset: int
+
+
+class _Chunk(msgspec.Struct, frozen=True, array_like=True):
+    base: Base
+    offset: int
+    data: bytes
+    total_bytes: int
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class Rebuilder:
+    """Both sides of the rebuilding of a state."""
+
+    data_dir: Path
+    store: SnapshotStore
+    driver: Driver
+    applier: Applier[Any]
+    comparisons: Comparisons
+    snapshotter: Snapshotter
+    transfers: SnapshotTransfers
+    alarms: Alarms
+    environment: Environment
+    run_blocking: RunBlocking
+    notify: Callable[[NodeId, int, bytes], None]
+
+    def __post_init__(self) -> None:
+        self._incoming = self.store.sibling("fetched")  # this node may have a wrong snapshot with the same name
+        self._evidence: Participation | None = None  # the last round in which the state differed
+        self._has_diverged = Wakeup()
+        self._source: NodeId | None = None  # of the snapshot that is being fetched
+        self._send_chunk, self._chunks = trio.open_memory_channel[_Chunk](1)
+        self._fetches: dict[NodeId, _Fetch] = {}
+        self._has_fetches = Wakeup()
+        self._reason = read_marker(self.environment.disk, self.data_dir)
+        if self._reason is not None:
+            self._leave_service(self._reason)
+
+    # --- on the node that has diverged -------------------------------------------------------------------------------
+
+    def diverged(self, part: Participation) -> None:
+        """Go out of service and begin to rebuild the state. If that is unreadable and no majority offers another,
+        raise its error: the application then rebuilds it from this node's snapshot and log at the next start."""
+        agreeing = part.tally.agreeing()
+        if part.damage is not None:
+            if not agreeing:
+                raise part.damage
+            log.warning("the state is damaged", error=str(part.damage))  # not in the alarm: it may quote a text
+        self._evidence = part
+        self._reason = DIFFERED
+        peers = ", ".join(map(str, agreeing))
+        self._leave_service(f"its state at entry {part.round.index} differs from that of nodes {peers}")
+
+    def _leave_service(self, problem: str) -> None:
+        self.alarms.activate(DIVERGED, f"{problem}; {REMEDY}")
+        self._has_diverged.notify()
+
+    async def run(self) -> None:
+        """Background task: rebuild the state whenever it has diverged. Raises ``StorageError``."""
+        attempts = count()
+        while True:
+            await self._has_diverged.wait()
+            while DIVERGED in self.alarms:
+                is_rebuilding = self._evidence is not None
+                with suppress(DiskFull):
+                    await self._try_to_return(next(attempts))
+                if DIVERGED in self.alarms:
+                    is_first_evidence = self._evidence is not None and not is_rebuilding
+                    await trio.sleep(0 if is_first_evidence else self.comparisons.min_pause_s)
+
+    async def _try_to_return(self, attempt: int) -> None:
+        if (evidence := self._evidence) is not None:
+            await self.run_blocking(create_marker, self.environment.disk, self.data_dir, DIFFERED)
+            sources = evidence.tally.agreeing()
+            await self._rebuild(sources[attempt % len(sources)], evidence.round.index)
+
+        if self._reason == UNVERIFIED and not self.comparisons.versions.supports(FORMAT_6):
+            self.alarms.clear(DIVERGED)  # a mere suspicion must not keep the node down for a whole upgrade
+            return
+        await self.driver.leader_known.wait()
+        part = await self.comparisons.compare(is_full=True)
+        if part is not None and part.result in TRUSTED:
+            await self.run_blocking(self._remove_marker)
+            if self._evidence is None or self._evidence.number < part.number:
+                self._evidence = None
+                self.alarms.clear(DIVERGED)
+        elif part is None or part.result != "diverged":
+            self._evidence = None  # the state may be right by now, and must not replace the one that was set aside
+
+    def _remove_marker(self) -> None:
+        self._incoming.clear()
+        remove_marker(self.environment.disk, self.data_dir)
+
+    async def _rebuild(self, source: NodeId, index: int) -> None:
+        """Try to replace the state and the newest snapshot with a snapshot of ``source`` from ``index`` on."""
+        core = self.driver.core
+        await self.run_blocking(self._incoming.clear)
+        self._source = source
+        try:
+            base = await self._fetch(source, max(index, core.snapshot.index if core.snapshot else 0))
+        finally:
+            self._source = None
+        if base is None:
+            return
+
+        with trio.move_on_after(self.comparisons.patience_s):
+            await self.applier.schedule(lambda _: None, lambda _: None, base.index)()
+        if self.applier.applied_index < base.index or core.log.term_at(base.index) != base.term:
+            return
+        if self.comparisons.must_abstain:
+            return
+        snapshot = await self.snapshotter.copy_from(self._incoming, base)
+        await self.run_blocking(self._incoming.clear)
+        if core.snapshot is not None and core.snapshot.index > base.index:
+            return  # the leader has sent a later one meanwhile
+        with self.snapshotter.held(snapshot):
+            self.snapshotter.adopt(snapshot, is_confirmed=True)
+            await self.applier.rebuild(base)
+        log.warning("state set aside and rebuilt from a peer", peer=source, index=base.index)
+
+    async def _fetch(self, source: NodeId, index: int) -> Base | None:
+        """Receive a snapshot and return its last entry, or None if the transfer stalls."""
+        wanted = _Fetch(index, 0)
+        deadline = trio.current_time() + self.comparisons.patience_s
+        while trio.current_time() < deadline:
+            self.notify(source, FETCH_KIND, msgspec.msgpack.encode(wanted))
+            if (chunk := await self._next_chunk(wanted)) is None:
+                continue
+            stored = await self.run_blocking(self._incoming.store, *msgspec.structs.astuple(chunk))
+            if stored.complete:
+                return chunk.base
+            if not stored.bytes:
+                return None  # it arrived damaged
+            wanted = _Fetch(chunk.base.index, stored.bytes)
+            deadline = trio.current_time() + self.comparisons.patience_s
+        return None
+
+    async def _next_chunk(self, wanted: _Fetch) -> _Chunk | None:
+        with trio.move_on_after(RESEND_S):
+            async for chunk in self._chunks:
+                if (chunk.base.index, chunk.offset) >= (wanted.index, wanted.offset):  # otherwise, it is a duplicate
+                    return chunk
+        return None
+
+    def receive_chunk(self, source: NodeId, body: bytes) -> None:
+        if source == self._source:
+            with suppress(msgspec.MsgspecError, ValueError, RecursionError, trio.WouldBlock):
+                self._send_chunk.send_nowait(msgspec.msgpack.decode(body, type=_Chunk))
+
+    # --- on its peers ------------------------------------------------------------------------------------------------
+
+    def receive_fetch(self, source: NodeId, body: bytes) -> None:
+        if self.driver.core.configuration.member(source) is not None:
+            with suppress(msgspec.MsgspecError, ValueError, RecursionError):
+                self._fetches[source] = msgspec.msgpack.decode(body, type=_Fetch)
+                self._has_fetches.notify()
+
+    async def serve(self) -> None:
+        """Background task: send the chunks that peers ask for."""
+        while True:
+            await self._has_fetches.wait()
+            while self._fetches:
+                peer = next(iter(self._fetches))
+                with suppress(NotDone):  # the snapshot is gone, and the peer asks again
+                    await self._serve(peer, self._fetches.pop(peer))
+
+    async def _serve(self, peer: NodeId, wanted: _Fetch) -> None:
+        snapshot = await self.snapshotter.confirmed(wanted.index)
+        if snapshot is None:
+            return
+        offset = wanted.offset if snapshot.base.index == wanted.index else 0
+        self.transfers.note_request(peer, snapshot.base.index, offset)
+        limit_bytes = self.environment.limits.snapshot_chunk_bytes
+        with self.snapshotter.held(snapshot):
+            data = await self.snapshotter.read(snapshot, offset, limit_bytes, reverify=offset == 0)
+        self.notify(peer, CHUNK_KIND, msgspec.msgpack.encode(_Chunk(snapshot.base, offset, data, snapshot.size_bytes)))

@@ -1,0 +1,85 @@
+"""Counts the digests of one comparison of states, by the rule of ``spec.state_comparison``."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+import msgspec
+
+from impl.node.service import ComparisonResult
+from impl.node.state_machine import StateDigest
+from impl.raft.messages import Configuration, NodeId
+from impl.raft.quorum import has_quorum
+
+TRUSTED: tuple[ComparisonResult, ...] = ("confirmed", "alone")
+"""The results after which a snapshot of the state may replace the log."""
+
+
+class Round(msgspec.Struct, frozen=True, array_like=True):
+    """One comparison, as the leader announces it."""
+
+    round_id: str
+    index: int  # a committed entry, after which the states are compared
+    is_full: bool  # members also verify what snapshots omit, such as indexes
+    configuration: Configuration  # only its voters
+    invited: tuple[NodeId, ...]  # the members that the leader could reach
+
+
+class Reading(msgspec.Struct, frozen=True, array_like=True):
+    """What a member found in its state. One that could not take part has neither a digest nor damage."""
+
+    digest: StateDigest | None = None
+    is_damaged: bool = False
+
+
+class Tally:
+    """The readings of one round that a member has seen."""
+
+    def __init__(self, configuration: Configuration) -> None:
+        self._configuration = configuration
+        self.readings: dict[NodeId, Reading] = {}
+
+    def _digests(self) -> dict[NodeId, StateDigest]:
+        return {member: one.digest for member, one in sorted(self.readings.items()) if one.digest is not None}
+
+    def groups(self) -> list[list[NodeId]]:
+        """Return the members that have a digest, grouped by it."""
+        groups: dict[tuple[str, bytes], list[NodeId]] = defaultdict(list)
+        for member, digest in self._digests().items():
+            groups[digest.method, digest.value].append(member)
+        return list(groups.values())
+
+    def agreeing(self) -> list[NodeId]:
+        """Return the members with the agreed digest; none if no digest is agreed."""
+        return next((group for group in self.groups() if len(group) > 1 and has_quorum(self._configuration, group)), [])
+
+    def result(self, member: NodeId) -> ComparisonResult:
+        reading = self.readings.get(member, Reading())
+        if reading.is_damaged:
+            return "diverged"
+        if (own := reading.digest) is None:
+            return "unconfirmed"
+
+        agreeing = self.agreeing()
+        if member in agreeing:
+            return "confirmed"
+        differing = {
+            peer for peer, one in self._digests().items() if one.method == own.method and one.value != own.value
+        }
+        if differing.intersection(agreeing):
+            return "diverged"
+        if differing:
+            return "disputed"
+        return "alone" if has_quorum(self._configuration, [member]) else "unconfirmed"
+
+    def has_odd_hint(self, member: NodeId) -> bool:
+        """Return whether a member has the agreed digest, but no quorum shares its hint."""
+        digests = self._digests()
+        agreeing = self.agreeing()
+        if member not in agreeing:
+            return False
+        return not has_quorum(self._configuration, [peer for peer in agreeing if digests[peer] == digests[member]])
+
+    def is_final(self, member: NodeId) -> bool:
+        """Return whether further readings cannot change what a member concludes."""
+        return member in self.readings and bool(self.agreeing()) and not self.has_odd_hint(member)

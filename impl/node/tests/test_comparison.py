@@ -1,0 +1,225 @@
+"""Replicas find a damaged state, keep it from spreading, and rebuild it."""
+
+import sqlite3
+from contextlib import closing
+from dataclasses import replace
+from itertools import count
+
+import pytest
+import trio
+
+from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
+from harness.simulation.runtime.scheduler import wait_out
+from impl.chat.search_index import SearchQuery
+from impl.node.comparison import COMPARISON_KIND, PAUSE_RATIO
+from impl.node.member_versions import MemberVersions
+from impl.node.service import NotDone
+from impl.node.state_marker import MARKER_FILE
+from impl.node.tests.chatting import chatting
+
+TEXT = "pay 1000"
+OFTEN = {"snapshot_entries": 6, "keep_entries": 0}
+
+
+def flip(file, tree="messages", mark=TEXT, mask=8):
+    """Flip a bit in the fourth last byte of ``mark``, in the root page of a table or index."""
+    with closing(sqlite3.connect(f"file:{file}?vfs=unix-excl", uri=True)) as connection:
+        connection.execute("PRAGMA wal_checkpoint(PASSIVE)")
+        (page,) = connection.execute("SELECT rootpage FROM sqlite_schema WHERE name = ?", (tree,)).fetchone()
+    content = file.read_bytes()
+    offset = content.rindex(mark.encode(), (page - 1) * 4096, page * 4096) + len(mark) - 4
+    with file.open("r+b") as opened:
+        opened.seek(offset)
+        opened.write(bytes([content[offset] ^ mask]))
+
+
+def alter(cluster, node_id, statement="UPDATE messages SET text = 'pay 9000' WHERE text = 'pay 1000'"):
+    machine = cluster.machines[node_id].process.state_machine
+    machine.commit()
+    with machine.database.conn as connection:
+        assert connection.execute(statement).rowcount
+
+
+async def send_and_commit(chat):
+    await chat.send(chat.leader, TEXT)
+    await trio.sleep(0.5)
+
+
+async def until(condition, within_s=10):
+    assert not await wait_out(lambda: not condition(), within_s)
+
+
+async def rebuilt(node, times=1):
+    await until(lambda: node.statistics().applier.rebuilds == times and not node.status().alarms)
+
+
+async def is_backup_confirmed(node):
+    async with node.backup(fresh=True, timeout_s=10) as reader:
+        assert TEXT.encode() in await reader.read(0, reader.view.size_bytes)
+        return reader.view.is_confirmed
+
+
+@pytest.mark.parametrize(("tree", "mask"), [("messages", 8), ("messages", 0x80), ("answers_by_scope", 8)])
+async def test_bit_flipped_under_a_running_leader_makes_it_resign_and_rebuild(tmp_path, virtual_clock, tree, mask):
+    async with chatting(tmp_path) as chat:
+        await send_and_commit(chat)
+        flip(chat.cluster.machines[chat.leader_id].database, tree, mask=mask)
+        chat.cluster.machines[chat.leader_id].disk_delay_s = 0.1
+
+        view = await chat.leader.compare()
+        assert view.verdict == "different"
+        assert view.members == dict.fromkeys(chat.followers, "confirmed") | {chat.leader_id: "diverged"}
+        with pytest.raises(NotDone, match="out of service"):
+            await chat.texts(chat.leader, consistency="stale")
+
+        await rebuilt(chat.leader)
+        assert chat.leader.status().role == "follower"
+        assert await chat.texts(chat.leader) == [TEXT]
+        assert (await chat.leader.compare()).verdict == "equal"
+
+
+@pytest.mark.parametrize("chat_process", ["none", "separate"])
+async def test_periodic_comparison_repairs_state_and_search_index_under_writes(tmp_path, virtual_clock, chat_process):
+    async with chatting(tmp_path, chat_process=chat_process) as chat:
+        await send_and_commit(chat)
+        odd = chat.cluster.nodes[chat.followers[0]]
+        machine = chat.cluster.machines[chat.followers[0]]
+        alter(chat.cluster, machine.node_id)
+        machine.disk_delay_s = 0.03
+        await until(lambda: odd.status().alarms)
+        for number in range(12):
+            await chat.send(chat.leader, f"more {number}")
+            await trio.sleep(0.05)
+
+        await rebuilt(odd)
+        assert await chat.texts(odd) == await chat.texts(chat.leader)
+        assert (await odd.search(SearchQuery(chat.user, frozenset({"1000"}), 2**62, 5), timeout_s=3)).items
+        assert b"pay 9000" in (machine.database_dir / "chat.db.set-aside").read_bytes()
+
+
+async def test_node_that_diverges_repeatedly_keeps_one_copy(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        machine = chat.cluster.machines[chat.followers[0]]
+        for times in (1, 2):
+            alter(chat.cluster, machine.node_id, "DELETE FROM open_chats")
+            await chat.leader.compare()
+            await rebuilt(machine.process.node, times)
+        assert len([*machine.database_dir.glob("*set-aside*")]) == 1
+        assert machine.disk.list_directory(DATA_DIR / "snapshots.fetched") == []
+
+
+async def test_dispute_replaces_nothing_until_the_third_node_returns(tmp_path, virtual_clock):
+    async with chatting(tmp_path, **OFTEN) as chat:
+        cluster = chat.cluster
+        lagging, other = chat.followers
+        await send_and_commit(chat)
+        await cluster.stop(lagging)
+        await chat.send_many(chat.leader, "before", 3)
+        assert await is_backup_confirmed(chat.leader)
+        confirmed = chat.leader.raft.snapshotter.newest
+        alter(cluster, chat.leader_id)
+        await chat.send_many(chat.leader, "after", 8)
+
+        await until(lambda: all("state-disputed" in node.status().alarms for node in cluster.nodes.values()))
+        with pytest.raises(NotDone, match="differs from that of its peers"):
+            await is_backup_confirmed(chat.leader)
+        assert chat.leader.raft.snapshotter.newest == confirmed
+        assert not [*tmp_path.glob("*/*set-aside")]
+
+        await cluster.stop(other)
+        returned = await cluster.start(lagging)
+        await cluster.settled()
+        assert returned.statistics().applier.restored == 1
+        assert (await chat.texts(returned))[0] == TEXT
+
+        await cluster.start(other)
+        await rebuilt(chat.leader)
+        await until(lambda: not returned.status().alarms)
+        assert (await chat.texts(chat.leader))[0] == TEXT
+
+
+@pytest.mark.long
+async def test_power_loss_at_each_disk_operation_of_a_rebuild_ends_in_a_rebuilt_state(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        await send_and_commit(chat)
+        cluster = chat.cluster
+        machine = cluster.machines[chat.followers[0]]
+        marked = 0
+        for step in count():
+            seen = count()
+            alter(cluster, machine.node_id)
+            machine.disk.observe = lambda *_, seen=seen, step=step: next(seen) == step and machine.power_off()
+            await chat.leader.compare()
+            await trio.sleep(0.3)
+            if machine.process is not None:
+                break
+
+            machine.disk.observe = None
+            is_marked = MARKER_FILE in machine.disk.list_directory(DATA_DIR)
+            marked += is_marked
+            node = await cluster.start(machine.node_id)
+            assert ("state-diverged" in node.status().alarms) == is_marked
+            await until(lambda node=node: node.status().comparison and not node.status().alarms)
+            assert await chat.texts(node) == [TEXT]
+        assert marked > 5
+
+
+@pytest.mark.parametrize("tree", ["messages", "answers_by_scope"])
+async def test_single_node_repairs_a_small_database_before_it_serves(tmp_path, virtual_clock, tree):
+    async with chatting(tmp_path, 1, limits=replace(SIMULATED_LIMITS, startup_check_bytes=2**20)) as chat:
+        await send_and_commit(chat)
+        for is_damaged in (False, True):
+            await chat.cluster.stop(1)
+            if is_damaged:
+                flip(chat.cluster.machines[1].database, tree)
+            node = await chat.cluster.start(1)
+            await chat.send(node, TEXT)  # a retry, which needs the stored response
+            assert await chat.texts(node) == [TEXT]
+            assert bool([*tmp_path.glob("*/*set-aside")]) == is_damaged
+        assert not await is_backup_confirmed(node)
+        assert (await node.compare()).verdict == "unknown"
+
+
+async def test_backup_without_a_majority_is_unconfirmed_and_replaces_no_log(tmp_path, virtual_clock):
+    async with chatting(tmp_path, keep_entries=0) as chat:
+        await send_and_commit(chat)
+        chat.cluster.isolate(chat.leader_id)
+        assert not await is_backup_confirmed(chat.leader)
+        assert chat.leader.raft.snapshotter.newest is None
+        assert chat.cluster.machines[chat.leader_id].disk.list_directory(DATA_DIR / "snapshots.unconfirmed") == []
+
+
+async def test_cluster_with_an_earlier_release_takes_snapshots_without_comparing(tmp_path, virtual_clock, monkeypatch):
+    monkeypatch.setattr(MemberVersions, "supports", lambda *_: False)
+    async with chatting(tmp_path, **OFTEN) as chat:
+        kinds = set()
+        chat.cluster.observe_send = lambda _, message: kinds.add(getattr(message, "kind", None))
+        await send_and_commit(chat)
+        await trio.sleep(6)
+        assert not await is_backup_confirmed(chat.leader)
+        with pytest.raises(NotDone, match="earlier release"):
+            await chat.leader.compare()
+        assert chat.leader.statistics().snapshots.taken
+        assert COMPARISON_KIND not in kinds
+        assert not chat.leader.status().alarms
+
+
+async def test_pause_grows_with_the_cost_and_health_shows_the_age(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        await chat.leader.compare()
+        chat.leader.raft.comparisons.note_export(10 / PAUSE_RATIO)
+        await chat.send(chat.leader, TEXT)
+        await trio.sleep(9)
+        view = await chat.leader.cluster(timeout_s=1, confirm=True)
+        shown = {(one.health.comparison.result, one.health.comparison.age_ms // 1000) for one in view.members}
+        assert shown == {("confirmed", 9)}
+        await trio.sleep(4)
+        assert chat.leader.statistics().comparisons.rounds == 2
+
+
+async def test_idle_node_doubles_its_pause_until_the_next_write(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        await trio.sleep(60)
+        assert chat.leader.statistics().comparisons.rounds == 5  # after 5, 10, 15, 25 and 45 s
+        await send_and_commit(chat)
+        assert chat.leader.statistics().comparisons.rounds == 6

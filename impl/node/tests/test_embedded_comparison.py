@@ -1,0 +1,88 @@
+"""Embedded replicas compare their states, whether or not their snapshots are canonical."""
+
+import json
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+
+import pytest
+import trio
+
+from impl.transport.tests.endpoints import free_port
+from telegraft.embedded import SET_ASIDE_FILE, Refused, open_node
+
+pytestmark = pytest.mark.long
+
+PATIENCE_S = 60
+
+
+class Total:
+    def __init__(self, limit=100, padding=0):
+        self.value = 0
+        self.limit = limit
+        self.padding = padding
+
+    def apply(self, amount):
+        if amount > self.limit:
+            raise Refused("too much")
+        self.value += amount
+
+    def query(self, _):
+        return self.value
+
+    def snapshot(self):
+        return b"%d" % self.value + b" " * self.padding
+
+    def restore(self, snapshot):
+        self.value = json.loads(snapshot)
+
+
+class TotalWithDigest(Total):
+    def state_digest(self):
+        return b"%d" % self.value
+
+
+@asynccontextmanager
+async def compared(folder, machines):
+    """Run a cluster, and add 5 three times, which makes it take a snapshot."""
+    peers = {node_id: f"127.0.0.1:{free_port()}" for node_id in (1, 2, 3)}
+    options = {"peers": peers, "bootstrap": True, "snapshot_entries": 4}
+    async with AsyncExitStack() as stack:
+        nodes = [
+            await stack.enter_async_context(open_node(machine, node_id=n, data_dir=folder / str(n), **options))
+            for n, machine in zip(peers, machines, strict=True)
+        ]
+        for _ in range(3):
+            with suppress(Refused):
+                await nodes[0].execute(5, timeout_s=PATIENCE_S)
+        yield nodes
+
+
+async def until(condition):
+    with trio.fail_after(PATIENCE_S):
+        while not condition():
+            await trio.sleep(0.02)
+
+
+async def assert_third_is_rebuilt(folder, machines, set_aside):
+    async with compared(folder, machines) as nodes:
+        copy = folder / "3" / SET_ASIDE_FILE
+        await until(lambda: copy.exists() and not any(node.status().alarms for node in nodes))
+        assert await nodes[2].query(timeout_s=PATIENCE_S) == 15
+        assert copy.read_bytes() == set_aside
+
+
+async def test_replica_that_refuses_what_the_majority_applies_is_rebuilt(tmp_path):
+    await assert_third_is_rebuilt(tmp_path, [Total(), Total(), Total(limit=1)], b"0")
+
+
+async def test_replica_with_another_state_digest_is_rebuilt(tmp_path):
+    machines = [TotalWithDigest(padding=padding) for padding in (2, 1, 0)]
+    machines[2].value = 1
+    await assert_third_is_rebuilt(tmp_path, machines, b"16")
+
+
+async def test_replicas_with_differing_snapshot_bytes_raise_an_alarm_and_keep_working(tmp_path):
+    async with compared(tmp_path, [Total(padding=padding) for padding in range(3)]) as nodes:
+        await until(lambda: len([*tmp_path.glob("*/snapshots/*[0-9]")]) == 3)
+        assert [[*node.status().alarms] for node in nodes] == [["snapshots-differ"]] * 3
+        assert [await node.query(timeout_s=PATIENCE_S) for node in nodes] == [15] * 3
+        assert not [*tmp_path.glob(f"*/{SET_ASIDE_FILE}")]
