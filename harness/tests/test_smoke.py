@@ -239,7 +239,7 @@ def test_terminal_chat(shell):
 @pytest.mark.smoke(
     "validate", "init", "node", "statemachine", "transfer", "backup", "restore", "doctor", "cluster health"
 )
-@pytest.mark.smoke("member list", "member add", "member promote", "member replace", "member remove")
+@pytest.mark.smoke("member list", "member add", "member promote", "member replace", "member remove", "cluster compare")
 def test_operating_a_cluster(shell):
     urls = {1: shell.configure("node1", 1, chat_process="separate")}
     shell.run("validate --config node1.toml")
@@ -256,6 +256,7 @@ def test_operating_a_cluster(shell):
     shell.run("member promote 2")
     shell.run(f"member replace 2 {urls[3]}")
     assert shell.json(f"cluster health --wait 30 --cluster {urls[2]},{urls[3]}")["status"] == "healthy"
+    assert shell.json("cluster compare")["members"] == {"1": "confirmed", "3": "confirmed"}
     shell.run("transfer 3")
     shell.environment["TELEGRAFT_URL"] = urls[3]
     shell.run("member remove 1")

@@ -13,7 +13,7 @@ from __future__ import annotations
 import platform
 from collections.abc import Callable, Iterator, Mapping
 from itertools import accumulate
-from typing import Any
+from typing import Any, get_args
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import (
@@ -28,7 +28,7 @@ from prometheus_client.registry import Collector
 from impl.chat.node.node import ChatStatistics
 from impl.http.counters import HttpCounters
 from impl.node.group_commit import SYNC_BUCKETS_S
-from impl.node.service import NodeStatus
+from impl.node.service import ComparisonResult, NodeStatus
 from impl.runtime.output import ERROR
 from impl.transport.tcp import NetworkStatistics
 
@@ -69,6 +69,9 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         "telegraft_server_snapshots_failed": ("Snapshots that failed.", snapshots.failed),
         "telegraft_server_snapshots_lost": ("Latest snapshots found corrupt or missing.", snapshots.lost),
         "telegraft_server_snapshots_restored": ("States replaced by a received snapshot.", applier.restored),
+        "telegraft_server_state_comparisons": ("Comparisons of this state with the peers'.", node.comparisons.rounds),
+        "telegraft_server_state_comparison_seconds": ("Time spent reading only for them.", node.comparisons.seconds),
+        "telegraft_server_state_rebuilds": ("Diverged states replaced by a peer's.", applier.rebuilds),
         "telegraft_server_snapshot_sent_bytes": ("Snapshot bytes sent.", node.transfers.sent_bytes),
         "telegraft_server_snapshot_received_bytes": ("Snapshot bytes received.", node.transfers.received_bytes),
         "telegraft_server_messages_told": ("Messages queued for subscribers.", node.subscriptions.delivered),
@@ -100,6 +103,14 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         "telegraft_server_snapshot_index": ("Last index in the newest snapshot.", snapshots.newest_index),
         "telegraft_server_snapshot_bytes": ("Size of the newest snapshot.", snapshots.newest_bytes),
         "telegraft_server_snapshot_seconds": ("Duration of the last snapshot.", snapshots.last_seconds),
+        "telegraft_server_state_comparison_age_seconds": (
+            "Time since the last comparison of states, or else since the start.",
+            node.comparisons.age_s,
+        ),
+        "telegraft_server_state_comparison_interval_seconds": (
+            "Current time between periodic comparisons.",
+            node.comparisons.interval_s,
+        ),
         "telegraft_server_configuration_index": ("Index of the current configuration.", raft.configuration_index),
         "telegraft_disk_wal_bytes": ("Bytes in the segments of the log.", persistence.log.bytes),
         "telegraft_disk_state_bytes": ("Bytes of the state machine's file.", node.machine.database_bytes),
@@ -109,6 +120,10 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         yield from labeled(family, "group", grouped)
     alarms = {"telegraft_server_alarm": ("1 for each active alarm of this node.", dict.fromkeys(status.alarms, 1))}
     yield from labeled(GaugeMetricFamily, "alarm", alarms)
+    last_result = status.comparison.result if status.comparison else None
+    results = {result: int(result == last_result) for result in get_args(ComparisonResult)}
+    comparison = {"telegraft_server_state_comparison_result": ("1 for the result of the last comparison.", results)}
+    yield from labeled(GaugeMetricFamily, "result", comparison)
     yield _syncs(node)
     writes = SummaryMetricFamily(
         "telegraft_server_write_duration_seconds",

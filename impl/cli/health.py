@@ -163,6 +163,7 @@ def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
         "applied_index": status.applied_index,
         "version": status.version or None,
         "alarms": status.alarms,
+        "comparison": msgspec.to_builtins(status.comparison),
     }
 
 

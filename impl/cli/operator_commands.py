@@ -154,6 +154,24 @@ def check_health(
     raise typer.Exit(print_result(health.report(group, as_json=as_json), health.EXIT_CODES[group["status"]]))
 
 
+@cluster_app.command("compare")
+def compare_states(
+    cluster: ClusterOption = None,
+    as_json: JsonOption = False,
+    timeout_s: Annotated[
+        int, typer.Option("--timeout", metavar="SECONDS", min=1, max=86400, help="How long to wait for the result.")
+    ] = 3600,
+) -> None:
+    """Compare the members' states now. Each node reads all of its data.
+
+    Exits with 0 if all are equal, 1 if they differ, and 3 if some member's state could not be compared.
+    """
+    from impl.cli import compare
+
+    result = operate(cluster, lambda api: compare.request(api, timeout_s))
+    raise typer.Exit(print_result(compare.report(result, as_json=as_json), compare.EXIT_CODES[result["verdict"]]))
+
+
 @app.command()
 def chat(
     username: Annotated[str, typer.Argument(metavar="USERNAME")],
@@ -286,7 +304,7 @@ def doctor(
         bool,
         typer.Option(
             "--compare-state",
-            help="Rebuild the chat state from the log and compare, to detect corruption.",
+            help="Compare chat.db with this node's own snapshot and log. See also `telegraft cluster compare`.",
         ),
     ] = False,
     config: Annotated[

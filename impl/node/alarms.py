@@ -61,6 +61,10 @@ class Alarms:
     def __contains__(self, kind: AlarmKind) -> bool:
         return kind in self._active
 
+    def all_blocking(self) -> list[AlarmKind]:
+        """Return the active alarms that stop service."""
+        return [kind for kind in self._active if kind.stops_service]
+
     def details(self) -> dict[str, str]:
         """Return the detail of each active alarm, by name."""
         return {kind.name: detail for kind, detail in self._active.items()}

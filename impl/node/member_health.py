@@ -21,7 +21,7 @@ import structlog
 import trio
 
 from impl.node.driver import Driver
-from impl.node.service import MemberHealth, NotDone
+from impl.node.service import LastComparison, MemberHealth, NotDone
 from impl.raft.leader import Leader
 from impl.raft.messages import NOBODY, NodeId
 from impl.raft.progress import Progress
@@ -51,6 +51,7 @@ class Report(msgspec.Struct, frozen=True):
     version: str
     disk_full: bool
     alarms: dict[str, str] = {}
+    comparison: LastComparison | None = None
 
 
 class _Received(NamedTuple):
@@ -71,6 +72,7 @@ class HealthMonitor:
         self._config, self._driver, self._own_report, self._notify = config, driver, own_report, notify
         self._timeout_s = answer_timeout_s(config)
         self._reports: dict[NodeId, _Received] = {}
+        self._received_s: dict[NodeId, float] = {}  # the time of each member's last report
         self._leader: Leader | None = None  # the leadership that the checks belong to
         self._next_check_s = -math.inf
         self._checked_index = 0  # the end of the log at the latest check
@@ -101,6 +103,9 @@ class HealthMonitor:
             state = "disk-full"
         else:
             state = "lagging" if is_lagging or (report and report.applied_index < due_index) else "healthy"
+        comparison = report.comparison if report else None
+        if comparison is not None and progress is not None:
+            comparison = comparison.after(trio.current_time() - self._received_s[node_id])
         return MemberHealth(
             state=state,
             reachable=is_reachable,
@@ -108,6 +113,7 @@ class HealthMonitor:
             applied_index=report.applied_index if report else None,
             version=(report and report.version) or None,
             alarms=report.alarms if report else {},
+            comparison=comparison,
         )
 
     def _is_reachable(self, progress: Progress, timeout_s: float) -> bool:
@@ -200,6 +206,7 @@ class HealthMonitor:
         if source in self._driver.core.progress:
             with suppress(msgspec.MsgspecError, ValueError, RecursionError):
                 self._reports[source] = _Received(msgspec.msgpack.decode(body, type=Report), self._due_index)
+                self._received_s[source] = trio.current_time()
 
     def forget(self, peer: NodeId) -> None:
         """Discard the report of a peer that has connected anew: it may run another release now."""

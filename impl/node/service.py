@@ -46,6 +46,35 @@ class OutcomeUnknown(Exception):
         self.detail = detail
 
 
+ComparisonResult: TypeAlias = Literal["confirmed", "diverged", "disputed", "alone", "unconfirmed"]
+"""What a comparison shows about one member's state; see ``spec.state_comparison``."""
+
+
+class LastComparison(msgspec.Struct, frozen=True):
+    """The last comparison of one node's state with those of its peers."""
+
+    result: ComparisonResult
+    index: int
+    age_ms: int
+
+    def after(self, elapsed_s: float) -> LastComparison:
+        return LastComparison(self.result, self.index, self.age_ms + int(elapsed_s * 1000))
+
+
+class ComparisonView(msgspec.Struct, frozen=True):
+    """The results of one comparison, by member."""
+
+    index: int
+    members: dict[NodeId, ComparisonResult]
+
+    @property
+    def verdict(self) -> Literal["equal", "different", "unknown"]:
+        results = set(self.members.values())
+        if results & {"diverged", "disputed"}:
+            return "different"
+        return "equal" if results == {"confirmed"} else "unknown"
+
+
 class NodeStatus(msgspec.Struct, frozen=True):
     """One node's current view of itself and its cluster."""
 
@@ -76,6 +105,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     version: str = ""  # of Telegraft; empty if unknown
     epoch: int = 0  # changes whenever the cluster is restored from a backup; 0 if it never was
     alarms: dict[str, str] = {}  # name -> what happened and what to do; see ``impl.node.alarms``
+    comparison: LastComparison | None = None  # None if there was none since the node started
 
 
 class Leadership(NamedTuple):
@@ -97,6 +127,7 @@ class MemberHealth(msgspec.Struct, frozen=True):
     applied_index: int | None = None  # as it last reported
     version: str | None = None
     alarms: dict[str, str] = {}  # as it last reported
+    comparison: LastComparison | None = None
 
     @property
     def public_state(self) -> str:
@@ -152,6 +183,7 @@ class BackupView(msgspec.Struct, frozen=True):
     cluster: str
     index: int
     size_bytes: int
+    is_confirmed: bool = False  # a majority is known to have had the same state
 
 
 class BackupReader(NamedTuple):
@@ -193,6 +225,10 @@ class ClusterService(Protocol):
 
         Raises ``NotDone`` (``unknown-member``, ``transfer-failed`` ...) or ``OutcomeUnknown``.
         """
+        ...
+
+    async def compare(self) -> ComparisonView:
+        """Compare the states of all members now, which takes as long as reading them. Raises ``NotDone``."""
         ...
 
     def backup(self, *, fresh: bool, timeout_s: float) -> AbstractAsyncContextManager[BackupReader]:

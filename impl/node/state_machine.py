@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from impl.raft.messages import Entry
 from impl.storage.errors import is_out_of_space
@@ -21,6 +21,14 @@ class SnapshotAbandoned(Exception):
     """A snapshot became unreadable before it was fully exported. Take a new one."""
 
 
+class StateDigest(NamedTuple):
+    """What replicas compare. Equal states must have equal values."""
+
+    value: bytes
+    method: str = "snapshot"  # values of different methods are not compared, so an upgrade may change the method
+    hint: bytes = b""  # may differ between equal states, so a difference only raises an alarm
+
+
 class SnapshotSource(Protocol):
     """The state at one log index. Another thread exports it while the state machine keeps applying entries."""
 
@@ -31,7 +39,9 @@ class SnapshotSource(Protocol):
         """Pass the serialized state to ``write`` in blocks. May raise ``SnapshotAbandoned``."""
         ...
 
-    def close(self) -> None: ...
+    def close(self) -> None:
+        """Release the state, and end an export that another thread runs. Idempotent."""
+        ...
 
 
 class StateMachine(Protocol):
@@ -66,12 +76,17 @@ class StateMachine(Protocol):
         """Commit the open transaction."""
         ...
 
-    def open_snapshot(self) -> SnapshotSource:
-        """Capture the current state for export."""
+    def open_snapshot(self, *, verify: bool = False) -> SnapshotSource:
+        """Capture the current state for export. With ``verify``, the export also checks the data that it omits, such
+        as indexes, and raises a storage error if they are damaged."""
         ...
 
     def restore(self, blocks: Iterable[bytes]) -> None:
         """Replace the state with that of a newer snapshot."""
+        ...
+
+    def rebuild(self, blocks: Iterable[bytes]) -> None:
+        """Set the state aside in place of the last such copy, and take that of a snapshot, which may be older."""
         ...
 
     def digest(self) -> str:
@@ -114,6 +129,10 @@ class Application:
     """Return the name of a file of the state machine that was deleted or replaced, or "". Runs on any thread."""
     can_be_rescued: bool = True
     """Whether the state machine can open a snapshot after the data directory is deleted."""
+    is_damage: Callable[[Exception], bool] = lambda error: False
+    """Return whether a storage error means that the stored state is corrupt."""
+    digest: Callable[[Any, bytes], StateDigest] = lambda state, exported: StateDigest(exported)
+    """Return the digest of a ``SnapshotSource``, given the hash of the bytes that it has exported. May block."""
     has_subscribers: Callable[[], bool] = lambda: False
     """Return whether clients of this node wait for new entries, so that a follower must apply them without delay."""
 

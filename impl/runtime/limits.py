@@ -113,8 +113,13 @@ class Limits:
     transfer_stalled_s: float = 30.0
     """A transfer counts as stalled after this long without progress. A chunk takes less on the slowest usable link."""
 
+    comparison_period_s: float = 5.0
+    """The shortest time between two periodic comparisons of the replicas' states. Larger states wait longer."""
+
     # --- the chat's database ------------------------------------------------------------------------------------------
 
+    startup_check_bytes: int = 16 * 1024 * 1024
+    """The largest database, and log since the snapshot, that a starting node compares: seconds of work at most."""
     step_units: int = 250
     """The work of one log entry of a large deletion (``impl.chat.rules.steps``): a few milliseconds. The leader writes
     it into the entry, so replicas need not agree on it."""

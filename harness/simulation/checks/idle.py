@@ -122,7 +122,7 @@ class IdleChecker:
         extra = 1 + self._faults["backup"] + seen[ChunkStored]
         if snapshots.taken or now.applier.restored:
             yield "count of snapshot files", len(sizes), 1, extra
-        if snapshots.taken and not self._erases and not seen["restores"]:
+        if snapshots.taken and not self._erases and not seen["restores"] and not self._cluster.has_wrong_row:
             due = seen["applied"] // config.snapshot_entries + seen["applied bytes"] // config.snapshot_bytes
             due += seen["transfers"] if "max_log_memory_bytes" in self._limits else 0  # each may renew the snapshot
             yield "count of snapshots taken", snapshots.taken, seen[Compact], min(due + extra, seen[Compact])

@@ -15,6 +15,7 @@ from harness.simulation.checks import timestamps
 from harness.simulation.cluster import file_damage, second_bootstrap, storage_outages
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.state_damage import explains_alarm
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.node.peer_verification import member_at
@@ -29,6 +30,7 @@ COVERED_LINES = {
     "state replaced by a snapshot": "snapshot installed",
     "damaged log replaced": "damaged log replaced",
     "rebuilt the state": "database rebuilt",
+    "state set aside and rebuilt": "state rebuilt from a peer",
     "disk full": "write waited for disk space",
     "leadership transferred": "leadership handed over at shutdown",
 }
@@ -89,6 +91,8 @@ class NodeLogs:
         details = "".join(f" {name}={value}" for name, value in fields.items())
         self.lines.append(f"{process.clock.now:10.6f} node {process.node_id} {level:7} {message}{details}\n")
         if timestamps.explains_alarm(self._cluster, fields.get("alarm")):
+            raise structlog.DropEvent
+        if explains_alarm(process, fields.get("alarm", ""), fields.get("detail", "")):
             raise structlog.DropEvent
         if has_traceback:
             trace = traceback.format_exc()

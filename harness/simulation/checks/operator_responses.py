@@ -156,9 +156,9 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         elif response.is_success and route == "transfer":
             if len({(state["node_id"], state["term"]) for state in states}) == len({s["node_id"] for s in states}):
                 self._fail("a leadership transfer is reported as done, but no node has entered a new term")
-        elif response.is_success:
+        elif response.is_success and route != "comparisons":
             for member in answer.get("members", ()):
-                del member["url"], member["version"], member["alarms"]
+                del member["url"], member["version"], member["comparison"], member["alarms"]
                 if (member.pop("state") == "unreachable") == member["reachable"]:
                     self._fail(f"GET {request.url} returns a state that contradicts the reachability: {member}")
                 if (member.pop("applied_index") or 0) > len(self._entries):

@@ -23,6 +23,7 @@ from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedC
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault
 from harness.simulation.cluster.second_bootstrap import bootstrap_again
+from harness.simulation.cluster.state_damage import damage_running_state, damage_stopped_state
 from harness.simulation.cluster.storage_outages import move_directory
 from harness.simulation.cluster.supervisor import Supervisor
 from impl.chat.node.data_directory import DATABASE
@@ -348,4 +349,6 @@ FAULT_KINDS: dict[str, Callable[[Injection], Awaitable[None]]] = {
     "damaged-log": file_damage.damage_log,
     "damaged-snapshot": file_damage.damage_snapshot,
     "rollback": file_damage.roll_back,
+    "flipped-database": damage_stopped_state,
+    "wrong-row": damage_running_state,
 }

@@ -48,8 +48,9 @@ HTTP_PORT, PEER_PORT = 8101, 9101
 START_MS = 1_800_000_000_000
 """The Unix time at which every simulation starts."""
 
-SIMULATED_LIMITS = Limits(segment_bytes=16 * 1024)
-"""The limits of production, except for small log segments: simulated disks copy their files at a power loss."""
+SIMULATED_LIMITS = Limits(segment_bytes=16 * 1024, startup_check_bytes=0)
+"""The limits of production, except for small log segments: simulated disks copy their files at a power loss. Nodes
+restart so often that only some plans check the database at each start."""
 
 OPEN_FILES = 2**20
 CHEAPEST_PASSWORD_COST = (1, 8)
@@ -299,6 +300,10 @@ class SimulatedCluster:
         self.is_stopping = False
         self.had_sole_voter = voters == 1
         """Whether any log has held a configuration in which one node commits alone."""
+        self.has_wrong_row = False
+        """Whether the state of a running node has been damaged."""
+        self.fewest_voters = voters
+        """A lower bound on the number of voters, given the operator actions that have begun."""
         self.initial_members = tuple(range(1, voters + 1))
         self.machines = {node_id: Machine(self, node_id) for node_id in self.initial_members}
 

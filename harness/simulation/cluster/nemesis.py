@@ -19,6 +19,7 @@ from harness.simulation.cluster.moments import MOMENTS, Moments
 from harness.simulation.cluster.operators import OPERATOR_ACTIONS, Operator
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
+from harness.simulation.cluster.state_damage import StateDamage
 from harness.simulation.cluster.supervisor import Supervisor
 from harness.simulation.runtime.scheduler import wait_out
 from impl.client.client import Client
@@ -52,6 +53,7 @@ class Nemesis:
         self.supervisor = Supervisor(cluster, journal)
         self._moments = Moments(cluster, self.supervisor)
         self._liveness = Liveness(cluster, journal)
+        self._state_damage = StateDamage(cluster, journal)
         self._calm = CalmChecks(cluster, journal) if plan.mode == "calm" else None
         responses = OperatorResponses(cluster, journal, new_transport(plan, journal, cluster.tls))
         self._operator = Operator(cluster, self.supervisor, responses, open_http(REQUEST_TIMEOUT_S, responses))
@@ -82,6 +84,7 @@ class Nemesis:
                             nursery.start_soon(self._load, fault, clients)
                     await trio.sleep_forever()
         clients.stop()
+        await self._state_damage.wait_for_repair()
         if self._plan.mode == "majority":
             await self._check_majority()
 
@@ -114,7 +117,8 @@ class Nemesis:
                 self._journal.fail("calm-request-failed", f"the operator's {fault.kind} fails without a fault: {error}")
 
     async def _act(self, it: Injection) -> None:
-        await OPERATOR_ACTIONS[it.fault.kind](it, self._operator)
+        if self._state_damage.permits(it.fault.kind):
+            await OPERATOR_ACTIONS[it.fault.kind](it, self._operator)
 
     def _peer_of(self, node_id: int, random: Random) -> int:
         """Return the node that a node depends on: its leader, the candidate that it voted for, or else any other."""

@@ -16,6 +16,7 @@ import trio
 from msgspec import structs
 
 from harness.simulation.checks.operator_responses import OperatorResponses
+from harness.simulation.cluster.damaged_node import damaged_node
 from harness.simulation.cluster.faults import FAULT_KINDS, Injection
 from harness.simulation.cluster.machines import Machine, SimulatedCluster
 from harness.simulation.cluster.supervisor import Supervisor
@@ -181,6 +182,10 @@ async def _inspect(it: Injection, operator: Operator) -> None:
     await api.request("GET", "/v1/cluster/health", None)
     it.count()
 
+    verdict = (await api.request("POST", "/v1/cluster/comparisons", None))["verdict"]
+    if (verdict == "different" and not it.cluster.has_wrong_row) or (verdict == "unknown" and operator.is_calm):
+        it.journal.fail("operator-response", f"a comparison of intact states has the verdict {verdict!r}")
+
 
 async def _back_up(it: Injection, operator: Operator) -> None:
     is_fresh, file = it.random.random() < 0.6, it.cluster.folder / f"backup-{it.fault.seed}-{it.fault.at_s}"
@@ -189,12 +194,16 @@ async def _back_up(it: Injection, operator: Operator) -> None:
     process, node = it.target.process, it.cluster.nodes.get(it.target.node_id)
     applied_index = node.raft.applier.applied_index if node and is_fresh else 0
     try:
-        index, _ = await download(NodeApi(it.target.url, operator.http), file, fresh=is_fresh)
+        index, _, is_confirmed = await download(NodeApi(it.target.url, operator.http), file, fresh=is_fresh)
     except OperatorError as error:
         if "arrived damaged" in str(error):
             it.journal.fail("operator-response", f"{it.name} sends a backup that does not verify: {error}")
         raise
-    operator.responses.check_backup(file, index, applied_index if it.target.process is process else 0)
+    if operator.is_calm and is_fresh and not is_confirmed:
+        it.journal.fail("operator-response", f"a fresh backup from {it.name} of a healthy cluster is not confirmed")
+    may_be_wrong = it.cluster.has_wrong_row and it.target.node_id == damaged_node(it.cluster)
+    if is_confirmed or not may_be_wrong:
+        operator.responses.check_backup(file, index, applied_index if it.target.process is process else 0)
     it.count()
 
 

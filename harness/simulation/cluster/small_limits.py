@@ -42,6 +42,8 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "max_queued_chunks": (1,),
     "transfer_active_s": (0.1, 0.5),
     "transfer_stalled_s": (0.2, 1.0),
+    "comparison_period_s": (2.0,),
+    "startup_check_bytes": (1024 * 1024,),
     "step_units": (1, 4),
     "max_cached_members": (1, 5),
     "max_cached_page_characters": (1, 5000),

@@ -189,7 +189,8 @@ def _second(unix_s: int) -> str:
 
 
 def status(node: NodeStatus) -> Status:
-    return Status(**msgspec.structs.asdict(node) | {"incarnation": str(node.incarnation), "epoch": str(node.epoch)})
+    fields = msgspec.structs.asdict(node) | {"comparison": msgspec.to_builtins(node.comparison)}
+    return Status(**fields | {"incarnation": str(node.incarnation), "epoch": str(node.epoch)})
 
 
 def cluster(view: ClusterView) -> Cluster:
@@ -204,5 +205,5 @@ def cluster_health(view: ClusterView) -> ClusterHealth:
 
 def _member(member: MemberView) -> MemberState:
     fields = msgspec.structs.asdict(member) | {"incarnation": str(member.incarnation)}
-    health = msgspec.structs.asdict(fields.pop("health")) | {"state": member.health.public_state}
+    health = msgspec.to_builtins(fields.pop("health")) | {"state": member.health.public_state}
     return MemberState(**fields, **health)

@@ -9,6 +9,7 @@ from pydantic import BaseModel, Field
 from impl.api.schemas.fields import AsOf, Body, Id, Line, NextId, Paragraph, Seq
 from impl.chat.commands import MessageKind
 from impl.chat.rules.user_views import UNREAD_WINDOW
+from impl.node.service import ComparisonResult
 
 
 class SessionOpened(Body):
@@ -261,6 +262,27 @@ class ChatPage(Body):
     next: NextId
 
 
+class Comparison(Body):
+    """The last comparison of a node's state with those of its peers."""
+
+    result: ComparisonResult = Field(
+        description="`confirmed`: a majority has the same state. `diverged`: a majority has another. `disputed`: "
+        "states differ without a majority. `alone`: the node is the only voter. `unconfirmed`: too few took part."
+    )
+    index: int = Field(description="The log entry after which the states were compared.")
+    age_ms: int
+
+
+class StatesCompared(Body):
+    """The result of a comparison of the members' states."""
+
+    verdict: Literal["equal", "different", "unknown"] = Field(
+        description="`unknown`: no difference was found, but some member's state was not confirmed."
+    )
+    index: int = Field(description="The log entry after which the states were compared.")
+    members: dict[int, ComparisonResult] = Field(description="Node id to result, as in a node's status.")
+
+
 class Status(Body):
     """A node's current status and view of the cluster."""
 
@@ -310,6 +332,7 @@ class Status(Body):
     version: str = Field("", description="The node's version of Telegraft; empty if unknown.")
     epoch: str = Field("0", description="Changes whenever the cluster is restored from a backup; 0 if it never was.")
     alarms: dict[str, str] = Field({}, description="The node's active alarms: what happened and what to do, by name.")
+    comparison: Comparison | None = Field(None, description="Null if there was none since the node started.")
 
 
 class MemberState(Body):
@@ -336,6 +359,7 @@ class MemberState(Body):
     applied_index: int | None = Field(description="The applied index that it last reported; null if unknown.")
     version: str | None = Field(description="The version of Telegraft that it last reported; null if unknown.")
     alarms: dict[str, str] = Field({}, description="The alarms that it last reported, as in its status.")
+    comparison: Comparison | None = Field(None, description="The last comparison that it reported; null if unknown.")
 
 
 class Cluster(Body):

@@ -19,15 +19,17 @@ from typing import TYPE_CHECKING, cast
 import msgspec
 import structlog
 
+from impl.chat.node.startup_check import differences
 from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Connect, Origin, StateDamaged
+from impl.chat.store.snapshots import set_aside
 from impl.node.data_directory import OpenDirectory, last_index, open_directory, term_at
 from impl.node.log_repair import StoredState
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.disk import Disk, full_sync
+from impl.storage.disk import Disk, RealDisk, full_sync
 from impl.storage.errors import is_out_of_space
 from impl.storage.identity import Identity, read_identity_file
 from impl.storage.initialization import STATE_FILE
@@ -100,6 +102,16 @@ def open_chat_directory(
         limits,
         partial(open_stored_state, database),
     )
+    with ExitStack() as on_failure:
+        on_failure.callback(opened.close)
+        if problems := differences(opened, limits.startup_check_bytes):
+            log.warning("the database is set aside: it differs from the snapshot and the log", problems=problems)
+            opened.machine.close()
+            set_aside(RealDisk(), Path(database))
+            blocks = opened.snapshots.open(opened.newest.base) if opened.newest else None
+            machine = open_machine(opened.identity, opened.base or Base(), opened.entries, lambda: blocks)
+            opened = msgspec.structs.replace(opened, machine=machine)
+        on_failure.pop_all()
     opened.snapshots.has_accounts = file is not None and file.has_accounts
     return opened
 

@@ -128,6 +128,7 @@ class ChatNode:
             is_disk_full=partial(is_disk_full, database=machine.path),
             missing_file=machine.missing_file,
             can_be_rescued=config.chat_process == "none",  # a process is reached through a socket in the directory
+            is_damage=is_corruption,
             has_subscribers=self.subscriptions.has_subscribers,
             announce=lambda hello: msgspec.structs.replace(
                 hello, schema=SCHEMA_VERSION, has_program=has_program, has_accounts=self._auth.has_accounts
@@ -166,6 +167,7 @@ class ChatNode:
         self.leadership, self.overload = raft.leadership, raft.overload
         self.cluster, self.reconfigure = raft.cluster, raft.reconfigure
         self.transfer, self.backup = raft.transfer, raft.backup
+        self.compare = raft.compare
 
     async def run(self, network: Network, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until cancelled or until an error stops the node, then close the data directory."""
@@ -187,7 +189,8 @@ class ChatNode:
         try:
             await raft.run(network, tasks, task_status=task_status)
         except* sqlite3.DatabaseError as errors:
-            if errors.subgroup(is_corruption) is not None:
+            # The rules violate no constraint in an intact database.
+            if errors.subgroup(is_corruption) or errors.subgroup(sqlite3.IntegrityError):
                 log.error("the state is corrupt; the next start rebuilds it from the snapshot and the log")
                 raft.machine.mark_corrupt()
             raise
@@ -201,7 +204,7 @@ class ChatNode:
 
     def _on_restored(self) -> None:
         self.subscriptions.resync()
-        self._search.notify()
+        self._search.state_replaced()
 
     async def _stop_process_on_exit(self) -> None:
         """On cancellation, abort the plug-in or state-machine process, if any, so that it cannot block shutdown."""

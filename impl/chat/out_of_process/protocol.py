@@ -81,6 +81,8 @@ class Pin(msgspec.Struct, array_like=True, tag=6):
     """Asks the state-machine process to commit and keep a fixed view of the state for a later ``Read`` request. The
     response is ``Pinned``."""
 
+    verify: bool = False
+
 
 class Read(msgspec.Struct, array_like=True, tag=7):
     """Asks to read the fixed view of the state that a ``Pin`` request created. The response is a series of

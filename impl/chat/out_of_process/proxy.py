@@ -37,7 +37,7 @@ from impl.chat.search_index import IndexStatus, SearchQuery
 from impl.chat.state_machine import BaseStateMachine, ChatStateMachine, EntryReply, OutOfOrder, StateMachineStatistics
 from impl.chat.store.change_log import ChangeLog
 from impl.chat.store.database import Origin, StateUnusable
-from impl.chat.store.snapshots import PreparedState, decode_footer, place_database, read_blocks
+from impl.chat.store.snapshots import PreparedState, decode_footer, place_database, read_blocks, set_aside
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 from impl.storage.disk import RealDisk
@@ -325,10 +325,10 @@ class StateMachineProxy(BaseStateMachine):
 
     # --- snapshots and readers -----------------------------------------------------------------------------------
 
-    def install(self, prepared: PreparedState) -> None:
+    def install(self, prepared: PreparedState, *, is_damaged: bool = False) -> None:
         """Make the process release the database, replace the file with a prepared state, and reopen it. Raises
         ``OutOfOrder`` and ``StorageFailed``."""
-        if prepared.applied_index <= self.applied_index:
+        if prepared.applied_index <= self.applied_index and not is_damaged:
             raise OutOfOrder(f"the snapshot of entry {prepared.applied_index} is not ahead of {self.applied_index}")
         assert prepared.path is not None
         if self._channel is not None:
@@ -338,15 +338,18 @@ class StateMachineProxy(BaseStateMachine):
             except Disconnected:
                 self._disconnect()
         self.acquire()
+        if is_damaged:
+            set_aside(RealDisk(), self.path)
+            self.progress = StateMachineStatistics(*prepared.progress)  # or ``_cache_status`` ignores the earlier state
         place_database(RealDisk(), prepared.path, self.path)
         self._entries, self._replies = [], []
         self._applied = self._replied = 0
         self._committed_index = prepared.applied_index
         self.open(self.origin)
 
-    def open_snapshot(self) -> ReaderProxy:
+    def open_snapshot(self, *, verify: bool = False) -> ReaderProxy:
         """Return a fixed view of the current state, to export as a snapshot. The caller must close it."""
-        pinned = self._call(protocol.Pin())
+        pinned = self._call(protocol.Pin(verify))
         channel = None
         try:
             channel = Channel(self._process.connect(), protocol.response_decoder)
@@ -423,6 +426,7 @@ class ReaderProxy:
 
     def close(self) -> None:
         if self._channel is not None:
+            self._channel.abort()  # wakes a thread that waits for a block
             self._channel.close()
 
 

@@ -141,9 +141,9 @@ class StateMachineServer:
             case protocol.RunLargeQuery(query):
                 with closing(machine.open_reader()) as state:
                     return protocol.QueryResult(query_reader(state, query))
-            case protocol.Pin():
+            case protocol.Pin(verify):
                 number = secrets.randbits(NUMBER_BITS)  # must not collide with a previous process's numbers
-                self._pinned[number] = machine.open_snapshot()
+                self._pinned[number] = machine.open_snapshot(verify=verify)
                 return protocol.Pinned(number, machine.applied_index)
         raise ValueError(f"{type(request).__name__} is not valid on this connection")
 

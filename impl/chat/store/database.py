@@ -20,8 +20,8 @@ newer release is refused before anything is written. A corrupt file, or one whos
 cluster, raises ``StateDamaged`` and can be rebuilt.
 
 SQLite has no page checksums, so opening a file detects only structural damage, and only up to ``CHECKED_BYTES``: with a
-million messages the check would take ten seconds. In a larger file the first snapshot detects it, because it reads
-every row. Only a comparison with the log (``impl.chat.recovery``) detects a flipped bit in a text.
+million messages the check would take ten seconds. Any other damage shows in a comparison with the log
+(``impl.chat.recovery``) or with the peers (``impl.node.comparison``).
 
 Tables are STRICT, and have no counters that could disagree with their rows: a chat's length is ``max(seq)``, an index
 lookup. The connection uses the legacy transaction mode, which sqlite-utils requires.
@@ -475,6 +475,19 @@ def check_structure(connection: sqlite3.Connection) -> None:
     (found,) = connection.execute("PRAGMA quick_check(1)").fetchone()
     if found != "ok":
         raise sqlite3.DatabaseError(f"its structure is damaged: {found}")
+
+
+def derived_data_problems(connection: sqlite3.Connection) -> list[str]:
+    """Describe the damage that the logical rows do not show: in the structure, in an index or in a derived table."""
+    lines = connection.execute("PRAGMA integrity_check(10)").fetchall()
+    problems = [f"SQLite reports {line}" for (line,) in lines if line != "ok"]
+    if connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'open_chats'").fetchall():  # since format 5
+        stored = "SELECT chat_id FROM open_chats"
+        derived = "SELECT chat_id FROM chats WHERE chat_id NOT IN (SELECT chat_id FROM private_chats)"
+        select = f"SELECT 1 WHERE EXISTS ({stored} EXCEPT {derived}) OR EXISTS ({derived} EXCEPT {stored})"
+        if connection.execute(select).fetchall():
+            problems.append("its table open_chats does not match the chats")
+    return problems
 
 
 def _validate_and_configure(database: Database, path: str | Path, origin: Origin) -> None:

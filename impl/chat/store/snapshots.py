@@ -35,6 +35,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from impl.chat.search_index import SUFFIX as SEARCH_SUFFIX
 from impl.chat.store import mentions
 from impl.chat.store.cache import Insert
 from impl.chat.store.database import (
@@ -43,6 +44,7 @@ from impl.chat.store.database import (
     Connect,
     Origin,
     create_tables,
+    derived_data_problems,
     make_private,
     mark_format_2,
 )
@@ -96,6 +98,9 @@ BLOCK_BYTES: Final = 256 * 1024
 
 MAX_BODY_BYTES: Final = 64 * 1024 * 1024
 """The greatest valid block length. A body exceeds ``BLOCK_BYTES`` by at most a few dozen rows."""
+
+VERIFY_STEP_INSTRUCTIONS: Final = 100_000
+"""The SQLite instructions, some milliseconds, after which a verification notices that its snapshot has ended."""
 
 HEADER, ROWS, FOOTER = 1, 2, 3
 
@@ -234,8 +239,11 @@ class StateSnapshot:
     ``ChatStateMachine.open_snapshot`` creates it. The -wal file grows until it is closed or read to the end.
     """
 
-    def __init__(self, connection: sqlite3.Connection, origin: Origin, horizon_ms: int) -> None:
-        """Take ownership of a connection that reads the state. Responses stored before ``horizon_ms`` are omitted."""
+    def __init__(self, connection: sqlite3.Connection, origin: Origin, horizon_ms: int, verify: bool = False) -> None:
+        """Take ownership of a connection that reads the state. Responses stored before ``horizon_ms`` are omitted.
+        With ``verify``, the export begins with a check of the indexes."""
+        self._must_verify = verify
+        self._is_ending = False
         self._connection = connection
         self._cursor = connection.cursor()
         self._origin = origin
@@ -270,6 +278,7 @@ class StateSnapshot:
     def end(self, reason: str) -> None:
         """Close the snapshot once any running database read has finished. Further reads raise ``SnapshotAbandoned``
         with this reason."""
+        self._is_ending = True
         with self._lock:
             if not self._end_reason:
                 self._end_reason = reason
@@ -287,6 +296,8 @@ class StateSnapshot:
             raise ValueError("a snapshot can be read only once: open another one")
         self._started = True
         try:
+            if self._must_verify:
+                self._verify()
             version = EARLIEST_FORMATS.get(self._tables[-1].name, 3)
             header = Header(MAGIC, version, self._origin.cluster, self._origin.group, *self.progress)
             yield encode_block(HEADER, msgspec.msgpack.encode(header))
@@ -312,6 +323,20 @@ class StateSnapshot:
             write(block)
             total += len(block)
         return total
+
+    def _verify(self) -> None:
+        with self._lock:
+            try:
+                self._connection.set_progress_handler(lambda: self._is_ending, VERIFY_STEP_INSTRUCTIONS)
+                problems = derived_data_problems(self._connection)
+                self._connection.set_progress_handler(None, 0)
+            except sqlite3.Error:
+                if not self._is_ending:
+                    raise
+        if self._is_ending:
+            raise SnapshotAbandoned(f"the snapshot of entry {self.applied_index} was ended while it was verified")
+        if problems:
+            raise sqlite3.DatabaseError("; ".join(problems))
 
     def _row_blocks(self, table: LogicalTable) -> Iterator[Rows]:
         """Yield the rows of one table, grouped into blocks."""
@@ -351,6 +376,9 @@ NEW_SUFFIX: Final = ".new"
 
 SCRATCH_SUFFIX: Final = ".verify"
 """The infix of ``chat.db.verify.new``, the copy that ``impl.chat.recovery.verify`` builds."""
+
+SET_ASIDE_SUFFIX: Final = ".set-aside"
+"""The suffix under which the last damaged database is kept."""
 
 IMPORT_CACHE_KIB: Final = 2 * 1024
 """The size of the page cache during an import, and of the memory in which the keys of an index are sorted. More is
@@ -465,6 +493,21 @@ def place_database(disk: Disk, new: Path, path: Path) -> None:
         disk.sync_directory(path.parent)
         disk.rename(new, path)
         disk.sync_directory(path.parent)
+
+
+def set_aside(disk: Disk, file: Path) -> None:
+    """Keep a closed, damaged database in place of the last such copy, and remove the search index built from it."""
+    with disk_operation("setting aside", file):
+        for name in disk.list_directory(file.parent):
+            if name.startswith(file.name + SEARCH_SUFFIX):
+                with suppress(FileNotFoundError):
+                    disk.remove(file.with_name(name))
+
+        aside = file.with_name(file.name + SET_ASIDE_SUFFIX)
+        remove_database(disk, aside)
+        for suffix in ("", *AUXILIARY_SUFFIXES):
+            with suppress(FileNotFoundError):
+                disk.rename(file.with_name(file.name + suffix), aside.with_name(aside.name + suffix))
 
 
 def remove_database(disk: Disk, path: Path) -> None:

@@ -80,6 +80,9 @@ def format_report(report: Report) -> list[str]:
         lines.append(f"  chat.db: applied up to entry {report.applied_index} at least")
     if report.state_differences == []:
         lines.append("  chat.db: every row matches the snapshot and the log")
+        lines.append(
+            "    not checked: other nodes, and damage from before the snapshot; run `telegraft cluster compare`"
+        )
     if report.needs_sessions is not None:
         lines.append(f"  access: {access(report)}")
     if report.state_problem:

@@ -13,6 +13,7 @@ so it is not applied. A delayed or internally retried request therefore never ru
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import inspect
 import os
@@ -34,14 +35,15 @@ from impl.node import node as core
 from impl.node.data_directory import OpenDirectory, open_directory
 from impl.node.environment import Environment
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
-from impl.node.state_machine import Application
+from impl.node.state_machine import Application, StateDigest
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import NORMAL, Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.log_config import queue_default_log
 from impl.runtime.output import leaf_exceptions
+from impl.storage.checksummed_file import replace_file
 from impl.storage.disk import RealDisk
-from impl.storage.errors import AlreadyFormatted, NotFormatted, StorageError
+from impl.storage.errors import AlreadyFormatted, DiskFull, NotFormatted, StorageError
 from impl.storage.identity import Identity
 from impl.storage.initialization import format_directory
 from impl.transport.peer_tls import peer_security
@@ -68,6 +70,9 @@ MAX_VALUE_BYTES = 1024 * 1024
 
 MAX_REQUEST_ID_BYTES = 255
 
+SET_ASIDE_FILE = "state.set-aside"
+"""Holds the result of ``snapshot`` for the last state that differed from the majority's."""
+
 HAND_OVER_ELECTION_TIMEOUTS = 3
 """How long a leader that is being closed waits for a successor."""
 
@@ -75,7 +80,11 @@ _CODEC_ERRORS = (TypeError, ValueError, OverflowError, RecursionError, msgspec.M
 
 
 class StateMachine(Protocol):
-    """The state to replicate. Its methods run one at a time, on any thread, and must not block."""
+    """The state to replicate. Its methods run one at a time, on any thread, and must not block.
+
+    An optional method ``state_digest()`` returns bytes that are equal exactly if the states are. With it, a replica
+    that differs from the majority in any way is rebuilt.
+    """
 
     def apply(self, command: Any, /) -> Any:
         """Apply a command deterministically and return its result.
@@ -166,6 +175,17 @@ class _State(msgspec.Struct, frozen=True, array_like=True, tag=1):
 class _Snapshot(NamedTuple):
     applied_index: int
     data: bytes
+    responses: dict[str, _Response]
+    user_digest: bytes | None
+
+    def digest(self, exported: bytes) -> StateDigest:
+        """Return what replicas compare. Equal states and results may be serialized differently, as sets are. So only
+        the outcomes of the commands and the user's own digest count, and the bytes are a hint."""
+        outcomes = [(one.index, one.status) for one in self.responses.values()]
+        value = hashlib.sha256(msgpack.encode((outcomes, self.user_digest))).digest()
+        if self.user_digest is None:
+            return StateDigest(value, "outcomes", hint=exported)
+        return StateDigest(value, "state_digest")
 
     def write_to(self, write: Callable[[bytes], object]) -> None:
         write(self.data)
@@ -188,7 +208,8 @@ class _Replica:
 
     uncommitted = 0
 
-    def __init__(self, machine: StateMachine, snapshot: Iterable[bytes] | None) -> None:
+    def __init__(self, machine: StateMachine, snapshot: Iterable[bytes] | None, data_dir: Path) -> None:
+        self._aside = data_dir / SET_ASIDE_FILE
         self.applied_index = 0
         self._machine = machine
         self._responses: OrderedDict[str, _Response] = OrderedDict()
@@ -253,11 +274,22 @@ class _Replica:
         except _CODEC_ERRORS as error:
             return b"", ResultError(f"Cannot return the result of the query: {error}")
 
-    def open_snapshot(self) -> _Snapshot:
+    def open_snapshot(self, *, verify: bool = False) -> _Snapshot:
+        state_digest = getattr(self._machine, "state_digest", None)
         with self._fatal("take a snapshot"):
             user_state = bytes(memoryview(self._machine.snapshot()))  # rejects anything but a bytes-like object
+            user_digest = bytes(memoryview(state_digest())) if callable(state_digest) else None
         state = _State(self.applied_index, self._evicted_index, dict(self._responses), user_state)
-        return _Snapshot(self.applied_index, msgpack.encode(state))
+        return _Snapshot(self.applied_index, msgpack.encode(state), state.responses, user_digest)
+
+    def rebuild(self, blocks: Iterable[bytes]) -> None:
+        with self._fatal("take a snapshot"):
+            user_state = bytes(self._machine.snapshot())
+        try:
+            replace_file(RealDisk(), self._aside, self._aside.with_suffix(".draft"), user_state)
+        except DiskFull as error:
+            raise OSError(errno.ENOSPC, str(error)) from error  # the node waits for space
+        self.restore(blocks)
 
     def restore(self, blocks: Iterable[bytes]) -> None:
         data = b"".join(blocks)
@@ -284,6 +316,7 @@ _APPLICATION = Application(
     encode_response=msgpack.encode,
     decode_response=msgpack.Decoder(_Response).decode,
     hides_outcome=lambda _, response: response.status == "expired",
+    digest=_Snapshot.digest,
 )
 
 
@@ -393,7 +426,9 @@ def _recover(machine: StateMachine, config: _Config, bootstrap: bool) -> OpenDir
         with suppress(AlreadyFormatted):
             format_directory(RealDisk(), config.data_dir, Identity(config.cluster, config.node_id), base)
     try:
-        opened = open_directory(RealDisk(), config, lambda identity, base, entries, read: _Replica(machine, read()))
+        opened = open_directory(
+            RealDisk(), config, lambda identity, base, entries, read: _Replica(machine, read(), config.data_dir)
+        )
     except NotFormatted as error:
         raise ConfigError(f"{config.data_dir} holds no node; pass bootstrap=True to create a new cluster") from error
 

@@ -10,7 +10,7 @@ import trio
 from impl.chat.commands import ReadMessages, Send
 from impl.node.tests.chatting import chatting
 from impl.node.tests.counting import counted_calls
-from impl.runtime.limits import DEFAULT_LIMITS
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 CLIENTS = 50
 IDLE_S = 60
@@ -71,8 +71,10 @@ async def test_the_driver_of_a_leader_is_woken_once_for_a_write_and_that_of_a_fo
 
 @pytest.mark.long
 async def test_nothing_but_heartbeats_and_their_answers_wakes_an_idle_cluster(tmp_path, virtual_clock):
-    """With the times that nodes have by default. Each message takes one turn of the node that gets it."""
-    async with chatting(tmp_path, tick_ms=10, heartbeat_ticks=6, election_ticks=30):
+    """With the times that nodes have by default. Each message takes one turn of the node that gets it. The test ends
+    before the first comparison of states; ``test_comparison`` counts those of an idle cluster."""
+    limits = Limits(comparison_period_s=2 * IDLE_S + 10)
+    async with chatting(tmp_path, limits=limits, tick_ms=10, heartbeat_ticks=6, election_ticks=30):
         await trio.sleep(1 + DEFAULT_LIMITS.search_index_period_s)  # for the last streams, and to index the chat
         counted = Turns()
         trio.lowlevel.add_instrument(counted)

@@ -173,16 +173,16 @@ def test_a_delayed_copy_of_a_request_is_not_applied_after_its_response_was_evict
         request = embedded._Request(request_id, msgpack.encode(request_id), seen_index, keep_responses=1)
         return replica.apply([Entry(replica.applied_index + 1, 1, msgpack.encode(request))], commit=False)[0]
 
-    first, journal = embedded._Replica(Journal(), None), Journal()
+    first, journal = embedded._Replica(Journal(), None, Path()), Journal()
     assert [apply(first, "a", 0).status, apply(first, "b", 1).status] == ["ok", "ok"]
-    second = embedded._Replica(journal, [first.open_snapshot().data])
+    second = embedded._Replica(journal, [first.open_snapshot().data], Path())
     assert second.digest() == first.digest()
     assert embedded._APPLICATION.hides_outcome(None, apply(second, "a", 0))
     assert journal.items == ["a", "b"]
 
 
 def test_the_stored_formats_do_not_change():
-    replica = embedded._Replica(Journal(), None)
+    replica = embedded._Replica(Journal(), None, Path())
     replica.apply([Entry(1, 1, b"\x95\x01\xa1a\xc4\x01\x07\x00\x05")], commit=False)
     version, applied, evicted, responses, state = msgpack.decode(replica.open_snapshot().data)
     assert (version, applied, evicted, state) == (1, 1, 0, b"[7]")
