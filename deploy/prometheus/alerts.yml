@@ -119,6 +119,24 @@ groups:
           summary: Telegraft node {{ $labels.instance }} has the alarm {{ $labels.alarm }}
           description: Run `telegraft cluster health`, which says what happened and what to do (docs/monitoring.md).
 
+      - alert: TelegraftStateNotCompared
+        expr: >-
+          max by (job, instance) (telegraft_server_state_comparison_age_seconds /
+          telegraft_server_state_comparison_interval_seconds > 2 or
+          telegraft_server_state_comparison_result{result="unconfirmed"} == 1)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The state of Telegraft node {{ $labels.instance }} is not confirmed by its peers
+          description: Damage could go unnoticed. Run `telegraft cluster compare`, and finish any rolling upgrade.
+
+      - alert: TelegraftStateRebuilt
+        expr: increase(telegraft_server_state_rebuilds_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Telegraft node {{ $labels.instance }} replaced a diverged state with a peer's
+          description: The node has repaired itself. Check its disk and its memory.
+
       - alert: TelegraftDiskFull
         expr: telegraft_disk_full == 1
         labels: {severity: critical}

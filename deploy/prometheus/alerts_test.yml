@@ -275,6 +275,54 @@ tests:
               description: >-
                 Run `telegraft cluster health`, which says what happened and what to do (docs/monitoring.md).
 
+  - name: TelegraftStateNotCompared, where a stops comparing, b gets no confirmation, and c misses one
+    interval: 1m
+    input_series:
+      - series: telegraft_server_state_comparison_age_seconds{job="telegraft", instance="a"}
+        values: 0+60x70
+      - series: telegraft_server_state_comparison_interval_seconds{job="telegraft", instance="a"}
+        values: 60x70
+      - series: telegraft_server_state_comparison_result{job="telegraft", instance="b", result="unconfirmed"}
+        values: 1x70
+      - series: telegraft_server_state_comparison_age_seconds{job="telegraft", instance="c"}
+        values: 50x70
+      - series: telegraft_server_state_comparison_interval_seconds{job="telegraft", instance="c"}
+        values: 60x70
+      - series: telegraft_server_state_comparison_result{job="telegraft", instance="c", result="unconfirmed"}
+        values: 1 0x70
+    alert_rule_test:
+      - {alertname: TelegraftStateNotCompared, eval_time: 59m, exp_alerts: []}
+      - alertname: TelegraftStateNotCompared
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: telegraft, instance: a}
+            exp_annotations:
+              summary: The state of Telegraft node a is not confirmed by its peers
+              description: >-
+                Damage could go unnoticed. Run `telegraft cluster compare`, and finish any rolling upgrade.
+          - exp_labels: {severity: warning, job: telegraft, instance: b}
+            exp_annotations:
+              summary: The state of Telegraft node b is not confirmed by its peers
+              description: >-
+                Damage could go unnoticed. Run `telegraft cluster compare`, and finish any rolling upgrade.
+
+  - name: TelegraftStateRebuilt, where a rebuilds once, and b did long ago
+    interval: 1m
+    input_series:
+      - series: telegraft_server_state_rebuilds_total{job="telegraft", instance="a"}
+        values: 0 0 1x5
+      - series: telegraft_server_state_rebuilds_total{job="telegraft", instance="b"}
+        values: 1x7
+    alert_rule_test:
+      - {alertname: TelegraftStateRebuilt, eval_time: 1m, exp_alerts: []}
+      - alertname: TelegraftStateRebuilt
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: telegraft, instance: a}
+            exp_annotations:
+              summary: Telegraft node a replaced a diverged state with a peer's
+              description: The node has repaired itself. Check its disk and its memory.
+
   - name: TelegraftDiskFull
     interval: 10s
     input_series:
