@@ -15,13 +15,13 @@ from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import SnapshotUnusable
 from impl.node.data_directory import OpenDirectory
 from impl.raft.messages import Entry
-from impl.storage.errors import LogDamaged, SnapshotDamaged
+from impl.storage.errors import LogDamaged
 from impl.storage.wal import Wal
 
 
 def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> list[str]:
     """Describe how the database differs from the snapshot and the log. Return nothing if it cannot be compared.
-    One that is older than the snapshot, as after a power loss, is replaced by it instead."""
+    One that is older than the snapshot, as after a power loss, is replaced by it. Raises ``SnapshotDamaged``."""
     machine = opened.machine
     newest = opened.newest
     first = newest.base.index + 1 if newest else 1
@@ -40,7 +40,7 @@ def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> li
             return []
         entries = _entries(opened.wal, first, machine.applied_index)
         return verify(machine.database.conn, machine.origin, blocks, entries)
-    except (LogDamaged, SnapshotDamaged, SnapshotUnusable, UnusableEntry, ValueError, OSError, sqlite3.Error):
+    except (LogDamaged, SnapshotUnusable, UnusableEntry, ValueError, OSError, sqlite3.Error):
         return []  # the state cannot be rebuilt either, so the database is the best copy that this node has
 
 

@@ -180,6 +180,38 @@ async def test_single_node_repairs_a_small_database_before_it_serves(tmp_path, v
         assert (await node.compare()).verdict == "unknown"
 
 
+@pytest.mark.parametrize("offset", [20, 300], ids=["header", "body"])
+async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_rebuild(tmp_path, virtual_clock, offset):
+    async with chatting(tmp_path, limits=replace(SIMULATED_LIMITS, startup_check_bytes=2**20), keep_entries=0) as chat:
+        await send_and_commit(chat)
+        machine = chat.cluster.machines[chat.followers[0]]
+        snapshot = await machine.process.node.raft.snapshotter.take()
+        await trio.sleep(0.1)
+        await chat.cluster.stop(machine.node_id)
+        machine.disk.flip_bit(snapshot.path, offset, 0)
+        flip(machine.database)
+
+        node = await chat.cluster.start(machine.node_id)
+        assert node.status().refuses_reads == "state-diverged"
+        await rebuilt(node)
+        assert await chat.texts(node) == [TEXT]
+
+
+async def test_lagging_member_gets_a_snapshot_from_a_leader_that_lost_its_own(tmp_path, virtual_clock):
+    async with chatting(tmp_path, keep_entries=0) as chat:
+        lagging, other = chat.followers
+        await chat.cluster.stop(lagging)
+        await send_and_commit(chat)
+        snapshot = await chat.leader.raft.snapshotter.take()
+        await chat.cluster.stop(other)
+        chat.cluster.machines[chat.leader_id].disk.remove(snapshot.path)
+
+        returned = await chat.cluster.start(lagging)
+        await chat.cluster.settled()
+        assert returned.statistics().applier.restored == 1
+        assert await chat.texts(returned) == [TEXT]
+
+
 async def test_backup_without_a_majority_is_unconfirmed_and_replaces_no_log(tmp_path, virtual_clock):
     async with chatting(tmp_path, keep_entries=0) as chat:
         await send_and_commit(chat)

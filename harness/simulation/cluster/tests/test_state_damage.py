@@ -20,7 +20,7 @@ BITS_FLIPPED = Plan(
     duration_s=1.5,
     voters=1,
     rate_per_client=3.0,
-    faults=tuple(Fault("flipped-database", 0.4 * number, 0.01, seed=number) for number in (1, 2, 3)),
+    faults=tuple(Fault("flipped-database", 0.4 * number, 0.01, seed=10 + number) for number in (1, 2, 3)),
 )
 
 pytestmark = pytest.mark.long
@@ -36,3 +36,8 @@ def test_flipped_bits_of_a_stopped_node_are_never_served():
     outcome = run_plan(BITS_FLIPPED)
     assert outcome.failure is None
     assert outcome.faults["flipped-database"] == 3
+
+
+def test_without_comparisons_the_damage_spreads(monkeypatch):
+    monkeypatch.setattr("impl.node.comparison.Comparisons.is_possible", False)
+    assert run_plan(LEADER_DAMAGED).failure.property == "damage-spread"

@@ -1,0 +1,32 @@
+"""``telegraft cluster compare`` succeeds only if every member's state was confirmed."""
+
+import httpx2
+import pytest
+
+from impl.api.schemas import status
+from impl.api.tests.fake_service import STATUS
+from impl.cli import compare
+from impl.client.connections import open_http
+from impl.client.operator import NodeApi
+from impl.node.service import ComparisonView
+
+
+async def result_of(response):
+    def answer(request):
+        is_status = request.url.path == "/v1/status"
+        return httpx2.Response(200, content=status(STATUS).model_dump_json()) if is_status else response
+
+    return await compare.request(NodeApi("http://node-2", open_http(1.0, httpx2.MockTransport(answer))), 10)
+
+
+@pytest.mark.parametrize(("third", "code"), [("confirmed", 0), ("diverged", 1), ("disputed", 1), ("unconfirmed", 3)])
+async def test_exit_code_follows_the_worst_result(third, code):
+    view = ComparisonView(7, {1: "confirmed", 2: "confirmed", 3: third})
+    result = await result_of(httpx2.Response(200, json={"verdict": view.verdict, "index": 7, "members": view.members}))
+    assert compare.EXIT_CODES[result["verdict"]] == code
+    assert f"3  {third}" in compare.report(result, as_json=False)
+
+
+async def test_node_of_an_earlier_release_gives_unknown():
+    result = await result_of(httpx2.Response(404, json={"type": "/problems/not-found", "status": 404, "detail": "No."}))
+    assert compare.report(result, as_json=False) == "unknown: http://node-2 runs an earlier release: upgrade it"
