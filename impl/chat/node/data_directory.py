@@ -26,11 +26,12 @@ from impl.chat.store.database import Connect, Origin, StateDamaged
 from impl.chat.store.snapshots import set_aside
 from impl.node.data_directory import OpenDirectory, last_index, open_directory, term_at
 from impl.node.log_repair import StoredState
+from impl.node.state_marker import UNVERIFIED, create_marker
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import Disk, RealDisk, full_sync
-from impl.storage.errors import is_out_of_space
+from impl.storage.errors import DiskFull, SnapshotDamaged, is_out_of_space
 from impl.storage.identity import Identity, read_identity_file
 from impl.storage.initialization import STATE_FILE
 
@@ -104,7 +105,7 @@ def open_chat_directory(
     )
     with ExitStack() as on_failure:
         on_failure.callback(opened.close)
-        if problems := differences(opened, limits.startup_check_bytes):
+        if problems := _check_database(disk, config, opened, limits):
             log.warning("the database is set aside: it differs from the snapshot and the log", problems=problems)
             opened.machine.close()
             set_aside(RealDisk(), Path(database))
@@ -114,6 +115,20 @@ def open_chat_directory(
         on_failure.pop_all()
     opened.snapshots.has_accounts = file is not None and file.has_accounts
     return opened
+
+
+def _check_database(
+    disk: Disk, config: NodeConfig, opened: OpenDirectory[ChatStateMachine], limits: Limits
+) -> list[str]:
+    """Return how the database differs from the log. If the snapshot is damaged, leave the check to the peers."""
+    try:
+        return differences(opened, limits.startup_check_bytes)
+    except SnapshotDamaged:
+        assert opened.newest is not None
+        if len(opened.newest.base.configuration.voters) > 1:
+            with suppress(DiskFull):  # the node must still start and vote
+                create_marker(disk, config.data_dir, UNVERIFIED)
+        return []
 
 
 def open_configured(
