@@ -155,6 +155,8 @@ class LogGuard:
 
     def _to_store(self) -> Integrity:
         wanted = replace(self.stored, fenced=self._fenced, diverged=self._diverged)
+        if not self._fenced:
+            wanted = replace(wanted, damaged_end=(0, 0))
         if self._sent or self.stored.landmarks:  # a node without peers writes nothing
             wanted = replace(wanted, landmarks=self.landmarks.all(), marks=dict(self._marks))
         if self._sent:  # otherwise, restarts alone could hide a rollback
@@ -236,7 +238,7 @@ class LogGuard:
         if awaited:
             remedy = f"It waits for every other voter to run this release and answer; missing: {awaited}"
         else:
-            remedy = "It waits for a leader to repair its log"
+            remedy = "It waits for a leader with a complete log to repair it (docs/log_repair.md)"
         self._alarms.activate(FENCED, f"the node may have forgotten votes or entries: {self._fenced}. {remedy}")
 
     @property
@@ -259,7 +261,9 @@ class LogGuard:
     def _own_report(self) -> LogReport:
         core = self._core
         position = (0, 0) if self._diverged else (core.log.last_term, core.log.last_index)
-        return LogReport(core.node_id, core.settings.incarnation, core.term, position, core.configuration)
+        return LogReport(
+            core.node_id, core.settings.incarnation, core.term, position, core.configuration, self.stored.damaged_end
+        )
 
     def _receive_request(self, source: NodeId, request: bytes) -> None:
         self._notify(source, LOG_REPORT_KIND, msgspec.msgpack.encode((request, self._own_report())))

@@ -1,6 +1,6 @@
 """Repairs a data directory whose log or snapshot is damaged, before the node starts. Nothing is deleted.
 
-A damaged snapshot is set aside. If the log depends on it, the application's stored state is exported in its place.
+A damaged snapshot is set aside. If the log depends on it, the log counts as damaged too.
 
 A damaged log is replaced with the entries that still follow the newest snapshot. The node is fenced first
 (``impl.node.log_guard``), and the leader sends it the rest. A sole voter has no such source. It bridges the damage with
@@ -112,6 +112,8 @@ class LogRepair:
         """See to it that a snapshot holds the entries before an intact log. Return False if that is impossible."""
         if intact.base.index <= (snapshot.index if snapshot else 0):
             return True
+        if all_voters(intact.configuration) != {self._identity.node_id} and not self._for_backup:
+            return False  # the state may be damaged too, and its snapshot could replace a peer's good one
         with self._open_state(self._identity) as state:
             if state is None or not intact.matches(state.source.applied_index, state.applied_term):
                 return False
@@ -140,7 +142,8 @@ class LogRepair:
         # The fence comes first: the new log no longer shows that anything is missing.
         folder = folder_for_segments(disk, directory)
         unrepaired = folder.name if is_sole_voter and salvage.may_lack_end else file.stored.unrepaired
-        file.save(replace(file.stored, fenced=_summary(damage), unrepaired=unrepaired))
+        damaged_end = max(file.stored.damaged_end, salvage.last_position())
+        file.save(replace(file.stored, fenced=_summary(damage), damaged_end=damaged_end, unrepaired=unrepaired))
 
         last = _last(base, entries)
         hard_state = salvage.hard_state if salvage.hard_state.term >= last.term else HardState(last.term)

@@ -17,6 +17,7 @@ import msgspec
 from impl.raft.configuration import all_voters
 from impl.raft.events import Rejoin
 from impl.raft.messages import Configuration, Message, NodeId, RequestVote
+from impl.raft.quorum import has_quorum
 
 Position: TypeAlias = tuple[int, int]
 """The term and index of a log's last entry. The greater position is the more up-to-date (paper 5.4.1)."""
@@ -42,6 +43,8 @@ class LogReport(msgspec.Struct, frozen=True):
     term: int
     position: Position
     configuration: Configuration
+    damaged_end: Position = (0, 0)
+    """If the member is fenced itself, how far its damaged log is known to have reached."""
 
 
 def _best_configuration(reports: Collection[LogReport]) -> Configuration:
@@ -65,4 +68,15 @@ def rejoin_event(own: LogReport, others: Collection[LogReport]) -> Rejoin | None
         return None
     # A learner's log does not count: it commits nothing, and no candidate may ever reach it.
     floor = max((report.position for report in others if report.node_id in voters), default=(0, 0))
-    return Rejoin(max(report.term for report in (own, *others)), floor)
+    return Rejoin(max(report.term for report in (own, *others)), max(floor, _once_on_quorum([*others, own])))
+
+
+def _once_on_quorum(reports: Collection[LogReport]) -> Position:
+    """Return the position that a quorum had reached before any damage. It exceeds all intact logs only if several
+    members are damaged. They then stay fenced, instead of going on without entries that may be committed."""
+    configuration = _best_configuration(reports)
+    reached = {report.node_id: max(report.position, report.damaged_end) for report in reports}
+    for position in sorted(reached.values(), reverse=True):
+        if has_quorum(configuration, [node_id for node_id, end in reached.items() if end >= position]):
+            return position
+    return 0, 0

@@ -142,6 +142,11 @@ class Salvage:
         self.last_index = index
         self.may_lack_end = False
 
+    def last_position(self) -> tuple[int, int]:
+        """Return the term and index of the last intact entry or base."""
+        ends: list[Base | Entry] = [*self.bases, *(run[-1] for run in self._runs[-1:])]
+        return max(((end.term, end.index) for end in ends), default=(0, 0))
+
     def entries_after(self, base: Base, *, is_sole_voter: bool) -> list[Entry]:
         """Return the entries that certainly follow ``base`` in some leader's log."""
         entries: list[Entry] = []

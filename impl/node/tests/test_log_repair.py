@@ -91,6 +91,19 @@ async def test_cluster_recovers_when_every_node_is_fenced(tmp_path, virtual_cloc
         await assert_repaired(chat, texts)
 
 
+async def test_cluster_without_any_intact_copy_of_an_entry_stays_fenced(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2) as chat:
+        cluster = chat.cluster
+        await chat.send_many(chat.leader, "early", 6)
+        for node_id, machine in cluster.machines.items():
+            await cluster.stop(node_id)
+            flip_text(machine.disk)
+        for node_id in cluster.machines:
+            await cluster.start(node_id)
+        await trio.sleep(3)
+        assert (cluster.leader_id(), alarms(cluster)) == (0, {1: ["fenced"], 2: ["fenced"]})
+
+
 @pytest.mark.parametrize("voters", [1, pytest.param(3, marks=pytest.mark.long)])
 @pytest.mark.parametrize("damage", DAMAGES)
 async def test_damaged_log_is_kept_aside_and_repaired(tmp_path, virtual_clock, damage, voters):
@@ -105,7 +118,7 @@ async def test_damaged_log_is_kept_aside_and_repaired(tmp_path, virtual_clock, d
         assert {name: disk.read_file(DATA_DIR / "damaged-log-1" / name) for name in damaged} == damaged
 
 
-async def test_damaged_snapshot_is_exported_again_without_a_fence(tmp_path, virtual_clock):
+async def test_sole_voter_exports_a_damaged_snapshot_again_without_a_fence(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, snapshot_entries=5, keep_entries=0) as chat:
         texts = await chat.send_many(chat.leader, "early", 8)
         await chat.cluster.stop(1)
