@@ -22,6 +22,7 @@ import trio
 
 from impl.node.alarms import AlarmKind, Alarms
 from impl.node.environment import Environment
+from impl.node.state_machine import Application
 from impl.node.worker_thread import Worker
 from impl.raft.messages import Base
 from impl.runtime.config import NodeConfig
@@ -29,6 +30,7 @@ from impl.runtime.event_loop import current_time
 from impl.storage.disk import find_file
 from impl.storage.errors import SnapshotMissing, StorageFailed, disk_operation, is_out_of_space
 from impl.storage.identity import IDENTITY_FILE, LOCK_FILE
+from impl.storage.integrity_file import INTEGRITY_FILE
 from impl.storage.peer_pins import PINS_FILE
 from impl.storage.snapshots import Snapshot
 from impl.storage.wal import Wal
@@ -102,7 +104,7 @@ class DiskWatchdog:
         *,
         log_thread: Worker,
         state_thread: Worker,
-        missing_state_file: Callable[[], str],
+        application: Application,
     ) -> None:
         self._disk = environment.disk
         # An election timeout of several seconds says that the operator expects long delays.
@@ -110,12 +112,15 @@ class DiskWatchdog:
         self._directory = config.data_dir
         self._wal = wal
         self._alarms = alarms
-        self._missing_state_file = missing_state_file
+        self._missing_state_file = application.missing_file
 
         self.log_thread = WatchedWorker(log_thread, self._update_alarms)
         self.log_thread.before_result = self._confirm_write
         self.state_thread = WatchedWorker(state_thread, self._update_alarms)
         self._thread = WatchedWorker(environment.worker("disk watchdog", 0.0), self._update_alarms)
+        self._watched = [self.log_thread, self._thread]
+        if application.storage_errors:  # a state in memory waits for no disk, however long it computes
+            self._watched.append(self.state_thread)
 
         self._missing = ""  # the name of a file that is gone
         self._is_healthy = True
@@ -124,7 +129,7 @@ class DiskWatchdog:
         self._idle_checks = 0
         self._due_s = 0.0
         self._removed_segments = 0
-        self._has_seen_pins = False
+        self._seen: set[str] = set()  # of the files that a node creates only when it needs them
         self._confirmed_segment = wal.path
 
         self._lock_path = config.data_dir / LOCK_FILE
@@ -150,7 +155,7 @@ class DiskWatchdog:
         if self.log_thread.checks and (removed := self._wal.statistics().removed_segments) != self._removed_segments:
             self._removed_segments = removed  # one call may remove many segments, with a sync for each
             self.log_thread.checks = 0
-        for worker in (self.log_thread, self.state_thread, self._thread):
+        for worker in self._watched:
             worker.count_check()
             if worker.hangs:
                 self._update_alarms()
@@ -203,10 +208,11 @@ class DiskWatchdog:
             if not self._exists(self._directory / name):
                 return name
 
-        if self._exists(self._directory / PINS_FILE):
-            self._has_seen_pins = True
-        elif self._has_seen_pins:
-            return PINS_FILE
+        for name in (PINS_FILE, INTEGRITY_FILE):
+            if self._exists(self._directory / name):
+                self._seen.add(name)
+            elif name in self._seen:
+                return name
         return self._missing_state_file()
 
     def _exists(self, path: Path) -> bool:

@@ -126,7 +126,9 @@ async def test_a_leader_is_out_of_service_until_each_missing_file_is_back(tmp_pa
         await trio.sleep(1)
         machine = chat.cluster.machines[chat.leader_id]
         segments = [name for name in machine.disk.list_directory(DATA_DIR) if name.endswith(".segment")]
-        files = [(machine.disk.rename, DATA_DIR / name) for name in ("identity", "lock", "pins", *segments)]
+        files = [
+            (machine.disk.rename, DATA_DIR / name) for name in ("identity", "lock", "pins", "log.integrity", *segments)
+        ]
         files += [(shutil.move, machine.database_dir / name) for name in ("chat.db", "chat.db-wal")]
 
         for move, path in files:

@@ -205,3 +205,8 @@ async def test_a_node_traces_each_step_of_its_core(tmp_path, virtual_clock):
     assert [step["seq"] for step in steps] == list(range(1, len(steps) + 1))
     assert {"Tick", "Persisted", "Propose"} <= {step["event"]["type"] for step in steps}
     assert {"persist", "accepted", "apply"} <= {effect for step in steps for effect in step.get("effects", ())}
+
+
+def test_a_pipe_is_not_traced_to_because_it_could_block_the_node(tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    assert not Trace(tmp_path / "pipe", 1, "run").recording
