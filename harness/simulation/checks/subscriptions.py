@@ -98,13 +98,20 @@ class _Watch:
 
 
 class _Leaderless:
-    """Follows when a node may end its streams for lack of a leader. It looks for one only every ``IDLE_CHECK_S``."""
+    """Follows when a node may end its streams because it is out of service, or for lack of a leader. It looks for one
+    only every ``IDLE_CHECK_S``."""
 
     def __init__(self, process: NodeProcess) -> None:
         self._clock, self._limit_s = process.clock, process.node.raft.limits.leaderless_s
         self._stepped_s = self._led_since_s = self._seen_s = self._clock.now  # seen: it has found a leader since then
         self._leader_id, self._due_s = 0, -1.0
         process.node.raft.driver.on_step.append(self._step)
+        self._alarms = process.node.raft.alarms
+        self._alarms.on_change.append(self._alarms_changed)
+
+    def _alarms_changed(self) -> None:
+        if self._alarms.blocking is not None:
+            self._due_s = self._clock.now
 
     def _step(self, core: Core | None = None, *_: object) -> None:
         now = self._clock.now

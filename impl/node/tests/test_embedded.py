@@ -368,3 +368,16 @@ async def test_peers_beyond_the_bootstrapped_members_are_refused(tmp_path):
             pass
     async with open_node(Journal(), node_id=1, peers=peers, data_dir=tmp_path) as node:
         assert await retried(node.query) == ["kept"]
+
+
+async def test_no_command_is_acknowledged_while_the_data_directory_is_away(tmp_path):
+    data = tmp_path / "data"
+    peers = {1: f"127.0.0.1:{free_port()}"}
+    async with open_node(Journal(), node_id=1, peers=peers, data_dir=data, bootstrap=True) as node:
+        await node.execute("before", timeout_s=PATIENCE_S)
+        data.rename(tmp_path / "moved")
+        with pytest.raises((NotDone, OutcomeUnknown)):
+            await node.execute("after", timeout_s=0.2)
+        with trio.fail_after(PATIENCE_S):
+            while "files-missing" not in node.status().alarms:
+                await trio.sleep(0.05)
