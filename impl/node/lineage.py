@@ -82,8 +82,8 @@ def why_foreign(ours: Hello, theirs: Hello) -> str:
 
 def _initial_members_differ(ours: Hello, theirs: Hello) -> bool:
     have_met = _pin_for(theirs, ours) and _pin_for(ours, theirs)
-    if have_met and ours.configuration_index and theirs.configuration_index:
-        return False  # an earlier release let them meet, and a later configuration has replaced both initial ones
+    if have_met and (ours.configuration_index or theirs.configuration_index):
+        return False  # the initial members no longer matter, and a repaired log may have taken them from ``peers``
     here = _lineage(ours).initial_members
     there = _lineage(theirs).initial_members
     if here and there:

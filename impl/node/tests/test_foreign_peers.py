@@ -6,6 +6,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from harness.simulation.cluster.machines import DATA_DIR
 from impl.chat.commands import CreateUser
 from impl.node.node import Node
 from impl.node.service import NotDone
@@ -182,6 +183,24 @@ async def test_second_bootstrap_of_former_members_does_not_stop_the_last_voter(t
         await start(cluster, 1)
         assert with_alarm(cluster, "foreign-peer") == {1, 2, 3}
         await chat.send(cluster.nodes[1], "still served")
+
+
+async def test_member_whose_log_is_rebuilt_from_extended_peers_is_not_foreign(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2) as chat:
+        cluster = chat.cluster
+        await cluster.join(3)
+        await chat.send(chat.leader, "kept")
+        await cluster.settled()
+        await cluster.stop(1)
+        disk = cluster.machines[1].disk
+        for name in disk.list_directory(DATA_DIR):
+            if name.endswith(".segment"):
+                disk.open_file(DATA_DIR / name).truncate(0)
+        cluster.initial_members = (1, 2, 3)
+        await start(cluster, 1)
+        assert not with_alarm(cluster, "foreign-peer")
+        await cluster.settled()
+        assert await chat.texts(cluster.nodes[1]) == ["kept"]
 
 
 async def test_joining_node_takes_nothing_from_a_cluster_that_has_not_added_it(tmp_path, virtual_clock):

@@ -1,0 +1,49 @@
+"""Every change to what is stored gets a new format number and a new version."""
+
+import struct
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from harness.tools.stored_formats import ROOT, current, problems, recorded
+from impl.chat.store import epochs
+from impl.storage import codec
+
+
+def test_code_stores_the_newest_recorded_format():
+    found = "\n".join(problems(current(), recorded()))
+    assert not found, found
+
+
+def test_each_format_is_documented_with_its_version():
+    page = (ROOT / "docs" / "compatibility.md").read_text(encoding="utf-8")
+    for release in recorded():
+        assert f"| {release.format} | {release.version} |" in page
+
+
+def test_changed_record_layout_number_and_table_are_each_reported(monkeypatch, tmp_path):
+    longer = msgspec.defstruct("Record", [("colour", int, 0)], bases=(codec.Record,), module=codec.__name__)
+    monkeypatch.setattr(codec, "Record", longer)
+    monkeypatch.setattr(codec, "_CRC", struct.Struct(">Q"))
+    monkeypatch.setattr(codec, "FORMAT_VERSION", 99)
+    source = tmp_path / "epochs.py"
+    source.write_text(Path(epochs.__file__).read_text().replace("first_id INTEGER", "first_id TEXT"))
+    monkeypatch.setattr(epochs, "__file__", str(source))
+
+    (problem,) = problems(current(), recorded())
+    for change in ("colour: int = 0", "struct >Q", "FORMAT_VERSION = 99", "first_id TEXT"):
+        assert change in problem
+
+
+@pytest.mark.parametrize(
+    ("raised", "remedy"), [({"format": 99}, "pyproject.toml"), ({"version": "99.0.0"}, "raise FORMAT")]
+)
+def test_new_format_needs_both_a_number_and_a_version(raised, remedy):
+    releases = recorded()
+    new = releases[-1]._replace(**raised)
+    (problem,) = problems(new, [*releases, new])
+    assert remedy in problem
+
+    complete = new._replace(format=99, version="99.0.0")
+    assert not list(problems(complete, [*releases, complete]))

@@ -1,0 +1,159 @@
+"""Describes what this release stores, so that a test notices a format that changes without a new version.
+
+The description is derived from the code: the fields of stored records, binary layouts, SQL definitions, file names and
+version numbers. ``python -m harness.tools.stored_formats`` records it for a new format.
+"""
+
+from __future__ import annotations
+
+import ast
+import importlib
+import re
+import struct
+import sys
+import tomllib
+from collections.abc import Iterator
+from itertools import pairwise
+from pathlib import Path
+from types import ModuleType, UnionType
+from typing import Any, NamedTuple, Union, get_args, get_origin, get_type_hints
+
+import msgspec
+
+from impl.chat.commands import SCHEMA_VERSION, Reply, Write, WriteInSteps
+from impl.chat.store.logical_state import LogicalTable
+from impl.runtime.version import FORMAT
+
+ROOT = Path(__file__).parents[2]
+FOLDER = ROOT / "harness" / "tests" / "formats"
+
+STORING_PACKAGES = ("impl/storage", "impl/chat/store")
+STORING_MODULES = (
+    "impl.chat.commands.batch_entry",
+    "impl.chat.search_index",
+    "impl.chat.secrets",
+    "impl.node.state_marker",
+    "telegraft.embedded",
+)
+
+CONSTANT_NAME = re.compile(r"(.*_)?(FORMATS?|VERSION|SCHEMA|MAGIC|FILE|FOLDER|NAME|SUFFIX|ALIGNMENT_BYTES)")
+SQL_DEFINITION = re.compile(r"\s*(CREATE|ALTER) ")
+
+
+class Release(NamedTuple):
+    """A format, the first version that wrote it, and the lines of its description."""
+
+    format: int
+    version: str
+    lines: frozenset[str] = frozenset()
+
+
+LAST_UNDESCRIBED = Release(5, "0.2.0")
+
+
+def _describe_type(kind: Any, lines: set[str]) -> str:
+    """Return a type's name, and add a line for each record in it."""
+    if arguments := get_args(kind):
+        names = [_describe_type(argument, lines) for argument in arguments]
+        if get_origin(kind) in (Union, UnionType):
+            return " | ".join(sorted(names))
+        return f"{get_origin(kind).__name__}[{', '.join(names)}]"
+    if not isinstance(kind, type):
+        return repr(kind)
+
+    if issubclass(kind, msgspec.Struct):
+        config = kind.__struct_config__
+        fields = [_describe_field(field, lines) for field in msgspec.structs.fields(kind)]
+        lines.add(f"{kind.__name__}({', '.join(fields)}) tag={config.tag} array={config.array_like}")
+    elif hasattr(kind, "_fields"):
+        fields = [f"{name}: {_describe_type(hint, lines)}" for name, hint in get_type_hints(kind).items()]
+        lines.add(f"{kind.__name__}({', '.join(fields)})")
+    return kind.__name__
+
+
+def _describe_field(field: msgspec.structs.FieldInfo, lines: set[str]) -> str:
+    default = "" if field.default is msgspec.NODEFAULT else f" = {field.default!r}"
+    return f"{field.encode_name}: {_describe_type(field.type, lines)}{default}"
+
+
+def _is_record(value: Any, module: ModuleType) -> bool:
+    """Whether a module defines this as a stored struct. Those are arrays, or objects with a format number."""
+    if not isinstance(value, type) or not issubclass(value, msgspec.Struct) or value.__module__ != module.__name__:
+        return False
+    return value.__struct_config__.array_like or "format" in value.__struct_fields__
+
+
+def _describe_module(module: ModuleType, lines: set[str]) -> None:
+    for name, value in vars(module).items():
+        if _is_record(value, module):
+            _describe_type(value, lines)
+        elif isinstance(value, struct.Struct):
+            lines.add(f"{name} = struct {value.format}")
+        elif CONSTANT_NAME.fullmatch(name) and isinstance(value, int | str | bytes):
+            lines.add(f"{name} = {value!r}")
+        elif isinstance(value, tuple) and value and isinstance(value[0], LogicalTable):
+            lines.add(f"{name} = {', '.join(table.name for table in value)}")  # snapshots depend on the order
+
+    for node in ast.walk(ast.parse(Path(str(module.__file__)).read_text(encoding="utf-8"))):
+        if SQL_DEFINITION.match(text := _text_of(node)):
+            lines.add(" ".join(re.sub(r"--.*", "", text).split()))
+
+
+def _text_of(node: ast.AST) -> str:
+    if isinstance(node, ast.JoinedStr):
+        return "".join(_text_of(part) or "{}" for part in node.values)
+    return node.value if isinstance(node, ast.Constant) and isinstance(node.value, str) else ""
+
+
+def current() -> Release:
+    """Describe the code as it is."""
+    lines = {f"SCHEMA_VERSION = {SCHEMA_VERSION}"}
+    _describe_type(Write | WriteInSteps | Reply, lines)  # replies are stored for retries
+    files = [file.relative_to(ROOT) for package in STORING_PACKAGES for file in (ROOT / package).glob("[!_]*.py")]
+    for name in (*STORING_MODULES, *(".".join(file.with_suffix("").parts) for file in files)):
+        _describe_module(importlib.import_module(name), lines)
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    return Release(FORMAT, project["version"], frozenset(lines))
+
+
+def recorded() -> list[Release]:
+    """Return the recorded formats, the oldest first. Each is in a file ``FORMAT-VERSION.txt``."""
+    releases = [LAST_UNDESCRIBED]
+    for file in FOLDER.glob("*.txt"):
+        number, _, version = file.stem.partition("-")
+        releases.append(Release(int(number), version, frozenset(file.read_text(encoding="utf-8").splitlines())))
+    return sorted(releases)
+
+
+def _numbers(version: str) -> list[int]:
+    return [int(part) for part in re.findall(r"\d+", version)[:3]]
+
+
+def problems(now: Release, releases: list[Release]) -> Iterator[str]:
+    """Yield each way in which the code or the records break the rule that a new format has a new version."""
+    for before, after in pairwise(releases):
+        if after.format <= before.format:
+            yield f"format {before.format} is recorded already: raise FORMAT in impl/runtime/version.py"
+        if _numbers(after.version) <= _numbers(before.version):
+            yield f"format {after.format} needs a version above {before.version}: raise it in pyproject.toml"
+
+    newest = releases[-1]
+    if now.format != newest.format:
+        yield f"format {now.format} is not recorded: run python -m harness.tools.stored_formats"
+    elif now.lines != newest.lines:
+        changes = [f"{'+' if line in now.lines else '-'} {line}" for line in sorted(now.lines ^ newest.lines)]
+        yield "\n".join([f"format {now.format} has changed; see 'Change a stored format' in CONTRIBUTING.md", *changes])
+    if _numbers(now.version) < _numbers(newest.version):
+        yield f"version {now.version} is older than format {newest.format}"
+
+
+def main() -> None:
+    now = current()
+    if found := list(problems(now, [*recorded(), now])):
+        sys.exit("\n".join(found))
+    FOLDER.mkdir(exist_ok=True)
+    (FOLDER / f"{now.format}-{now.version}.txt").write_text("\n".join(sorted(now.lines)) + "\n", encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main()
