@@ -381,3 +381,20 @@ async def test_no_command_is_acknowledged_while_the_data_directory_is_away(tmp_p
         with trio.fail_after(PATIENCE_S):
             while "files-missing" not in node.status().alarms:
                 await trio.sleep(0.05)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("files", ["log-*", "snapshots/snapshot-*"])
+async def test_node_with_a_damaged_file_is_repaired_by_its_peers(tmp_path, files):
+    async with running(tmp_path, snapshot_entries=5) as cluster:
+        with trio.fail_after(PATIENCE_S):
+            while not any(not path.suffix for path in tmp_path.glob("1/snapshots/*")):
+                await retried(cluster.nodes[1].execute, "quince")
+        await cluster.stop(1)
+        for path in (tmp_path / "1").glob(files):
+            path.write_bytes(path.read_bytes().replace(b"quince", b"quinze", 1))
+
+        items = await retried((await cluster.start(1)).query)
+        assert items == await retried(cluster.nodes[2].query)
+        assert set(items) == {"quince"}
+        assert any((tmp_path / "1").rglob("*damaged*"))
