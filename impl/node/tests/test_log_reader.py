@@ -192,7 +192,7 @@ async def test_a_deleted_text_is_erased_from_an_evicted_part_of_the_log(tmp_path
     async with chatting(tmp_path, 1, limits=SMALL, erase_hours=16) as chat:
         await chat.send_many(chat.leader, "old", 10)
         old_index = chat.leader.status().last_index
-        chat.cluster.machines[1].clock_ahead_ms += 7 * 3_600_000
+        chat.cluster.machines[1].suspended_ms += 7 * 3_600_000
         await chat.send_many(chat.leader, "new", 40)
         assert chat.leader.raft.driver.core.log.evicted > old_index
         await chat.leader._erasure.erase_once()

@@ -25,7 +25,7 @@ async def test_a_session_expires_though_nobody_writes(tmp_path, virtual_clock, m
             """Let the clock go on, faster than the node. Returns the number of new entries."""
             before = node.status().last_index
             for _ in range(steps):
-                cluster.machines[1].clock_ahead_ms += STEP_MS
+                cluster.machines[1].suspended_ms += STEP_MS
                 await trio.sleep(0.11)
             return node.status().last_index - before
 
