@@ -123,7 +123,8 @@ class LogRepair:
         return True
 
     def _replace_log(self, damage: StorageError, snapshot: Base | None) -> None:
-        disk, directory = self._disk, self._directory
+        disk = self._disk
+        directory = self._directory
         file = IntegrityFile(disk, directory)
         salvage = Salvage(disk, directory, segment_names(disk, directory), self._identity)
         base = snapshot or self._initial_base(salvage)

@@ -70,7 +70,7 @@ class MemberVersions:
         """Record what a pinned peer announces about itself and others. One task at a time may change the pins."""
         self._assume(min(hello.schema, LAST_UNRECORDED_SCHEMA))
         for reported in hello.versions:
-            if self._is_news(reported):
+            if self._is_newer(reported):
                 self._records[reported.key] = reported
 
         known = self._records[hello.source, hello.incarnation]
@@ -97,7 +97,7 @@ class MemberVersions:
             records[assumed.key] = min(known, assumed) if known.revision == ASSUMED else known
         self._records = records
 
-    def _is_news(self, reported: PeerVersion) -> bool:
+    def _is_newer(self, reported: PeerVersion) -> bool:
         known = self._records.get(reported.key)
         if known is None or self._connected.get(reported.node_id) == reported.incarnation:
             return False

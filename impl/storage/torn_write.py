@@ -20,7 +20,8 @@ _KNOWN_OFFSETS = (*range(4), *range(8, 20))  # magic, kind, sequence and previou
 
 def is_torn(tail: bytes, seed: int, sequence: int, previous_crc: int) -> bool:
     """Return whether ``tail``, which lacks its trailing zeros, is an interrupted write of the frame ``sequence``."""
-    header, body = tail[:FRAME_HEADER_BYTES], tail[FRAME_HEADER_BYTES:]
+    header = tail[:FRAME_HEADER_BYTES]
+    body = tail[FRAME_HEADER_BYTES:]
     if not body:
         return True
     length, crc = claimed_length_and_crc(header)

@@ -53,6 +53,7 @@ proposed_id)``, so ids increase in log order regardless of clocks.
 *Corrections.* Ids cannot follow a clock that is set back. Instead the leader records how far the time in its stamps is
 ahead from now on, and lets them advance at the clock's rate, so that log time advances too. A message was sent at the
 time in its id minus ``id_ahead_ms``. A correction changes neither an existing message nor a deadline.
+If the leader saw its clock jump forward, the correction *skips* to the new time, which does not advance log time.
 """
 
 # ruff: noqa: F405 (mypy checks the names that ``types`` defines)
@@ -670,8 +671,9 @@ def advance_time(state: State, stamp_ms: int) -> State:
     return state._replace(time_ms=now_ms, stamp_ms=state.stamp_ms + passed_ms, responses=kept)
 
 
-def correct_clock(state: State, ahead_ms: int) -> State:
+def correct_clock(state: State, ahead_ms: int, skip_to_ms: int) -> State:
     """Record how far the time in all later ids is ahead. This replaces a correction that no id has followed."""
+    state = state._replace(stamp_ms=max(state.stamp_ms, min(skip_to_ms, ID_MAX >> TIME_SHIFT)))
     kept = tuple(correction for correction in state.corrections if correction.after_id < state.last_id)
     ahead_ms = min(max(ahead_ms, 0), state.stamp_ms)
     return state._replace(corrections=(*kept, Correction(state.last_id, ahead_ms, state.stamp_ms)))

@@ -104,6 +104,7 @@ class CorrectClock(NamedTuple):
     """Record how far the time in stamps is ahead from now on; see ``spec.chat``, *Corrections*."""
 
     ahead_ms: int
+    skip_to_ms: int = 0  # the time from the stamp to this one does not count as log time
     proposed_id: int = 0
 
 

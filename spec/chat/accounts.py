@@ -254,7 +254,7 @@ def write(
         case UseSession():
             return use_session(state, command)
         case CorrectClock():
-            return state._replace(chat=chat.correct_clock(state.chat, command.ahead_ms)), Done()
+            return state._replace(chat=chat.correct_clock(state.chat, command.ahead_ms, command.skip_to_ms)), Done()
         case EndSession():
             return end_session(state, command)
         case EndOtherSessions():

@@ -370,6 +370,7 @@ class CorrectClock(msgspec.Struct, frozen=True, array_like=True, tag=90):
     """Record how far the time in stamps is ahead of the true time from now on (``impl.chat.node.id_clock``)."""
 
     ahead_ms: int
+    skip_to_ms: int = 0  # the time from the stamp to this one does not count as log time
     proposed_id: int = 0
 
 

@@ -5,7 +5,8 @@ all expiry, advances only while id time does. So if the log is ahead of the id t
 ``CorrectClock`` that raises the amount, and stamps nothing else meanwhile. Messages are dated without the amount.
 
 When the clock jumps forward, the leader lowers the amount again, as far as it can. Otherwise a clock that goes back and
-forth would use up the range of ids, and each jump would shorten the retention of stored responses.
+forth would use up the range of ids. Id time *skips* the rest of the jump: log time does not count it, so that stored
+responses and tokens do not expire early.
 
 All times here count from the Snowflake epoch.
 """
@@ -67,7 +68,7 @@ class IdClock:
         self._monotonic_ms = monotonic_ms
         self._needs_correction = trio.Event()  # set until the attempt has ended
 
-        self._is_outdated = False  # whether ``_ahead_ms`` must be read again
+        self._proposed_at_ms: int | None = None  # the monotonic time of a correction, until the log is read again
         self._term = 0  # in which the following were read from the log
         self._ahead_ms = 0  # as of the end of the log
         self._latest_ms = 0  # the latest id time in the log or in a stamp
@@ -95,29 +96,35 @@ class IdClock:
         """Correct without waiting for a write, because the time until then would not count toward expiry."""
         if self._core.role == "leader":
             with suppress(NotDone):
-                self._check()
+                self._check(may_skip=False)  # a skip is irreversible, and the clock may return before the next write
         else:
             progress = self._node.machine.progress
             self._clock.note_logged(EPOCH_MS + progress.stamp_ms - progress.correction.ahead_ms)
 
-    def _check(self) -> int:
+    def _check(self, *, may_skip: bool = True) -> int:
         """Return the cluster time if it needs no correction. Otherwise have one made, and raise ``NotDone``."""
         self._checked_at_ms = -math.inf
         if not self._needs_correction.is_set():
             now_ms = self._leader_now_ms()
-            if self._wanted_ahead_ms(now_ms) == self._ahead_ms:
+            correction = self._correction(now_ms)
+            if correction is None:
                 self._checked_at_ms = now_ms
                 self._base_ms = max(now_ms + self._ahead_ms, self._latest_ms) - self._monotonic_ms()
                 return now_ms
-            self._needs_correction.set()
+            if may_skip or not correction.skip_to_ms:
+                self._needs_correction.set()
         raise NotDone("not-ready", "the leader is correcting the cluster's time; retry shortly")
 
     def _leader_now_ms(self) -> int:
         if self._term != self._core.term:
             self._clock.check_compared()
             self._read_log(latest_ms=0)
-        elif self._is_outdated:
+            self._base_ms = None
+        elif self._proposed_at_ms is not None:
             self._read_log(self._latest_ms)  # within a term, ids also follow the stamps that reached no log
+            self._base_ms = self._latest_ms - self._proposed_at_ms
+        self._proposed_at_ms = None
+
         self._clock.note_logged(EPOCH_MS + self._latest_ms - self._ahead_ms)
         return self._clock.now_ms() - EPOCH_MS
 
@@ -125,8 +132,6 @@ class IdClock:
         progress = self._node.machine.progress
         entries = unapplied_commands(self._node, progress.applied_index)
         self._term = self._core.term
-        self._base_ms = None
-        self._is_outdated = False
 
         last_stamp = writes_of(entries[-1]).proposed_id if entries else 0
         self._latest_ms = max(latest_ms, progress.stamp_ms, max(last_stamp, progress.last_id) >> TIME_SHIFT)
@@ -137,9 +142,10 @@ class IdClock:
                 (command,) = writes_of(entry).commands
                 if isinstance(command, CorrectClock):
                     self._ahead_ms = command.ahead_ms
+                    self._latest_ms = max(self._latest_ms, command.skip_to_ms)
 
-    def _wanted_ahead_ms(self, now_ms: int) -> int:
-        """Return the amount with which id time continues where it was: the current one, unless the clock has jumped."""
+    def _correction(self, now_ms: int) -> CorrectClock | None:
+        """Return the command with which log time continues where it was, or None unless the clock has jumped."""
         # Earlier releases could log a stamp below the previous one, so the last entry may not have had the latest.
         self._latest_ms = max(self._latest_ms, self._node.machine.progress.stamp_ms)
         if self._base_ms is None:  # a new leader cannot tell a short jump from idle time
@@ -150,13 +156,17 @@ class IdClock:
             max_gain_ms = TOLERANCE_MS
 
         if self._latest_ms - TOLERANCE_MS <= now_ms + self._ahead_ms <= expected_ms + max_gain_ms:
-            return self._ahead_ms
+            return None
 
         expected_ms = min(expected_ms, self._latest_ms + LOG_TIME_STEP_MS)  # log time would not count more
         fits_ids = 0 <= now_ms < LAST_MS and expected_ms < LAST_MS
         if not fits_ids or not self._versions.supports(CORRECTIONS_SINCE):
-            return self._ahead_ms
-        return max(expected_ms - now_ms, 0)
+            return None
+        if now_ms <= expected_ms:
+            return CorrectClock(expected_ms - now_ms, proposed_id=expected_ms << TIME_SHIFT)
+        if self._base_ms is not None:
+            return CorrectClock(0, skip_to_ms=now_ms, proposed_id=expected_ms << TIME_SHIFT)
+        return CorrectClock(0, proposed_id=now_ms << TIME_SHIFT) if self._ahead_ms else None
 
     async def run(self) -> None:
         """Background task: commit each correction that a check asks for. After a failure, the next check asks again."""
@@ -164,15 +174,17 @@ class IdClock:
             await self._needs_correction.wait()
             with suppress(NotDone, OutcomeUnknown, LeaderChanged):
                 await self._correct()
-            self._is_outdated = True  # whatever the outcome, the command is now in this node's log or never will be
             self._needs_correction = trio.Event()
 
     async def _correct(self) -> None:
-        now_ms = self._leader_now_ms()
-        ahead_ms = self._wanted_ahead_ms(now_ms)
-        if ahead_ms == self._ahead_ms or self._core.role != "leader":
+        command = self._correction(self._leader_now_ms())
+        if command is None or self._core.role != "leader":
             return
-        self._latest_ms = now_ms + ahead_ms
-        command = CorrectClock(ahead_ms, proposed_id=self._latest_ms << TIME_SHIFT)
+        self._latest_ms = command.proposed_id >> TIME_SHIFT
+        self._proposed_at_ms = self._monotonic_ms()
+
+        # Whatever the outcome, the command is afterward in this node's log or never will be.
         await self._node.writes.write(command, trio.current_time() + CORRECTION_TIMEOUT_S)
-        log.warning("the log's time was corrected to match the clock", by_s=(self._ahead_ms - ahead_ms) / 1000)
+        skipped_ms = max(command.skip_to_ms - self._latest_ms, 0)
+        jump_ms = self._ahead_ms - command.ahead_ms + skipped_ms
+        log.warning("the log's time was corrected to match the clock", by_s=jump_ms / 1000)

@@ -12,7 +12,7 @@ from typing import Final, get_args
 from impl.chat import commands
 from impl.chat.commands import Done, Rejected, Reply, Session, SessionOpened, Transaction
 from impl.chat.rules.context import Handlers, State, user_exists
-from impl.chat.snowflake import ID_MAX
+from impl.chat.snowflake import ID_MAX, TIME_MAX_MS
 from impl.chat.store.cache import AuthMode
 from impl.chat.store.corrections import Correction, save_correction
 from impl.chat.store.database import mark_format_2
@@ -237,6 +237,7 @@ def use_session(state: State, progress: Progress, command: commands.UseSession, 
 
 
 def correct_clock(state: State, progress: Progress, command: commands.CorrectClock, _session_id: int) -> Done:
+    progress.stamp_ms = max(progress.stamp_ms, min(command.skip_to_ms, TIME_MAX_MS))
     ahead_ms = min(max(command.ahead_ms, 0), progress.stamp_ms)
     progress.correction = Correction(progress.last_id, ahead_ms, progress.stamp_ms)
     save_correction(state.database.conn, progress.correction)

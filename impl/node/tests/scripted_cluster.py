@@ -40,6 +40,8 @@ class ScriptedMachine(Machine):
     disk_delay_s = 0.0
     """The duration of each blocking call."""
     clock_ahead_ms = 0
+    suspended_ms = 0
+    """Time that has passed on the wall clock and on the monotonic clock, but not for the node's timers."""
 
     @property
     def database(self):
@@ -55,9 +57,14 @@ class ScriptedMachine(Machine):
         def clock_ms():
             if self.cluster.observe_timestamp is not None:
                 self.cluster.observe_timestamp()
-            return environment.clock_ms() + self.clock_ahead_ms
+            return environment.clock_ms() + self.clock_ahead_ms + self.suspended_ms
 
-        parts = {"clock_ms": clock_ms, "worker": lambda *_: SimulatedWorker(threads), "thread_pool": lambda _: threads}
+        parts = {
+            "clock_ms": clock_ms,
+            "monotonic_ms": lambda: environment.monotonic_ms() + self.suspended_ms,
+            "worker": lambda *_: SimulatedWorker(threads),
+            "thread_pool": lambda _: threads,
+        }
         return replace(environment, **parts | self.cluster.environment)
 
 

@@ -49,6 +49,7 @@ TYPICAL: Values = {
     "only_chat": [0],
     "lasts_ms": [0],
     "ahead_ms": [1000],
+    "skip_to_ms": [0],
     "is_one": [False, True],
     "is_open": [False, True],
     "page": [chat.Page(0, 100)],

@@ -79,6 +79,10 @@ def clock_corrections(driver: Driver) -> None:
     driver.take(steps.CatchUp(bob, 0, 100, 0, 0))
     driver.take(steps.Search(bob, "hello", 100))
 
+    for skipped_ms in (-1, 1, 2 * chat.LOG_TIME_STEP_MS, chat.ID_MAX // 2):
+        driver.do(account.CorrectClock(0, skip_to_ms=driver.state.chat.stamp_ms + skipped_ms))
+        driver.take(Event.COMPARE_STATES)
+
 
 def retention(driver: Driver) -> None:
     driver.create_users("old")

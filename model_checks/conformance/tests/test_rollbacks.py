@@ -21,7 +21,9 @@ from model_checks.conformance.chat_rules.branches import BranchCoverage
 from model_checks.conformance.chat_rules.driver import Driver
 from model_checks.conformance.chat_rules.walks import walk
 
-ANN, CHAT, SESSION = stamp(1), stamp(2), stamp(3)
+ANN = stamp(1)
+CHAT = stamp(2)
+SESSION = stamp(3)
 REGISTER = commands.Register("t1", "ann", "hash", ANN)
 LOG_IN = commands.LogIn(ANN, "hash", "secret", "", SESSION)
 in_session = partial(commands.WriteInSession, SESSION)
@@ -189,7 +191,8 @@ def log_of_walk(seed):
     log = []
     replies = []
     queries = []
-    apply, query = ChatStateMachine.apply, ChatStateMachine.query
+    apply = ChatStateMachine.apply
+    query = ChatStateMachine.query
 
     def record_entries(machine, entries, **options):
         log.extend(entries)

@@ -28,9 +28,8 @@ def kept(cluster, words):
 async def pass_time(cluster, hours):
     """Hours pass while nobody writes, and each node looks at its log as often as it would."""
     for _ in range(hours):
-        for node_id, node in cluster.nodes.items():
-            cluster.machines[node_id].clock_ahead_ms += HOUR_MS
-            node.raft.clock.ask_all()
+        for node_id in cluster.nodes:
+            cluster.machines[node_id].suspended_ms += HOUR_MS
         await trio.sleep(0.01)
         for node in cluster.nodes.values():
             await node._erasure.erase_once()

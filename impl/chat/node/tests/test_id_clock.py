@@ -71,6 +71,37 @@ async def test_clock_that_jumps_back_and_forth_keeps_stored_responses_and_ids(er
         assert unix_ms(chat.leader.raft.machine.last_id) - START_MS < max(error_ms, 0) + 60_000
 
 
+@pytest.mark.parametrize("jump_ms", [YEAR_MS, HOUR_MS // 2])
+async def test_repeated_jumps_forward_expire_no_stored_response(jump_ms, tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        first = await chat.send(chat.leader, "once")
+        for _ in range(50):
+            chat.cluster.machines[1].clock_ahead_ms += jump_ms
+            assert await chat.send(chat.leader, "once") == first
+        assert await chat.date_error_s(chat.leader) == 50 * jump_ms // 1000
+
+
+async def test_token_lasts_its_real_time_across_a_jump_forward(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        token = await ask(chat.leader, MakeToken(chat.user, "secret", "bot", False, 0, lasts_ms=3000))
+        await trio.sleep(1.5)
+        await write_ahead(chat)
+        assert (await ask(chat.leader, FindSession(token.session_id))).items
+
+        await trio.sleep(1.6)
+        await chat.send(chat.leader, "later")
+        assert not (await ask(chat.leader, FindSession(token.session_id))).items
+
+
+async def test_jump_forward_without_a_write_leaves_no_trace(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        await chat.cluster.set_clocks(YEAR_MS)
+        await trio.sleep(1)
+        await chat.cluster.set_clocks(0)
+        posted = await chat.send(chat.leader, "later")
+        assert unix_ms(posted.message_id) - START_MS < 60_000
+
+
 async def test_correction_waits_until_every_member_is_upgraded(tmp_path, virtual_clock, monkeypatch):
     async with chatting(tmp_path, 1) as chat:
         with monkeypatch.context() as patch:
