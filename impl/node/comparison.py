@@ -19,7 +19,6 @@ from __future__ import annotations
 import hashlib
 import math
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -67,6 +66,9 @@ PATIENCE_RATIO = 10
 
 MAX_RUNNING_ROUNDS = 2
 """The rounds that a member works on at a time. The next may be announced before it has finished the last."""
+
+OPERATOR_ATTEMPTS = 5
+"""The rounds for an operator's request while members abandon their exports, as the chat does under heavy writes."""
 
 KEPT_ROUNDS = 16
 """The rounds for which late digests are still accepted."""
@@ -249,12 +251,22 @@ class Comparisons:
         """Run a full round, and return the result of every member. Raises ``NotDone``."""
         if not self.versions.supports(FORMAT_6):
             raise NotDone(EARLIER_RELEASE, "a member runs an earlier release that cannot compare states: upgrade it")
+        for _ in range(OPERATOR_ATTEMPTS):
+            part = await self._complete_round()
+            has_difference = any(part.tally.result(one) in ("diverged", "disputed") for one in part.round.invited)
+            if has_difference or not any(reading.was_abandoned for reading in part.tally.readings.values()):
+                break
+        members = [member.node_id for member in self.driver.core.configuration.members]
+        return ComparisonView(part.round.index, {member: part.tally.result(member) for member in members})
+
+    async def _complete_round(self) -> Participation:
+        if self.must_abstain:
+            self.alarms.check_in_service()
         part = await self.compare(is_full=True)
         if part is None:
             raise NotDone("no-leader", f"node {self._node_id} found no leader to begin a comparison")
         await self._wait_until(lambda: part.is_complete)
-        members = [member.node_id for member in self.driver.core.configuration.members]
-        return ComparisonView(part.round.index, {member: part.tally.result(member) for member in members})
+        return part
 
     def _ask(self, request: _Request) -> bool:
         leader_id = self.driver.core.leader_id
@@ -405,7 +417,7 @@ class Comparisons:
             if write is None:
                 self._counters.seconds += part.duration_s
         self._report(part, reading)
-        if reading == Reading():
+        if reading.digest is None and not reading.is_damaged:
             return
 
         await self._wait_until(partial(part.is_final, self._node_id))
@@ -427,16 +439,17 @@ class Comparisons:
 
         started_s = self.environment.timer_s()
         try:
-            with suppress(SnapshotAbandoned):
-                state.write_to(consume)
-                return Reading(self.application.digest(state, exported.digest()))
+            state.write_to(consume)
+            return Reading(self.application.digest(state, exported.digest()))
+        except SnapshotAbandoned:
+            return Reading(was_abandoned=True)
         except self.application.storage_errors as error:
             if not self.application.is_damage(error):
                 raise
             part.damage = error
+            return Reading(is_damaged=True)
         finally:
             part.duration_s += self.environment.timer_s() - started_s
-        return Reading(is_damaged=part.damage is not None)
 
     def _report(self, part: Participation, reading: Reading) -> None:
         own = {self._node_id: reading}

@@ -180,8 +180,10 @@ async def test_single_node_repairs_a_small_database_before_it_serves(tmp_path, v
         assert (await node.compare()).verdict == "unknown"
 
 
-@pytest.mark.parametrize("offset", [20, 300], ids=["header", "body"])
-async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_rebuild(tmp_path, virtual_clock, offset):
+@pytest.mark.parametrize(("offset", "alarm"), [(20, "fenced"), (300, "state-diverged")], ids=["header", "body"])
+async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_rebuild(
+    tmp_path, virtual_clock, offset, alarm
+):
     async with chatting(tmp_path, limits=replace(SIMULATED_LIMITS, startup_check_bytes=2**20), keep_entries=0) as chat:
         await send_and_commit(chat)
         machine = chat.cluster.machines[chat.followers[0]]
@@ -192,8 +194,9 @@ async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_r
         flip(machine.database)
 
         node = await chat.cluster.start(machine.node_id)
-        assert node.status().refuses_reads == "state-diverged"
-        await rebuilt(node)
+        assert node.status().refuses_reads == alarm
+        await until(lambda: not node.status().alarms)
+        assert any(b"pay 9000" in file.read_bytes() for file in machine.database_dir.glob("*set-aside"))
         assert await chat.texts(node) == [TEXT]
 
 
@@ -210,6 +213,21 @@ async def test_lagging_member_gets_a_snapshot_from_a_leader_that_lost_its_own(tm
         await chat.cluster.settled()
         assert returned.statistics().applier.restored == 1
         assert await chat.texts(returned) == [TEXT]
+
+
+async def test_requested_comparison_is_repeated_if_a_member_abandons_its_export(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        machine = chat.cluster.nodes[chat.followers[0]].raft.machine
+
+        def abandoned_once(**options):
+            del machine.open_snapshot
+            snapshot = machine.open_snapshot(**options)
+            snapshot.end("too many writes")
+            return snapshot
+
+        machine.open_snapshot = abandoned_once
+        assert (await chat.leader.compare()).verdict == "equal"
+        assert chat.leader.statistics().comparisons.rounds == 2
 
 
 async def test_backup_without_a_majority_is_unconfirmed_and_replaces_no_log(tmp_path, virtual_clock):
