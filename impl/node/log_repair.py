@@ -17,7 +17,6 @@ import structlog
 from msgspec.structs import replace
 
 from impl.node.state_machine import SnapshotSource
-from impl.node.state_marker import UNVERIFIED, create_marker
 from impl.raft.configuration import all_voters, initial_configuration
 from impl.raft.log import RaftLog
 from impl.raft.messages import Base, Entry, HardState
@@ -117,8 +116,6 @@ class LogRepair:
         with self._open_state(self._identity) as state:
             if state is None or not intact.matches(state.source.applied_index, state.applied_term):
                 return False
-            if len(all_voters(intact.configuration)) > 1 and not self._for_backup:
-                create_marker(self._disk, self._directory, UNVERIFIED)
             self._snapshots.save(intact.base_at(state.source.applied_index), state.source.write_to)
         return True
 
