@@ -25,7 +25,7 @@ with fast_imports():
     from impl.chat.node.node import ChatNode
     from impl.chat.rules.accounts import USE_STEP_MS
     from impl.cli import node_process
-    from impl.node.environment import Environment
+    from impl.node.environment import Environment, monotonic_ms
     from impl.raft.messages import Entry
     from impl.runtime.config import NodeConfig
     from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -90,7 +90,10 @@ def main(arguments: list[str]) -> int:
     if options.cheap_hashes:
         environment = replace(environment, password_cost=CHEAP_HASH)
     if options.behind_while:
-        environment = replace(environment, clock_ms=LaggingClock(environment.clock_ms, options.behind_while))
+        # Both clocks advance, as in a suspend. A jump of the wall clock alone would not age any session.
+        wall = LaggingClock(environment.clock_ms, options.behind_while)
+        monotonic = LaggingClock(lambda: monotonic_ms() + USE_STEP_MS, options.behind_while)
+        environment = replace(environment, clock_ms=wall, monotonic_ms=monotonic)
 
     class TestedNode(ChatNode):
         def __init__(self, config: NodeConfig, environment: Environment) -> None:
