@@ -35,12 +35,12 @@ import structlog
 
 from impl.chat.commands import Found, FoundMessages, Message
 from impl.chat.store.corrections import ID_AHEAD_MS
-from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, Connect, make_private
+from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFIX, Connect, make_private
 from impl.chat.text import indexed_text, terms_in
 from impl.chat.text import words_in as words_in
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
-SUFFIX: Final = "-search"
+SUFFIX: Final = SEARCH_SUFFIX
 NEXT_SUFFIX: Final = "-search-next"
 """The index is ``chat.db-search``, next to ``chat.db``, and its replacement is built in ``chat.db-search-next``."""
 

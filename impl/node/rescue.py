@@ -8,20 +8,24 @@ from __future__ import annotations
 
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 import structlog
 import trio
 
+from impl.node.alarms import Alarms
+from impl.node.applier import Applier
+from impl.node.disk_io import RunBlocking
 from impl.node.disk_watchdog import FILES_MISSING
+from impl.node.driver import Driver
 from impl.node.state_machine import SnapshotAbandoned, SnapshotSource, StateMachine
+from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import Wakeup
+from impl.runtime.limits import Limits
 from impl.storage.disk import Disk
 from impl.storage.errors import StorageError
+from impl.storage.identity import Identity
 from impl.storage.snapshots import SnapshotStore
-
-if TYPE_CHECKING:
-    from impl.node.node import Node
 
 RESCUE_FOLDER = "rescue"
 
@@ -30,7 +34,19 @@ RETRY_S = 10.0
 log = structlog.get_logger()
 
 
-async def rescue_on_request(node: Node[Any], disk: Disk, snapshots: SnapshotStore) -> None:
+class RescuedNode(Protocol):
+    """The parts of a node that a rescue uses."""
+
+    config: NodeConfig
+    limits: Limits
+    identity: Identity
+    alarms: Alarms
+    driver: Driver
+    applier: Applier[Any]
+    run_blocking: RunBlocking
+
+
+async def rescue_on_request(node: RescuedNode, disk: Disk, snapshots: SnapshotStore) -> None:
     """Background task: while files are missing, write a backup into the rescue folder if that exists and is empty."""
     folder = node.config.data_dir / RESCUE_FOLDER
     errors: tuple[type[Exception], ...] = (OSError, StorageError, SnapshotAbandoned, *node.applier.storage_errors)

@@ -95,6 +95,9 @@ LOCK_TIMEOUT_S: Final = 10.0
 LOCK_SUFFIX: Final = "-lock"
 """The suffix of the lock file that a state machine holds while the database is open."""
 
+SEARCH_SUFFIX: Final = "-search"
+"""Follows the name of a database in the names of its search index's files."""
+
 AUXILIARY_SUFFIXES: Final = ("-wal", "-journal", "-shm")
 """The suffixes of SQLite's auxiliary files. Left next to a different database, they corrupt it. Only earlier releases
 and other programs create a -shm file."""

@@ -35,12 +35,12 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from impl.chat.search_index import SUFFIX as SEARCH_SUFFIX
 from impl.chat.store import mentions
 from impl.chat.store.cache import Insert
 from impl.chat.store.database import (
     AUXILIARY_SUFFIXES,
     IN_MEMORY,
+    SEARCH_SUFFIX,
     Connect,
     Origin,
     create_tables,
