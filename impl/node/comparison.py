@@ -62,7 +62,7 @@ ASK_S = 0.25
 
 MIN_PATIENCE_S = 2.0
 PATIENCE_RATIO = 10
-"""A member waits for peers that are this many times slower than itself."""
+"""A member waits for peers that are this many times slower than itself, and longer if they have been late."""
 
 MAX_RUNNING_ROUNDS = 2
 """The rounds that a member works on at a time. The next may be announced before it has finished the last."""
@@ -117,6 +117,7 @@ class Participation:
     tally: Tally
     state: SnapshotSource | None = None
     damage: Exception | None = None  # why the state is unreadable
+    reported_s: float = math.inf  # when this node had its own reading
     was_read: bool = False
     result: ComparisonResult = "unconfirmed"
     duration_s: float = 0.0
@@ -153,7 +154,9 @@ class Comparisons:
         self._rounds: dict[str, Participation] = {}  # oldest first
         self._running: list[Participation] = []
         self._begun = self._concluded = 0  # numbers of participations
+        self._concluded_full = 0
         self._changed = trio.Event()
+        self._peer_delay_s = 0.0  # how long after this node's reading a majority last agreed
         self._cost_s = 0.0  # the longest export since, and including, the last full round
         self._full_s = -math.inf  # when that round ended
         self._full_index = 0
@@ -181,7 +184,7 @@ class Comparisons:
     @property
     def patience_s(self) -> float:
         """How long to wait for a peer to export its state."""
-        return MIN_PATIENCE_S + PATIENCE_RATIO * self._cost_s
+        return MIN_PATIENCE_S + PATIENCE_RATIO * self._cost_s + 2 * self._peer_delay_s
 
     @property
     def min_pause_s(self) -> float:
@@ -333,7 +336,11 @@ class Comparisons:
         """Add readings to a round. Its leader passes them on to the members that wait for them."""
         tally = part.tally
         served = [member for member in tally.readings if not part.round.is_full and part.is_final(member)]
+        was_agreed = bool(tally.agreeing())
         tally.readings.update(readings)
+        if tally.agreeing() and not was_agreed:
+            delay_s = max(trio.current_time() - part.reported_s, 0.0)
+            self._peer_delay_s = min(delay_s, self.patience_s)  # one paused peer must not make it wait for hours
         self._notify_waiters()
         if part.leader_id == self._node_id and len(tally.readings) > 1:
             for member in sorted(tally.readings.keys() - {self._node_id, *served}):
@@ -424,8 +431,11 @@ class Comparisons:
         part.was_read = True
         part.result = part.tally.result(self._node_id)
         self._counters.rounds += 1
-        if part.number > self._concluded:  # otherwise, a later round has overtaken it
-            self._concluded = part.number
+        # A later round may have overtaken this one, but only a full round looks for all kinds of damage.
+        if part.number > (self._concluded if part.damage is None else self._concluded_full):
+            self._concluded = max(self._concluded, part.number)
+            if part.round.is_full:
+                self._concluded_full = part.number
             self._conclude(part)
 
     def _digest(self, part: Participation, state: SnapshotSource, write: Callable[[bytes], object] | None) -> Reading:
@@ -452,6 +462,7 @@ class Comparisons:
             part.duration_s += self.environment.timer_s() - started_s
 
     def _report(self, part: Participation, reading: Reading) -> None:
+        part.reported_s = trio.current_time()
         own = {self._node_id: reading}
         self._count(part, own)
         if part.leader_id != self._node_id:

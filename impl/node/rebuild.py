@@ -4,6 +4,9 @@ The node goes out of service, and creates the file ``diverged`` so that it stays
 confirmed snapshot from a member of the majority, sets its state aside, installs the snapshot, and applies its log from
 there. It serves again once a comparison has confirmed the result. Any step may be interrupted and repeated.
 
+A state that differs only in its hint may be right, so it stays in service. But the node then stores the majority's
+snapshots instead of its own: if the state is wrong, it does not spread, and a restart repairs it.
+
 Raft is not involved: the node keeps its log and its vote, and goes on replicating.
 """
 
@@ -35,7 +38,7 @@ from impl.node.tally import TRUSTED
 from impl.raft.messages import Base, NodeId
 from impl.runtime.event_loop import Wakeup
 from impl.storage.errors import DiskFull
-from impl.storage.snapshots import SnapshotStore
+from impl.storage.snapshots import Snapshot, SnapshotStore
 
 FETCH_KIND = 106
 CHUNK_KIND = 107
@@ -84,6 +87,7 @@ class Rebuilder:
     def __post_init__(self) -> None:
         self._incoming = self.store.sibling("fetched")  # this node may have a wrong snapshot with the same name
         self._evidence: Participation | None = None  # the last round in which the state differed
+        self._outvoted: Participation | None = None  # the round of a snapshot that is to be fetched instead
         self._has_diverged = Wakeup()
         self._source: NodeId | None = None  # of the snapshot that is being fetched
         self._send_chunk, self._chunks = trio.open_memory_channel[_Chunk](1)
@@ -108,6 +112,11 @@ class Rebuilder:
         peers = ", ".join(map(str, agreeing))
         self._leave_service(f"its state at entry {part.round.index} differs from that of nodes {peers}")
 
+    def outvoted(self, part: Participation) -> None:
+        """Fetch the majority's snapshot in place of the one that this node has drafted in a round."""
+        self._outvoted = part
+        self._has_diverged.notify()
+
     def _leave_service(self, problem: str) -> None:
         self.alarms.activate(DIVERGED, f"{problem}; {REMEDY}")
         self._has_diverged.notify()
@@ -117,6 +126,12 @@ class Rebuilder:
         attempts = count()
         while True:
             await self._has_diverged.wait()
+            if (part := self._outvoted) is not None:
+                with suppress(DiskFull):
+                    await self._replace_snapshot(part, next(attempts))
+                await self.run_blocking(self._incoming.clear)
+                self._outvoted = None  # if a snapshot is still due, another round follows
+
             while DIVERGED in self.alarms:
                 is_rebuilding = self._evidence is not None
                 with suppress(DiskFull):
@@ -125,10 +140,17 @@ class Rebuilder:
                     is_first_evidence = self._evidence is not None and not is_rebuilding
                     await trio.sleep(0 if is_first_evidence else self.comparisons.min_pause_s)
 
+    async def _replace_snapshot(self, part: Participation, attempt: int) -> None:
+        sources = part.tally.identical()
+        snapshot = await self._copy_snapshot(sources[attempt % len(sources)], part.round.index)
+        if snapshot is not None:
+            self.snapshotter.adopt(snapshot, is_confirmed=True)
+            await self.snapshotter.remove_older()
+
     async def _try_to_return(self, attempt: int) -> None:
         if (evidence := self._evidence) is not None:
             await self.run_blocking(create_marker, self.environment.disk, self.data_dir, DIFFERED)
-            sources = evidence.tally.agreeing()
+            sources = evidence.tally.identical() or evidence.tally.agreeing()
             await self._rebuild(sources[attempt % len(sources)], evidence.round.index)
 
         if self._reason == UNVERIFIED and not self.comparisons.versions.supports(FORMAT_6):
@@ -150,6 +172,16 @@ class Rebuilder:
 
     async def _rebuild(self, source: NodeId, index: int) -> None:
         """Try to replace the state and the newest snapshot with a snapshot of ``source`` from ``index`` on."""
+        snapshot = await self._copy_snapshot(source, index)
+        if snapshot is None:
+            return
+        with self.snapshotter.held(snapshot):
+            self.snapshotter.adopt(snapshot, is_confirmed=True)
+            await self.applier.rebuild(snapshot.base)
+        log.warning("state set aside and rebuilt from a peer", peer=source, index=snapshot.base.index)
+
+    async def _copy_snapshot(self, source: NodeId, index: int) -> Snapshot | None:
+        """Store a snapshot of ``source`` from ``index`` on, and return it if it can become this node's newest."""
         core = self.driver.core
         await self.run_blocking(self._incoming.clear)
         self._source = source
@@ -158,22 +190,19 @@ class Rebuilder:
         finally:
             self._source = None
         if base is None:
-            return
+            return None
 
         with trio.move_on_after(self.comparisons.patience_s):
             await self.applier.schedule(lambda _: None, lambda _: None, base.index)()
         if self.applier.applied_index < base.index or core.log.term_at(base.index) != base.term:
-            return
+            return None
         if self.comparisons.must_abstain:
-            return
+            return None
         snapshot = await self.snapshotter.copy_from(self._incoming, base)
         await self.run_blocking(self._incoming.clear)
         if core.snapshot is not None and core.snapshot.index > base.index:
-            return  # the leader has sent a later one meanwhile
-        with self.snapshotter.held(snapshot):
-            self.snapshotter.adopt(snapshot, is_confirmed=True)
-            await self.applier.rebuild(base)
-        log.warning("state set aside and rebuilt from a peer", peer=source, index=base.index)
+            return None  # the leader has sent a later one meanwhile
+        return snapshot
 
     async def _fetch(self, source: NodeId, index: int) -> Base | None:
         """Receive a snapshot and return its last entry, or None if the transfer stalls."""

@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -290,8 +290,9 @@ class Snapshotter:
         is_large = max(self.newest.size_bytes if self.newest else 0, self._bytes_since) >= SHARED_EXPORT_BYTES
         return trio.current_time() >= self._transfers.sends_until_s() and self._is_due(0.5 if is_large else 1.0)
 
-    async def export(self, part: Participation) -> None:
-        """Read the state for a comparison. If a snapshot is wanted, write it meanwhile, and keep it if confirmed."""
+    async def export(self, part: Participation, on_outvoted: Callable[[Participation], None]) -> None:
+        """Read the state for a comparison. If a snapshot is wanted, write it meanwhile, and keep it if confirmed.
+        If a majority has the same digest but other bytes, ``on_outvoted`` must provide the snapshot."""
         base = self._base_at(part.round.index) if self._wants_snapshot() else None
         if base is None or self._has_confirmed(base.index):
             await self._comparisons.read(part)
@@ -303,7 +304,9 @@ class Snapshotter:
             snapshot = None
             try:
                 await self._comparisons.read(part, draft.write)
-                if part.result in TRUSTED:
+                if part.tally.has_odd_hint(self._config.node_id) and part.tally.identical():
+                    on_outvoted(part)
+                elif part.result in TRUSTED:
                     snapshot = await self._run_blocking(draft.finish)
                 elif not part.was_read:
                     self._note_failure("the state machine abandoned the export")

@@ -73,6 +73,10 @@ class Tally:
             return "disputed"
         return "alone" if has_quorum(self._configuration, [member]) else "unconfirmed"
 
+    def identical(self) -> list[NodeId]:
+        """Return the agreeing members whose hint a quorum shares."""
+        return [member for member in self.agreeing() if not self.has_odd_hint(member)]
+
     def has_odd_hint(self, member: NodeId) -> bool:
         """Return whether a member has the agreed digest, but no quorum shares its hint."""
         digests = self._digests()

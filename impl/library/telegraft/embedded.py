@@ -82,7 +82,7 @@ _CODEC_ERRORS = (TypeError, ValueError, OverflowError, RecursionError, msgspec.M
 class StateMachine(Protocol):
     """The state to replicate. Its methods run one at a time, on any thread, and must not block.
 
-    An optional method ``state_digest()`` returns bytes that are equal exactly if the states are. With it, a replica
+    An optional method ``state_digest()`` returns a value that is equal exactly if the states are. With it, a replica
     that differs from the majority in any way is rebuilt.
     """
 
@@ -278,7 +278,7 @@ class _Replica:
         state_digest = getattr(self._machine, "state_digest", None)
         with self._fatal("take a snapshot"):
             user_state = bytes(memoryview(self._machine.snapshot()))  # rejects anything but a bytes-like object
-            user_digest = bytes(memoryview(state_digest())) if callable(state_digest) else None
+            user_digest = msgpack.encode(state_digest(), order="deterministic") if callable(state_digest) else None
         state = _State(self.applied_index, self._evicted_index, dict(self._responses), user_state)
         return _Snapshot(self.applied_index, msgpack.encode(state), state.responses, user_digest)
 
@@ -411,6 +411,7 @@ def _configure(node_id: int, peers: Mapping[int, str], data_dir: Path, options: 
         raise ConfigError(f"Unknown option {min(unknown)!r}; expected one of {', '.join(Options.__annotations__)}")
     if node_id not in peers:
         raise ConfigError(f"peers has no address for this node ({node_id!r}); list every member")
+    data_dir = data_dir.absolute()  # the program may change its working directory
     given = {"node_id": node_id, "peers": peers, "data_dir": data_dir, "peer": peers[node_id], **options}
     try:
         return _Config.model_validate({**given, "advertise_peer": peers[node_id]})

@@ -273,3 +273,48 @@ async def test_idle_node_doubles_its_pause_until_the_next_write(tmp_path, virtua
         assert chat.leader.statistics().comparisons.rounds == 5  # after 5, 10, 15, 25 and 45 s
         await send_and_commit(chat)
         assert chat.leader.statistics().comparisons.rounds == 6
+
+
+def delay_exports(node, delay_s, *, only_full=False):
+    export = node.raft.comparisons.export
+
+    async def delayed(part):
+        if part.round.is_full or not only_full:
+            await trio.sleep(delay_s)
+        await export(part)
+
+    node.raft.comparisons.export = delayed
+
+
+async def test_leader_with_much_slower_peers_takes_snapshots(tmp_path, virtual_clock):
+    async with chatting(tmp_path, snapshot_entries=12) as chat:
+        for follower in chat.followers:
+            delay_exports(chat.cluster.nodes[follower], 3)
+        await chat.send_many(chat.leader, "more", 12)
+        await until(lambda: chat.leader.statistics().snapshots.taken, within_s=30)
+
+
+async def test_odd_node_with_much_slower_peers_is_rebuilt(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        await send_and_commit(chat)
+        odd_id, other_id = chat.followers
+        odd = chat.cluster.nodes[odd_id]
+        delay_exports(chat.leader, 3)
+        delay_exports(chat.cluster.nodes[other_id], 3)
+        alter(chat.cluster, odd_id)
+
+        await until(lambda: odd.statistics().applier.rebuilds and not odd.status().alarms, within_s=40)
+        assert await chat.texts(odd) == [TEXT]
+
+
+async def test_damaged_index_counts_although_the_round_of_a_snapshot_overtakes_its_own(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        await send_and_commit(chat)
+        odd = chat.cluster.nodes[chat.followers[0]]
+        alter(chat.cluster, chat.followers[0], "DELETE FROM open_chats")
+        delay_exports(odd, 1, only_full=True)
+
+        await chat.leader.raft.comparisons.compare(is_full=True)
+        assert await is_backup_confirmed(chat.leader)
+        await until(lambda: odd.statistics().comparisons.rounds >= 2)
+        await until(lambda: odd.statistics().applier.rebuilds, within_s=0.5)  # before any further full round

@@ -86,3 +86,34 @@ async def test_replicas_with_differing_snapshot_bytes_raise_an_alarm_and_keep_wo
         assert [[*node.status().alarms] for node in nodes] == [["snapshots-differ"]] * 3
         assert [await node.query(timeout_s=PATIENCE_S) for node in nodes] == [15] * 3
         assert not [*tmp_path.glob(f"*/{SET_ASIDE_FILE}")]
+
+
+async def test_replica_with_other_bytes_than_the_majority_stores_their_snapshot(tmp_path):
+    machines = [Total(), Total(), Total()]
+    machines[2].value = 9000
+    async with compared(tmp_path, machines) as nodes:
+        await until(lambda: [*tmp_path.glob("3/snapshots/*[0-9]")])
+        assert [*nodes[2].status().alarms] == ["snapshots-differ"]
+
+    async with compared(tmp_path, [Total(), Total(), Total()]) as nodes:
+        assert [await node.query(timeout_s=PATIENCE_S) for node in nodes] == [30] * 3
+
+
+async def test_state_digest_that_returns_text_is_compared(tmp_path):
+    class TotalWithText(Total):
+        def state_digest(self):
+            return hex(self.value)
+
+    machines = [TotalWithText(), TotalWithText(), TotalWithText()]
+    machines[2].value = 1
+    await assert_third_is_rebuilt(tmp_path, machines, b"16")
+
+
+async def test_node_with_a_relative_data_dir_serves_after_the_program_changes_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    peers = {1: f"127.0.0.1:{free_port()}"}
+    async with open_node(Total(), node_id=1, peers=peers, data_dir="data", bootstrap=True) as node:
+        await node.execute(5)
+        monkeypatch.chdir(tmp_path / "data")
+        await node.execute(5)
+        assert await node.query() == 10
