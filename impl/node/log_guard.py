@@ -25,12 +25,14 @@ from msgspec.structs import replace
 from impl.node.alarms import AlarmKind, Alarms
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
+from impl.raft.configuration import all_voters
 from impl.raft.divergence import Landmark, Landmarks, conflict, contradiction
 from impl.raft.events import Forgot
-from impl.raft.fence import LogReport, awaited_voters, rejoin_event
+from impl.raft.fence import LogReport, awaited_voters, is_alone, rejoin_event
 from impl.raft.messages import NOBODY, AppendEntries, HardState, InstallSnapshot, Message, NodeId
 from impl.storage.errors import DiskFull
 from impl.storage.integrity_file import Integrity, IntegrityFile, Mark
+from impl.transport.framing import Hello
 
 MARK_KIND = 113
 LOSS_KIND = 114
@@ -101,10 +103,14 @@ class LogGuard:
         kept = [landmark for landmark in stored.landmarks if landmark.log_index <= core.log.last_index]
         self.landmarks = Landmarks(kept)
         self.landmarks.committed(core.log.slice(1, core.commit_index))
+        # The core starts from the applied index, which is far behind if the state is kept in memory.
+        in_log = [landmark.log_index for landmark in kept if core.log.matches(landmark.log_index, landmark.term)]
+        self._committed_index = max(in_log, default=0)
 
         self._fenced = ""  # the reason
         self._fences = 0  # in this process
         self._has_rejoined = False
+        self._shared_index = stored.shared_index
         self._reports: dict[NodeId, LogReport] = {}
         self._diverged = ""
         if stored.diverged:
@@ -155,8 +161,10 @@ class LogGuard:
 
     def _to_store(self) -> Integrity:
         wanted = replace(self.stored, fenced=self._fenced, diverged=self._diverged)
-        if not self._fenced:
-            wanted = replace(wanted, damaged_end=(0, 0))
+        if self._fenced:
+            wanted = replace(wanted, shared_index=self._shared_index)
+        else:
+            wanted = replace(wanted, damaged_end=(0, 0), shared_index=0)
         if self._sent or self.stored.landmarks:  # a node without peers writes nothing
             wanted = replace(wanted, landmarks=self.landmarks.all(), marks=dict(self._marks))
         if self._sent:  # otherwise, restarts alone could hide a rollback
@@ -172,10 +180,11 @@ class LogGuard:
             self._wake.set()
         return msgspec.msgpack.encode(_History(self.landmarks.all(), self._marks.get(peer)))
 
-    def admit(self, peer: NodeId, encoded_history: bytes) -> None:
+    def admit(self, hello: Hello) -> None:
         """Check the handshake of an accepted peer, before any of its messages."""
+        peer = hello.source
         self._conflicts.pop(peer, None)
-        history = _decode(encoded_history, _History)
+        history = _decode(hello.history, _History)
         if history is None:  # an earlier release
             self._sent.pop(peer, None)
             return
@@ -183,8 +192,22 @@ class LogGuard:
             self._conflicts[peer] = problem
         if history.mark is not None and history.mark.incarnation == self._at_start.incarnation:
             self._check_mark(peer, history.mark)
+        if hello.lineage is not None and hello.lineage.voters != (self._core.node_id,):
+            self._check_growth(peer, hello.configuration_index)
         self._sent[peer] = None
         self._wake.set()
+
+    def _check_growth(self, peer: NodeId, index: int) -> None:
+        """Take note of a committed configuration with other voters. A sole voter that lacks it has forgotten them."""
+        core = self._core
+        self._shared_index = max(self._shared_index, index)
+        is_sole_voter = core.is_voter and len(all_voters(core.configuration)) == 1
+        if not is_sole_voter or index <= core.configuration_index or self._diverged:
+            return
+        if peer in self._conflicts:
+            self._diverge(f"this node has led alone, but node {peer} knows more voters: {self._conflicts[peer]}")
+        else:
+            self._fence(f"node {peer} knows more voters")
 
     def _check_mark(self, peer: NodeId, mark: Mark) -> None:
         start = self._at_start
@@ -278,7 +301,10 @@ class LogGuard:
 
     def _try_to_rejoin(self) -> None:
         self._show_fence()
-        event = rejoin_event(self._own_report(), self._reports.values())
+        own = self._own_report()
+        if self._core.configuration_index < self._shared_index and is_alone(own, self._reports.values()):
+            return  # no report names the forgotten voters yet
+        event = rejoin_event(own, self._reports.values())
         if event is not None and self._core.fence is not None:  # ``Forgot`` may still be queued
             self._driver.take(event)
             self._has_rejoined = True
@@ -294,7 +320,11 @@ class LogGuard:
         core = self._core
         if core.fence is not None and core.fence.floor is None:
             return False  # it cannot tell yet whether that leader is current
-        problem = self._conflicts[message.source] if message.source in self._conflicts else contradiction(core, message)
+        problem = (
+            self._conflicts[message.source]
+            if message.source in self._conflicts
+            else contradiction(core, message, self._committed_index)
+        )
         if problem and message.term >= core.term:
             self._diverge(f"the leader, node {message.source}, has another history: {problem}")
         return not problem

@@ -29,6 +29,7 @@ from impl.storage.identity import FIRST_INCARNATION, Identity, lock_directory, r
 from impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
 from impl.storage.integrity_file import IntegrityFile
 from impl.storage.log_replacement import finish_replacement, folder_for_segments, replace_log, segment_names
+from impl.storage.peer_pins import Pins
 from impl.storage.recovery import Recovery
 from impl.storage.salvage import Salvage
 from impl.storage.snapshots import SnapshotStore
@@ -125,8 +126,8 @@ class LogRepair:
         file = IntegrityFile(disk, directory)
         salvage = Salvage(disk, directory, segment_names(disk, directory), self._identity)
         base = snapshot or self._initial_base(salvage)
-        configuration = salvage.base_at(max(salvage.last_index, base.index), 0, base).configuration
-        is_sole_voter = all_voters(configuration) == {self._identity.node_id}
+        end = salvage.base_at(max(salvage.last_index, base.index), 0, base)
+        is_sole_voter = all_voters(end.configuration) == {self._identity.node_id}
 
         if self._for_backup:
             base = self._bridged(salvage, base, damage, is_sole_voter=is_sole_voter)
@@ -134,14 +135,18 @@ class LogRepair:
             if isinstance(damage, EntriesLost):
                 raise damage  # the log shows no damage, so it may be the state that is wrong
             # A lost entry may have made a peer a voter, and the state does not tell.
-            base = self._bridged(salvage, base, damage, is_sole_voter=True, may_export=not file.stored.marks)
+            has_had_peers = bool(Pins(disk, directory).all)
+            base = self._bridged(salvage, base, damage, is_sole_voter=True, may_export=not has_had_peers)
         entries = salvage.entries_after(base, is_sole_voter=is_sole_voter)
 
         # The fence comes first: the new log no longer shows that anything is missing.
         folder = folder_for_segments(disk, directory)
         unrepaired = folder.name if is_sole_voter and salvage.may_lack_end else file.stored.unrepaired
         damaged_end = max(file.stored.damaged_end, salvage.last_position())
-        file.save(replace(file.stored, fenced=_summary(damage), damaged_end=damaged_end, unrepaired=unrepaired))
+        integrity = replace(file.stored, fenced=_summary(damage), damaged_end=damaged_end, unrepaired=unrepaired)
+        if not is_sole_voter:  # the new log may end before the other voters were added
+            integrity = replace(integrity, shared_index=max(integrity.shared_index, end.configuration_index))
+        file.save(integrity)
 
         last = _last(base, entries)
         hard_state = salvage.hard_state if salvage.hard_state.term >= last.term else HardState(last.term)

@@ -89,24 +89,27 @@ def checksum_at(log: RaftLog, index: int) -> int | None:
     return crc32c(entries[0].payload) if entries else None
 
 
-def contradiction(core: Core, message: AppendEntries | InstallSnapshot) -> str:
-    """Describe why a leader's message cannot belong to this member's history, or return ""."""
+def contradiction(core: Core, message: AppendEntries | InstallSnapshot, committed_index: int = 0) -> str:
+    """Describe why a leader's message cannot belong to this member's history, or return "".
+
+    ``committed_index`` is an entry of the log that an earlier process knew to be committed.
+    """
     if message.term < core.term:
         return ""
     if message.term == core.term and core.leader_id not in (NOBODY, message.source):
         return f"it leads term {core.term}, and so does node {core.leader_id}"
     if isinstance(message, InstallSnapshot):
-        return _compare(core, message.base.index, message.base.term, None)
+        return _compare(core, committed_index, message.base.index, message.base.term, None)
 
-    problem = _compare(core, message.prev_log_index, message.prev_log_term, message.prev_log_checksum)
+    problem = _compare(core, committed_index, message.prev_log_index, message.prev_log_term, message.prev_log_checksum)
     for entry in message.entries:
         if problem or entry.index > core.log.last_index:
             break
-        problem = _compare(core, entry.index, entry.term, crc32c(entry.payload))
+        problem = _compare(core, committed_index, entry.index, entry.term, crc32c(entry.payload))
     return problem
 
 
-def _compare(core: Core, index: int, term: int, checksum: int | None) -> str:
+def _compare(core: Core, committed_index: int, index: int, term: int, checksum: int | None) -> str:
     """Compare an entry of the leader's log with this member's."""
     log = core.log
     own_term = log.term_at(index)
@@ -115,6 +118,6 @@ def _compare(core: Core, index: int, term: int, checksum: int | None) -> str:
             return f"it has another entry {index} of term {term}"
         return ""
     may_be_compacted = own_term is None and term <= log.base.term
-    if index <= core.commit_index and not may_be_compacted:
+    if index <= max(core.commit_index, committed_index) and not may_be_compacted:
         return f"it lacks the committed entry {index}"
     return ""

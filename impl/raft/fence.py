@@ -4,7 +4,7 @@ The member ignores all messages until every other voter has told it its ``LogRep
 follows leaders, and votes only for logs that reach the best one reported. It stands again once its own log does.
 
 It may also have forgotten who the voters are, so it takes them from the best log. If a later change had been committed,
-one of those voters would have reported it.
+one of those voters would have reported it. That fails if it is their only one (``is_alone``).
 """
 
 from __future__ import annotations
@@ -49,6 +49,11 @@ class LogReport(msgspec.Struct, frozen=True):
 
 def _best_configuration(reports: Collection[LogReport]) -> Configuration:
     return max(reports, key=lambda report: report.position).configuration
+
+
+def is_alone(own: LogReport, others: Collection[LogReport]) -> bool:
+    """Return whether the best log names no other voter, so that none would report a forgotten change."""
+    return all_voters(_best_configuration([*others, own])) == {own.node_id}
 
 
 def awaited_voters(own: LogReport, others: Collection[LogReport]) -> list[NodeId]:

@@ -32,6 +32,7 @@ class Integrity(msgspec.Struct, frozen=True, omit_defaults=True):
     format: int
     fenced: str = ""  # why the node may have forgotten votes or entries
     damaged_end: tuple[int, int] = (0, 0)  # while fenced, the term and index that its damaged log had reached
+    shared_index: int = 0  # while fenced, that of the latest configuration known to have other voters
     diverged: str = ""  # how a leader has contradicted its log
     unrepaired: str = ""  # the folder with a damaged log of which no other voter had a copy
     runs: int = 0  # the processes that have met a peer

@@ -1,11 +1,11 @@
 """Tells a torn last frame, on which nothing depended, from one that was written completely and damaged later.
 
 Frames are written over zeros, so an interrupted write leaves *holes*: a zero word in the header, a zero in place of the
-body's last byte, or a run of zeros in between. A frame without a hole counts as damaged. So does one whose checksum
+body's last byte, or a zeroed sector in between. A frame without a hole counts as damaged. So does one whose checksum
 shows that only its length or a single bit is wrong, because a payload may have zeros of its own.
 
-Disks tear at sectors, which always leaves a hole. A finer tear may count as damage, which is safe. Damage that zeroes a
-part of the frame cannot be told from a tear.
+Disks tear at sectors, which always leaves a hole. A finer tear may count as damage, which is safe. Damage that leaves a
+hole cannot be told from a tear.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from __future__ import annotations
 from impl.storage.codec import ALIGNMENT_BYTES, FRAME_HEADER_BYTES, MAX_BODY_BYTES, claimed_length_and_crc, encode_frame
 
 _HOLE = bytes(ALIGNMENT_BYTES)
+_SECTOR = bytes(512)
 _CRC32C_POLYNOMIAL = 0x82F63B78  # reflected
 _LENGTH_BITS = 32
 _KNOWN_OFFSETS = (*range(4), *range(8, 20))  # magic, kind, sequence and previous CRC
@@ -42,7 +43,7 @@ def is_torn(tail: bytes, seed: int, sequence: int, previous_crc: int) -> bool:
         return True
     if len(body) > length:
         return False  # a later write follows, so this one was synced
-    return _HOLE in body and not _is_one_bit(crc_with(length) ^ crc, length + ALIGNMENT_BYTES)
+    return _SECTOR in body and not _is_one_bit(crc_with(length) ^ crc, length + ALIGNMENT_BYTES)
 
 
 def _contradicts(header: bytes, expected: bytes) -> bool:

@@ -33,8 +33,17 @@ def test_every_flipped_bit_counts_as_damage(payload, next_write):
         assert not looks_torn(data), (offset, bit)
 
 
-def test_garbage_anywhere_counts_as_damage():
-    frame = frame_with(b"quince " * 20)
+def test_flipped_bit_beside_a_sector_of_zeros_counts_as_damage():
+    assert not looks_torn(frame_with(b"pay 1000" + bytes(600)).replace(b"1000", b"9000"))
+
+
+def test_zeros_that_fill_no_sector_count_as_damage():
+    assert not looks_torn(frame_with(b"a very ripe quince").replace(b"very ripe", bytes(9)))
+
+
+@pytest.mark.parametrize("payload", [b"quince " * 20, bytes(140)], ids=["text", "zeros"])
+def test_garbage_anywhere_counts_as_damage(payload):
+    frame = frame_with(payload)
     for offset in range(len(frame) - 16):
         assert not looks_torn(frame[:offset] + Random(offset).randbytes(16) + frame[offset + 16 :]), offset
 
