@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pydantic
 import typer
 
+from harness.faults.corrupt_file import DamageFamily
 from harness.faults.family import TARGETS, group_sizes
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
@@ -78,9 +79,11 @@ def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
         if on_disk and not load(params.adapter).capabilities.disk_faults:
             message = f"this system does not support {', '.join(on_disk)}; remove these faults from {schedule}"
             raise typer.BadParameter(message, param_hint="--schedule")
-    if "corrupt-file" in params.faults and params.nodes < (needed := FAMILIES["corrupt-file"].min_nodes):
-        message = f"corrupt-file damages only a minority, so it needs at least {needed} nodes, not {params.nodes}"
-        raise typer.BadParameter(message, param_hint="--nodes")
+    for name in params.faults:
+        family = params.families.get(name)
+        if isinstance(family, DamageFamily) and params.nodes < family.min_nodes:
+            needed = f"at least {family.min_nodes} nodes, not {params.nodes}"
+            raise typer.BadParameter(f"{name} damages only a minority, so it needs {needed}", param_hint="--nodes")
     if params.fault_ports and LINK_FAULTS.isdisjoint(params.faults):
         message = f"it affects only link faults; add one of {', '.join(sorted(LINK_FAULTS))}"
         raise typer.BadParameter(message, param_hint="--fault-ports")

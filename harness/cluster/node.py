@@ -106,7 +106,7 @@ class SupervisedNode:
         return []
 
     def data_files(self) -> list[Path]:
-        """Return the paths that the ``corrupt-file`` fault may damage."""
+        """Return the paths that the faults ``corrupt-file`` and ``rollback`` may change."""
         home = self._directory
         return [] if home is None else [path for pattern in self._data_patterns for path in home.glob(pattern)]
 

@@ -1,6 +1,6 @@
 """Kills a node, flips a bit in one of its files or truncates one, and restarts it.
 
-Damage is permanent, so over a whole run it is confined to a minority of the nodes. A damaged node may refuse to start
+Damage may be permanent, so a whole run confines it to a minority of the nodes. A damaged node may refuse to start
 or exit later (``may_exit``); it must not serve wrong data.
 """
 
@@ -10,26 +10,28 @@ import math
 import os
 import random
 import stat
+from abc import abstractmethod
 from collections.abc import Iterable
 from pathlib import Path
 
 import trio
 
+from harness.cluster.node import SupervisedNode
 from harness.faults.family import Draw, FaultMissed, FaultPlan, NodeFamily, Target, describe_kill, format_nodes
 
 BLOCK_BYTES = 2**20
 
 
-class CorruptFile(NodeFamily):
-    name = "corrupt-file"
+class DamageFamily(NodeFamily):
+    """Base class of faults that change a killed node's files. All of them share one minority of the nodes."""
+
     kills = True
     min_nodes = 3
     exclusive = True
-    variants = ("bit-flip", "truncate")
 
-    def draw(self, rng: random.Random, nodes: int) -> Draw:
-        size = super().draw(rng, nodes)
-        return Draw(rng.choice(self.variants), size.aim, size.count)
+    @abstractmethod
+    async def damage(self, plan: FaultPlan, node: SupervisedNode) -> str:
+        """Change the files of a node that is down, and describe the change. Return "" if it has no data."""
 
     def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
         """Return the planned victims, with damaged nodes in place of those that would exceed a minority."""
@@ -39,19 +41,15 @@ class CorruptFile(NodeFamily):
         allowed = [*dict.fromkeys((*damaged, *planned))][: (len(nodes) - 1) // 2]
         return tuple(sorted(allowed, key=lambda number: number not in planned)[: plan.count])
 
-    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        damage = "bit flip in" if plan.kind == "bit-flip" else "truncation of"
-        return f"{describe_kill(target)} and {damage} a file of {format_nodes(hit, target) if hit else 'no node'}"
-
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         if not hit:
             raise FaultMissed(f"a cluster of fewer than {self.min_nodes} nodes has no minority")
-        rng, done = random.Random(f"{plan.index} {plan.start_ms}"), []
+        done = []
         for number in hit:
             node = target.cluster.nodes[number]
             await node.kill()
             try:
-                damage = await trio.to_thread.run_sync(damage_one, node.data_files(), plan.kind, rng)
+                damage = await self.damage(plan, node)
             except OSError as error:
                 raise FaultMissed(f"a file of node {number} could not be changed: {error}") from error
             if damage:
@@ -65,9 +63,26 @@ class CorruptFile(NodeFamily):
         await target.cluster.start(hit)
 
 
+class CorruptFile(DamageFamily):
+    name = "corrupt-file"
+    variants = ("bit-flip", "truncate")
+
+    def draw(self, rng: random.Random, nodes: int) -> Draw:
+        size = super().draw(rng, nodes)
+        return Draw(rng.choice(self.variants), size.aim, size.count)
+
+    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        damage = "bit flip in" if plan.kind == "bit-flip" else "truncation of"
+        return f"{describe_kill(target)} and {damage} a file of {format_nodes(hit, target) if hit else 'no node'}"
+
+    async def damage(self, plan: FaultPlan, node: SupervisedNode) -> str:
+        rng = random.Random(f"{plan.index} {plan.start_ms}")
+        return await trio.to_thread.run_sync(damage_one, node.data_files(), plan.kind, rng)
+
+
 def damage_one(paths: Iterable[Path], kind: str, rng: random.Random) -> str:
     """Damage one of the files that hold data, and describe the damage. Return "" if there is no such file."""
-    used = {path: size for path in sorted(paths) if (size := _used_bytes(path))}
+    used = {path: size for path in sorted(paths) if is_own_file(path) and (size := _used_bytes(path))}
     if not used:
         return ""
     # Large files hold most of the data, but small ones, such as a vote, must get a turn too.
@@ -82,16 +97,16 @@ def damage_one(paths: Iterable[Path], kind: str, rng: random.Random) -> str:
     return f"bit {bit} of byte {offset} of {path.name} flipped"
 
 
-def _used_bytes(path: Path) -> int:
-    """Return the file's length without trailing zeros, since damage to preallocated space tests little.
-
-    Return 0 for anything but a regular file with one name: a link may lead to a file that is not the node's own.
-    """
+def is_own_file(path: Path) -> bool:
+    """Return whether this is a regular file with one name. A link may lead to a file that is not the node's own."""
     status = path.lstat()
-    if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1:
-        return 0
+    return stat.S_ISREG(status.st_mode) and status.st_nlink == 1
+
+
+def _used_bytes(path: Path) -> int:
+    """Return the file's length without trailing zeros, since damage to preallocated space tests little."""
     with path.open("rb") as file:
-        for start in reversed(range(0, status.st_size, BLOCK_BYTES)):
+        for start in reversed(range(0, path.stat().st_size, BLOCK_BYTES)):
             if used := len(os.pread(file.fileno(), BLOCK_BYTES, start).rstrip(b"\0")):
                 return start + used
     return 0

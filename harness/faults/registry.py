@@ -11,6 +11,7 @@ from harness.faults.kill import Kill
 from harness.faults.partial_partition import PartialPartition
 from harness.faults.partition import Partition
 from harness.faults.pause import Pause
+from harness.faults.rollback import Rollback
 from harness.faults.rolling_restart import RollingRestart
 from harness.faults.slow_link import SlowLink
 
@@ -29,5 +30,6 @@ FAMILIES: dict[str, Family] = {
         SlowLink(),
         RollingRestart(),
         CorruptFile(),
+        Rollback(),
     )
 }

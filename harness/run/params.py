@@ -287,6 +287,7 @@ class SystemParams(RunParams):
         ``ALL_FAULTS`` among the names selects the adapter's default faults.
         """
         taken = {*FAMILIES, ALL_FAULTS, "none"}
+        taken.remove("rollback")  # released adapters may use this name, and then replace the built-in family
         for fault in declared:
             if not isinstance(fault, AdapterFault):
                 raise ValueError(f"`faults` of the adapter must list AdapterFault objects, but has {fault!r}")
@@ -302,7 +303,8 @@ class SystemParams(RunParams):
         params._check_families(name for name in named if name != ALL_FAULTS)
         chosen = [fault.name for fault in declared if fault.name in named or (fault.by_default and ALL_FAULTS in named)]
         spelled_out = (*self.named_faults, *(name for name in chosen if name in named))
-        return params.model_copy(update={"faults": (*self.faults, *chosen), "named_faults": spelled_out})
+        faults = tuple(dict.fromkeys((*self.faults, *chosen)))
+        return params.model_copy(update={"faults": faults, "named_faults": spelled_out})
 
     @property
     def families(self) -> Mapping[str, Family]:

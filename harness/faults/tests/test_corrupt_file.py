@@ -88,3 +88,25 @@ async def test_a_node_without_data_is_missed_and_must_come_back(autojump_clock):
     here.cluster.nodes[2].data_files, here.cluster.nodes[2].comes_back = list, False
     nemesis = await executed(here, plan("corrupt-file", "truncate"))
     assert (nemesis.effective, nemesis.problems) == (set(), ["node 2 does not come back"])
+
+
+async def test_a_rollback_undoes_what_the_node_wrote_after_the_copy(tmp_path, autojump_clock):
+    here = target()
+    node = here.cluster.nodes[2]
+    node.data_files = lambda: list(tmp_path.iterdir())
+    for name in ("changed", "removed"):
+        (tmp_path / name).write_bytes(DATA)
+    found_at_starts = []
+    start = node.start
+
+    async def start_and_write():
+        await start()
+        found_at_starts.append({path.name: path.read_bytes() for path in tmp_path.iterdir()})
+        (tmp_path / "removed").unlink()
+        for name in ("changed", "added"):
+            (tmp_path / name).write_bytes(b"later")
+
+    node.start = start_and_write
+    nemesis = await executed(here, plan("rollback", "one"))
+    assert found_at_starts == [{"changed": DATA, "removed": DATA}] * 2
+    assert (nemesis.effective, node.may_exit) == ({"rollback"}, True)
