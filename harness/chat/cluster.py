@@ -72,8 +72,8 @@ class Node(SupervisedNode):
         return self.killable_children() if self.is_out_of_process else []
 
     def data_files(self) -> list[Path]:
-        """Return the node's files, except the SQLite databases, which have no checksums."""
-        return [path for path in self.data_dir.rglob("*") if not path.name.startswith(STATE_FILE)]
+        """Return the node's files, except the search index, which is not replicated and has no checksums."""
+        return [path for path in self.data_dir.rglob("*") if not path.name.startswith(f"{STATE_FILE}-search")]
 
     def killable_children(self) -> list[int]:
         """Return the ids of the child processes that may be killed while the node runs."""

@@ -20,6 +20,7 @@ from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.oracle.commands import COMMANDS
 from harness.chat.replay.coverage import required_names
 from harness.chat.replay.recording import Recording
+from harness.chat.replicas import unexplained_divergence, wait_until_equal
 from harness.chat.system import prepare
 from harness.chat.workloads.api_calls import CALLS, UNRECORDABLE
 from harness.chat.workloads.chat import KINDS
@@ -145,6 +146,7 @@ class ChatRun(Run[Cluster]):
         self.users = ChatUsers(params, recorder, self.machine.move_on_after, self.enter)
         self.fault_feed = FaultFeed()
         self.recording: Recording | None = None
+        self._divergence = ""
         self._setup_file = folder.path / "nodes" / "setting-up"
 
     async def run_phases(self) -> None:
@@ -225,8 +227,9 @@ class ChatRun(Run[Cluster]):
             async with self._open_to_guests(self.recording, cluster), trio.open_nursery() as nursery:
                 users.subscribe(nursery, SUBSCRIBERS)
                 await self.work(users, cluster)
+                unequal = await self._compare_after_damage(cluster)
                 serving = users.workload.nodes = sorted(cluster.serving)
-                self.liveness = await users.check_recovery(serving)
+                self.liveness = await users.check_recovery(serving) or unequal
             if self.params.sessions:
                 assert self.observer is not None
                 views = self.observer.views
@@ -234,6 +237,15 @@ class ChatRun(Run[Cluster]):
                 has_spare = len(serving) - 1 > len(cluster.nodes) // 2
                 await users.close_accounts(CLOSED_ACCOUNTS, followers if has_spare else [])
             await self.after_workload()
+        self._divergence = unexplained_divergence(cluster.nodes.values())
+
+    async def _compare_after_damage(self, cluster: Cluster) -> str:
+        """If a fault has changed a node's files, wait until the replicas are equal. Return why they are not, or ""."""
+        if not any(node.may_exit for node in cluster.nodes.values()):
+            return ""
+        self.enter("comparing the replicas")
+        administrator = self.users.credentials(int(self.users.workload.people[0].user_id))
+        return await wait_until_equal(cluster, administrator, self.machine.move_on_after)
 
     @asynccontextmanager
     async def serving_web_ui(self, cluster: Cluster) -> AsyncIterator[str]:
@@ -287,7 +299,7 @@ class ChatRun(Run[Cluster]):
     def findings(self, history_check: HistoryCheck) -> Findings:
         found = super().findings(history_check)
         users = self.users
-        found.workload_violations = users.violations()
+        found.workload_violations = users.violations() | {"diverged-replica": self._divergence}
         if not self.params.kinds:
             found.kinds = () if history_check.coverage else KINDS
             found.workload_rows = chat_sanity_rows(users.markers.moves, users.subscribers.received_by)

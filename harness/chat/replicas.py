@@ -1,0 +1,82 @@
+"""Checks that the replicas of a real run end up equal, and that only damaged nodes ever differed.
+
+Nodes repair a diverged state by themselves, which would hide the bug that caused it. So their logs are searched too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+import httpx2
+import msgspec
+import trio
+
+from harness.chat.cluster import Cluster, Node
+from impl.client.connections import open_http, status_of
+from impl.node.comparison import DISPUTED, DIVERGED
+from impl.node.log_guard import LOG_DIVERGED
+from impl.runtime.supervisor import TimeLimit
+
+REPAIR_TIMEOUT_S = 30.0
+POLL_S = 0.5
+
+
+class _LoggedAlarm(msgspec.Struct):
+    alarm: str
+    detail: str
+
+
+async def wait_until_equal(cluster: Cluster, administrator: Mapping[str, str], move_on_after: TimeLimit) -> str:
+    """Wait until a comparison confirms the state of every running node. Return what prevents that, or ""."""
+    problem = "no node responds"
+    async with open_http(REPAIR_TIMEOUT_S, tls=cluster.tls) as http:
+        with move_on_after(REPAIR_TIMEOUT_S):
+            while problem := await _obstacle(cluster, http, administrator):  # noqa: ASYNC110 - other processes
+                await trio.sleep(POLL_S)
+            return ""
+    return f"the replicas were not confirmed to be equal within {REPAIR_TIMEOUT_S:g} s: {problem}"
+
+
+async def _obstacle(cluster: Cluster, http: httpx2.AsyncClient, administrator: Mapping[str, str]) -> str:
+    serving = sorted(cluster.serving)
+    for node_id in serving:
+        status = await status_of(http, cluster.direct_url(node_id))
+        if status is None:
+            return f"node {node_id} does not respond"
+        if reason := status.refuses_reads:
+            return f"node {node_id} does not serve: {status.alarms.get(reason, reason)}"
+
+    try:
+        response = await http.post(f"{cluster.direct_url(serving[0])}/v1/cluster/comparisons", headers=administrator)
+        results = response.raise_for_status().json()["members"]
+    except httpx2.HTTPError as error:
+        return f"the comparison failed: {error}"
+
+    for node_id in serving:
+        if (result := results[str(node_id)]) != "confirmed":
+            return f"the state of node {node_id} is {result}"
+    return ""
+
+
+def unexplained_divergence(nodes: Collection[Node]) -> str:
+    """Describe the first divergence that a node has logged and that no damage to files explains, or return ""."""
+    forbidden = {DIVERGED.name}
+    if not any(node.may_exit for node in nodes):  # otherwise the peers of a damaged node may raise these
+        forbidden |= {DISPUTED.name, LOG_DIVERGED.name}
+
+    for node in nodes:
+        for logged in _alarms_in(node.log_path):
+            if logged.alarm in forbidden and not node.may_exit:
+                return f"node {node.node_id} raised {logged.alarm} although its files were intact: {logged.detail}"
+    return ""
+
+
+def _alarms_in(log_path: Path) -> Iterator[_LoggedAlarm]:
+    if not log_path.exists():  # the node never started
+        return
+    with log_path.open("rb") as lines:
+        for line in lines:
+            with suppress(msgspec.MsgspecError, UnicodeDecodeError):
+                yield msgspec.json.decode(line, type=_LoggedAlarm)

@@ -1,0 +1,51 @@
+"""A run notices replicas that differ, also if the nodes have repaired them."""
+
+import json
+
+import httpx2
+import pytest
+import trio
+
+from harness.chat import replicas
+from harness.chat.cluster import prepare_direct
+
+
+@pytest.mark.parametrize(
+    ("alarm", "damaged", "is_violation"),
+    [
+        ("state-diverged", None, True),
+        ("state-diverged", 1, True),
+        ("state-diverged", 2, False),
+        ("state-disputed", None, True),
+        ("log-diverged", 1, False),
+        ("clock-skew", None, False),
+    ],
+)
+def test_only_damage_explains_a_logged_divergence(alarm, damaged, is_violation, tmp_path):
+    nodes = prepare_direct(tmp_path, nodes=3, name="tested").nodes
+    line = json.dumps({"event": "alarm raised", "alarm": alarm, "detail": "at entry 7"})
+    nodes[2].log_path.write_text(f'Traceback\n{{"event": "ready"}}\n{line}\n')
+    if damaged:
+        nodes[damaged].may_exit = True
+    assert (f"node 2 raised {alarm}" in replicas.unexplained_divergence(nodes.values())) == is_violation
+
+
+@pytest.mark.parametrize(("last", "problem"), [("confirmed", ""), ("diverged", "the state of node 3 is diverged")])
+async def test_the_final_comparison_waits_for_a_repair(last, problem, tmp_path, monkeypatch, autojump_clock):
+    results = iter(["diverged", "unconfirmed"])
+
+    class Serving:
+        refuses_reads = ""
+
+    async def status_of(http, url):
+        return Serving
+
+    def compare(request):
+        return httpx2.Response(200, json={"members": {"1": "confirmed", "2": "confirmed", "3": next(results, last)}})
+
+    monkeypatch.setattr(replicas, "status_of", status_of)
+    monkeypatch.setattr(
+        replicas, "open_http", lambda *_, **__: httpx2.AsyncClient(transport=httpx2.MockTransport(compare))
+    )
+    found = await replicas.wait_until_equal(prepare_direct(tmp_path, nodes=3, name="tested"), {}, trio.move_on_after)
+    assert found.partition(": ")[2] == problem
