@@ -239,7 +239,7 @@ class AccountEndpoints(EndpointGroup):
 
     @Operation("POST", "/v1/administrators", problems=(problems.WRONG_CLAIM, problems.TOO_MANY_ATTEMPTS))
     async def claim_administration(self, actor: Caller, body: schemas.Claim) -> schemas.Done:
-        """Become an administrator with a claim secret from a node's disk."""
+        """Become an administrator with the contents of a node's claim file."""
         self._context.account_logins.count(actor)
         return await self._done(commands.ClaimAdministration(actor, digest_of(body.claim)))
 

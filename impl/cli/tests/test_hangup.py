@@ -21,9 +21,9 @@ import signal, impl.cli.startup, impl.{module} as process
 process.main = lambda *_, **__: print({HANG_UP} or "alive")
 impl.cli.startup.{start}("unused")
 """
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "alive\n"
+    assert subprocess.check_output([sys.executable, "-P", "-c", program], text=True) == "alive\n"
 
 
 def test_plugin_survives_a_hangup():
-    command = [sys.executable, launch.__file__, str(os.getpid()), "sh", "-c", "kill -HUP $$; echo alive"]
+    command = [sys.executable, "-P", launch.__file__, str(os.getpid()), "sh", "-c", "kill -HUP $$; echo alive"]
     assert subprocess.check_output(command, text=True) == "alive\n"

@@ -60,7 +60,7 @@ def run_with_full_pipe(*arguments):
             while True:
                 os.write(writer, bytes(4096))
         os.set_blocking(writer, True)
-        return subprocess.call([sys.executable, "-c", *arguments], stdout=pipe, stderr=pipe, timeout=60)
+        return subprocess.call([sys.executable, "-P", "-c", *arguments], stdout=pipe, stderr=pipe, timeout=60)
 
 
 def test_a_full_queue_drops_its_oldest_lines_and_reports_their_number(monkeypatch):
@@ -93,7 +93,7 @@ def test_a_server_that_crashes_exits_although_nobody_reads_its_output():
 
 
 def test_a_reader_that_returns_gets_the_last_lines_of_a_crash():
-    command = [sys.executable, "-c", SERVER, "60"]
+    command = [sys.executable, "-P", "-c", SERVER, "60"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as server:
         assert server.stdout.readline() == "ready\n"
         lines = server.stderr.read().splitlines()
