@@ -25,6 +25,7 @@ from harness.chat.system import prepare
 from harness.chat.workloads.api_calls import CALLS, UNRECORDABLE
 from harness.chat.workloads.chat import KINDS
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
+from harness.chat.workloads.scenarios import ADMIN
 from harness.chat.workloads.subscribers import Behavior
 from harness.chat.workloads.users import ChatUsers
 from harness.faults.family import FaultPlan
@@ -244,8 +245,10 @@ class ChatRun(Run[Cluster]):
         if not any(node.may_exit for node in cluster.nodes.values()):
             return ""
         self.enter("comparing the replicas")
-        administrator = self.users.credentials(int(self.users.workload.people[0].user_id))
-        return await wait_until_equal(cluster, administrator, self.machine.move_on_after)
+        assert self.users.scenarios is not None
+        token = self.users.scenarios.cast[ADMIN].token
+        headers = {"Authorization": f"Bearer {token}"} if token else {}
+        return await wait_until_equal(cluster, headers, self.machine.move_on_after)
 
     @asynccontextmanager
     async def serving_web_ui(self, cluster: Cluster) -> AsyncIterator[str]:
