@@ -134,7 +134,7 @@ groups:
         expr: increase(telegraft_server_state_rebuilds_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: Telegraft node {{ $labels.instance }} replaced a diverged state with a peer's
+          summary: Telegraft node {{ $labels.instance }} rebuilt a diverged state
           description: The node has repaired itself. Check its disk and its memory.
 
       - alert: TelegraftDiskFull

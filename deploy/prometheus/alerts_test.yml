@@ -320,7 +320,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: telegraft, instance: a}
             exp_annotations:
-              summary: Telegraft node a replaced a diverged state with a peer's
+              summary: Telegraft node a rebuilt a diverged state
               description: The node has repaired itself. Check its disk and its memory.
 
   - name: TelegraftDiskFull

@@ -71,7 +71,7 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         "telegraft_server_snapshots_restored": ("States replaced by a received snapshot.", applier.restored),
         "telegraft_server_state_comparisons": ("Comparisons of this state with the peers'.", node.comparisons.rounds),
         "telegraft_server_state_comparison_seconds": ("Time spent reading only for them.", node.comparisons.seconds),
-        "telegraft_server_state_rebuilds": ("Diverged states replaced by a peer's.", applier.rebuilds),
+        "telegraft_server_state_rebuilds": ("Diverged states rebuilt.", applier.rebuilds + node.startup_rebuilds),
         "telegraft_server_snapshot_sent_bytes": ("Snapshot bytes sent.", node.transfers.sent_bytes),
         "telegraft_server_snapshot_received_bytes": ("Snapshot bytes received.", node.transfers.received_bytes),
         "telegraft_server_messages_told": ("Messages queued for subscribers.", node.subscriptions.delivered),

@@ -22,6 +22,7 @@ EXIT_CODES = {"healthy": 0, "degraded": 1, "unavailable": 3}
 NO_LEADER = "no leader was found: a majority of the voters may be down or cut off"
 
 UNKNOWN_HEALTH = msgspec.structs.asdict(MemberHealth())
+del UNKNOWN_HEALTH["is_out_of_service"]  # the API shows it in the state
 
 Statuses = dict[str, NodeStatus | OperatorError]
 """The result of asking each URL for its status."""
@@ -152,6 +153,8 @@ def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
         state = "no-leader"
     elif status.refuses_reads == "disk-full":
         state = "disk-full"
+    elif status.refuses_reads in status.alarms:
+        state = "out-of-service"
     elif status.alarms:
         state = "alarm"
     else:

@@ -36,6 +36,7 @@ from impl.http.counters import HttpCounters
 from impl.http.https import Https
 from impl.http.server import CannotListen, serve
 from impl.node.environment import Environment
+from impl.node.log_guard import FENCED
 from impl.raft import ProtocolViolation
 from impl.runtime import event_loop
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
@@ -149,7 +150,8 @@ def warn_about_plaintext(config: NodeConfig) -> None:
 
 def warn_if_waiting(node: ChatNode) -> None:
     """Tell the operator how to add a node that is not a member yet."""
-    if node.status().membership == "waiting":
+    is_being_repaired = FENCED in node.raft.alarms  # its log may lack the entry that added it
+    if node.status().membership == "waiting" and not is_being_repaired:
         log.warning(
             "this node is not a member yet",
             do=f"if it lost its data, run `telegraft member remove {node.config.node_id}` first; then run `telegraft "

@@ -60,6 +60,7 @@ class OpenDirectory(msgspec.Struct, Generic[M], frozen=True):
     newest: Snapshot | None
     machine: M
     integrity: IntegrityFile
+    was_state_replaced: bool = False  # because it differed from the snapshot and the log
 
     def close(self) -> None:
         self.machine.close()

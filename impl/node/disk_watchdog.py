@@ -250,8 +250,9 @@ class DiskWatchdog:
             )
         if self._missing:
             details[FILES_MISSING] = (
-                f"the data directory, or its file {self._missing}, was deleted, moved or replaced: move it back. If no "
-                "other node has the data, do not stop this one before you have rescued it (see docs/recovery.md)"
+                f"the data directory, or its file {self._missing}, was deleted, moved or replaced: move it back, or "
+                "restart or replace the node. If no other node has the data, do not stop this one before you have "
+                "rescued it (see docs/recovery.md)"
             )
 
         for kind in (FILES_MISSING, DISK_HUNG, STATE_MACHINE_HUNG):

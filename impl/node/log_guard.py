@@ -30,7 +30,7 @@ from impl.raft.divergence import Landmark, Landmarks, conflict, contradiction
 from impl.raft.events import Forgot
 from impl.raft.fence import LogReport, awaited_voters, is_alone, rejoin_event
 from impl.raft.messages import NOBODY, AppendEntries, HardState, InstallSnapshot, Message, NodeId
-from impl.storage.errors import DiskFull
+from impl.storage.errors import DiskFull, StorageFailed
 from impl.storage.integrity_file import Integrity, IntegrityFile, Mark
 from impl.transport.framing import Hello
 
@@ -135,8 +135,7 @@ class LogGuard:
             if self._has_rejoined and self._core.fence is None:
                 self._fenced = ""
             if (wanted := self._to_store()) != self.stored:
-                with suppress(DiskFull):
-                    await self._run_blocking(self._file.save, wanted)
+                await self._try_to_store(wanted)
 
             if self._fenced and self.stored.fenced:
                 self._request_reports()
@@ -146,6 +145,16 @@ class LogGuard:
 
             with trio.move_on_after(FENCED_PERIOD_S if self._fenced else math.inf):
                 await self._wake.wait()
+
+    async def _try_to_store(self, wanted: Integrity) -> None:
+        try:
+            await self._run_blocking(self._file.save, wanted)
+        except DiskFull:
+            pass
+        except StorageFailed as failure:
+            # A node whose directory was deleted must keep running: its open files may be the only copy of the data.
+            if not isinstance(failure.error, FileNotFoundError):
+                raise
 
     def check(self) -> None:
         """Do the periodic work. Call it when time has passed, so that an idle node needs no timer for it."""

@@ -52,6 +52,7 @@ class Report(msgspec.Struct, frozen=True):
     disk_full: bool
     alarms: dict[str, str] = {}
     comparison: LastComparison | None = None
+    is_out_of_service: bool = False
 
 
 class _Received(NamedTuple):
@@ -114,6 +115,7 @@ class HealthMonitor:
             version=(report and report.version) or None,
             alarms=report.alarms if report else {},
             comparison=comparison,
+            is_out_of_service=report is not None and report.is_out_of_service,
         )
 
     def _is_reachable(self, progress: Progress, timeout_s: float) -> bool:

@@ -128,12 +128,13 @@ class MemberHealth(msgspec.Struct, frozen=True):
     version: str | None = None
     alarms: dict[str, str] = {}  # as it last reported
     comparison: LastComparison | None = None
+    is_out_of_service: bool = False
 
     @property
     def public_state(self) -> str:
-        """The state that operators see. Nodes do not send each other ``alarm``, which earlier releases would reject."""
+        """The state that operators see. Nodes send each other only the states that earlier releases accept."""
         if self.alarms and self.state in ("healthy", "lagging"):
-            return "alarm"
+            return "out-of-service" if self.is_out_of_service else "alarm"
         return self.state
 
 

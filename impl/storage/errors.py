@@ -49,6 +49,8 @@ class StorageFailed(StorageError):
             advice = f"{how[0].upper()}{how[1:]}, then start the node again: nothing synced is lost."
         elif error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):
             advice = "Give the user of this process write permission, then start the node again."
+        elif error.errno == errno.ENOENT:
+            advice = "If the data directory was moved, move it back. If it was deleted, replace the node."
         else:
             advice = "Check the disk (kernel log, SMART), then start the node again: it recovers from its log."
         super().__init__(f"{operation} of {file} failed: {error.strerror or error}. The node stops. {advice}")

@@ -206,4 +206,5 @@ def cluster_health(view: ClusterView) -> ClusterHealth:
 def _member(member: MemberView) -> MemberState:
     fields = msgspec.structs.asdict(member) | {"incarnation": str(member.incarnation)}
     health = msgspec.to_builtins(fields.pop("health")) | {"state": member.health.public_state}
+    del health["is_out_of_service"]  # the state shows it
     return MemberState(**fields, **health)

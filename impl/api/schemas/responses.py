@@ -348,8 +348,8 @@ class MemberState(Body):
         description="The entries that the member lacks, plus those that it has not applied while it is catching up. "
         "At least 1 while it is unreachable."
     )
-    state: Literal["healthy", "lagging", "alarm", "disk-full", "unreachable", "unknown"] = Field(
-        description="`lagging`: catching up, or more than a second behind. `alarm`: see `alarms`. "
+    state: Literal["healthy", "lagging", "alarm", "out-of-service", "disk-full", "unreachable", "unknown"] = Field(
+        description="`lagging`: catching up, or more than a second behind. `alarm`, `out-of-service`: see `alarms`. "
         "`unknown`: the leader runs an earlier release, and the following fields are null."
     )
     reachable: bool | None = Field(description="Whether the member answers the leader's heartbeats.")
@@ -383,7 +383,7 @@ class ClusterHealth(Cluster):
 
     status: Literal["healthy", "degraded", "unavailable"] = Field(
         description="`healthy`: every member is. `degraded`: some member is not, or a membership change is in "
-        "progress. `unavailable`: no majority of the voters can store writes."
+        "progress. `unavailable`: no majority of the voters is in service and can store writes."
     )
 
 

@@ -111,7 +111,7 @@ def open_chat_directory(
             set_aside(RealDisk(), Path(database))
             blocks = opened.snapshots.open(opened.newest.base) if opened.newest else None
             machine = open_machine(opened.identity, opened.base or Base(), opened.entries, lambda: blocks)
-            opened = msgspec.structs.replace(opened, machine=machine)
+            opened = msgspec.structs.replace(opened, machine=machine, was_state_replaced=True)
         on_failure.pop_all()
     opened.snapshots.has_accounts = file is not None and file.has_accounts
     return opened

@@ -92,6 +92,7 @@ class ChatStatistics(NodeStatistics, frozen=True):
     machine: StateMachineStatistics
     subscriptions: SubscriptionStatistics
     search_backlog: int = 0  # messages that the search index lacked after its last step
+    startup_rebuilds: int = 0  # 1 if the database differed from the log when this process started
 
 
 class ChatNode:
@@ -107,6 +108,7 @@ class ChatNode:
         limits = environment.limits
         database = (environment.database_dir or config.data_dir) / DATABASE
         opened = open_configured(disk, config, database, limits, environment.connect_database, environment.process)
+        self._startup_rebuilds = int(opened.was_state_replaced)
         machine = opened.machine
         machine.auto_checkpoint = False  # see ``run_checkpoints``
         self.config = config
@@ -278,6 +280,7 @@ class ChatNode:
             machine=self.raft.machine.statistics(),
             subscriptions=self.subscriptions.statistics(),
             search_backlog=self._search.status.backlog,
+            startup_rebuilds=self._startup_rebuilds,
         )
 
     def _to_entry(self, command: Write | BatchEntry) -> bytes:

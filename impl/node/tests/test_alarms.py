@@ -17,8 +17,8 @@ async def health_of(node):
     return cluster_health(await node.cluster(timeout_s=4.0))
 
 
-@pytest.mark.parametrize("kind", [BLOCKING, ADVISORY])
-async def test_an_alarm_degrades_an_idle_cluster_until_it_is_cleared(kind, tmp_path, virtual_clock):
+@pytest.mark.parametrize(("kind", "state"), [(BLOCKING, "out-of-service"), (ADVISORY, "alarm")])
+async def test_an_alarm_degrades_an_idle_cluster_until_it_is_cleared(kind, state, tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         await trio.sleep(3)
         node_id = chat.followers[0]
@@ -28,7 +28,7 @@ async def test_an_alarm_degrades_an_idle_cluster_until_it_is_cleared(kind, tmp_p
         await trio.sleep(0.5)
         health = await health_of(chat.leader)
         member = health.members[node_id - 1]
-        assert (health.status, member.state, member.alarms) == ("degraded", "alarm", {kind.name: "replace it"})
+        assert (health.status, member.state, member.alarms) == ("degraded", state, {kind.name: "replace it"})
 
         alarms.clear(kind)
         await trio.sleep(0.5)
@@ -63,3 +63,22 @@ async def test_a_leader_with_an_advisory_alarm_keeps_serving(tmp_path, virtual_c
         await trio.sleep(3)
         await chat.send(chat.leader, "hello")
         assert (chat.leader.status().role, await chat.texts(chat.leader)) == ("leader", ["hello"])
+
+
+@pytest.mark.parametrize(("kind", "status"), [(BLOCKING, "unavailable"), (ADVISORY, "degraded")])
+async def test_a_cluster_is_unavailable_if_all_nodes_are_out_of_service(kind, status, tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        for node in chat.cluster.nodes.values():
+            node.raft.alarms.activate(kind, "replace it")
+        await trio.sleep(2)
+        assert (await health_of(chat.leader)).status == status
+
+
+async def test_nodes_whose_directories_vanish_just_after_a_write_keep_running(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        await chat.send(chat.leader, "last")
+        await trio.sleep(0.2)
+        for machine in chat.cluster.machines.values():
+            machine.disk.hides_paths = lambda: True
+        await trio.sleep(10)
+        assert [node.status().refuses_reads for node in chat.cluster.nodes.values()] == ["files-missing"] * 3

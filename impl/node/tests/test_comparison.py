@@ -176,6 +176,7 @@ async def test_single_node_repairs_a_small_database_before_it_serves(tmp_path, v
             await chat.send(node, TEXT)  # a retry, which needs the stored response
             assert await chat.texts(node) == [TEXT]
             assert bool([*tmp_path.glob("*/*set-aside")]) == is_damaged
+            assert node.statistics().startup_rebuilds == is_damaged
         assert not await is_backup_confirmed(node)
         assert (await node.compare()).verdict == "unknown"
 

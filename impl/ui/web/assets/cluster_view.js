@@ -169,8 +169,9 @@ export class ClusterView {
     const hasNoLeader = state?.leader_id === 0 && state.latency_ms !== null;
     const health = member?.state ?? (hasNoLeader ? "no leader" : "unknown");
     const contact_ms = member?.last_contact_ms ?? null;
+    const alarms = health === "unreachable" ? [] : Object.keys(member?.alarms ?? state?.alarms ?? {});
     const values = [
-      health,
+      alarms.length ? alarms.join(", ") : health,
       state?.term ?? (health === "healthy" && this.health.term),
       state?.applied_index ?? member?.applied_index ?? "unknown",
       contact_ms === null ? "unknown" : `${(contact_ms / 1000).toFixed(1)} s ago`,
