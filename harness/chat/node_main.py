@@ -76,6 +76,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--disk", type=Path, required=True, help="disk fault control file (need not exist)")
     parser.add_argument("--bug", choices=tuple(DEMONSTRATED), help="inject this bug")
     parser.add_argument("--segment-bytes", type=int, help="override the log segment size")
+    parser.add_argument("--comparison-period", type=float, help="override the seconds between state comparisons")
     parser.add_argument("--copy-entries", type=Path, help="append each entry to this file before applying it")
     parser.add_argument("--behind-while", type=Path, help="run the clock an hour behind while this file exists")
     parser.add_argument("--cheap-hashes", action="store_true", help="hash passwords at a cost that suits only tests")
@@ -86,6 +87,8 @@ def main(arguments: list[str]) -> int:
     if options.end_with_parent:
         end_with_parent(options.parent_id)
     limits = Limits(segment_bytes=options.segment_bytes) if options.segment_bytes else DEFAULT_LIMITS
+    if options.comparison_period:
+        limits = replace(limits, comparison_period_s=options.comparison_period)
     environment = faulty_environment(Faults(options.disk), limits)
     if options.cheap_hashes:
         environment = replace(environment, password_cost=CHEAP_HASH)

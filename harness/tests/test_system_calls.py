@@ -23,14 +23,17 @@ MOST = {"send": (2.5, 4.0), "read": (1.1, 1.1)}
 """Reads and writes for a request. One of each is for the client. A message that comes alone takes a write of the log,
 and one of each for the log's thread; the rest is its share of the database."""
 
+IDLE_CALLS_PER_S = 6
+"""An idle node inspects its disk once a second: two wake-ups between threads, and at times a write."""
+
 
 def at_rest(process_id):
-    """The counts when they have stood still for a second: commits and checkpoints come after the answers."""
+    """The counts after an idle second: commits and checkpoints come after the answers."""
     counts = system_calls(process_id)
     for _ in range(60):
         time.sleep(1.0)
         before, counts = counts, system_calls(process_id)
-        if counts == before:
+        if counts.reads + counts.writes - before.reads - before.writes <= IDLE_CALLS_PER_S:
             return counts
     raise AssertionError("the node reads and writes on without a request")
 
@@ -39,6 +42,7 @@ def at_rest(process_id):
 @pytest.mark.long
 def test_a_request_takes_few_system_calls(tmp_path):
     cluster = prepare_direct(tmp_path, nodes=1, name="calls")
+    cluster.nodes[1].command += ["--comparison-period", "3600"]  # they read the database, whatever the requests
     try:
         trio.run(cluster.start)
         system = telegraft_system(list(cluster.client_urls().values()), [Load(name, CLIENTS) for name in MOST])

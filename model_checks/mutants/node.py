@@ -43,9 +43,9 @@ _snapshotted: WeakSet[ChatStateMachine] = WeakSet()
 """State machines of which a snapshot was taken."""
 
 
-def _recording_snapshots(original: Original, self: ChatStateMachine) -> Any:
+def _recording_snapshots(original: Original, self: ChatStateMachine, **options: Any) -> Any:
     _snapshotted.add(self)
-    return original(self)
+    return original(self, **options)
 
 
 def _repeating_one_message(original: Original, self: Dispatcher, user_id: int, *, position: int, **options: Any) -> Any:

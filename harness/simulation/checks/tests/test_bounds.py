@@ -110,6 +110,7 @@ UNCHECKED = {
     "skip_events": "a threshold for sending a gap",
     "keep_alive_max_requests": "counts requests that are no longer held",
     "head_max_bytes": "a limit on input, which the HTTP parser's tests check",
+    "startup_check_bytes": "it only selects whether a check runs",
     "backlog": "the kernel enforces it",
 }
 

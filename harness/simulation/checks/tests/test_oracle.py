@@ -44,6 +44,12 @@ pytestmark = pytest.mark.long
 ERRORS = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
 
 
+@pytest.fixture(autouse=True)
+def batches_over_http(monkeypatch):
+    """A checksum of its ids would decide whether the batch is split into WebSocket frames."""
+    monkeypatch.setattr("harness.simulation.cluster.http_transport.SOCKET_PERIOD", 2**32)
+
+
 async def script(client, http, cluster):
     """Make one request of each shape, on the leader unless stated."""
     await client.create_user("ann", password=PASSWORD)

@@ -6,7 +6,7 @@ from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.plugin_clients import KILLED
 from harness.simulation.cluster.run import run_plan
 from impl.chat import recovery
-from impl.chat.node.auth_bootstrap import AuthBootstrap
+from impl.chat.node.claims import Claims
 from impl.chat.out_of_process.proxy import StateMachineProxy
 from impl.node.tracing import Trace
 from impl.storage import quarantine
@@ -51,8 +51,8 @@ def test_a_trace_without_steps_is_found():
 
 
 def test_a_secret_that_is_not_stored_is_found():
-    failure = outcome_with(skipped(AuthBootstrap, "_ensure_secret", "secret"), **BOOTSTRAPPED).failure
-    assert "no node has stored the secret" in failure.detail
+    failure = outcome_with(skipped(Claims, "_write"), **BOOTSTRAPPED).failure
+    assert "the nodes [1] have no claim secret" in failure.detail
 
 
 @pytest.mark.parametrize(("seed", "problems"), [(1, []), (2, ["a difference"])])
@@ -60,9 +60,11 @@ def test_a_wrong_verification_is_found(seed, problems):
     assert outcome_with(skipped(recovery, "_compare", problems), seed=seed).failure.property == "wrong-verification"
 
 
-def test_a_repair_that_changes_a_file_is_found():
+def test_a_repair_that_changes_a_file_is_found(monkeypatch):
     def overwrite(original, disk, directory, names, folder):
         original(disk, directory, names, folder)
         disk.open_file(folder / "identity").write(0, b"overwritten")
 
+    # A node repairs most damage by itself, so it takes many trials until a directory is refused.
+    monkeypatch.setattr("harness.simulation.checks.recovery.TRIAL_RATE", 1)
     assert outcome_with(wrap(quarantine, "_move", overwrite)).failure.property == "wrong-repair"
