@@ -120,7 +120,9 @@ async def check_latency(cluster: SimulatedCluster, journal: Journal) -> None:
 def _ended_with_session(record: dict[str, Any]) -> bool:
     """Whether a node closed the operation's WebSocket because the session ended. The outcome then stays unknown,
     since the retry is rejected for the same reason."""
-    return record["type"] == "info" and "ReadError: session-ended" in record["value"]["detail"]
+    # The detail names only the last error: the closed WebSocket, or the rejection of the retry.
+    detail = record["value"]["detail"]
+    return record["type"] == "info" and ("session-ended" in detail or "The session has ended" in detail)
 
 
 class CalmChecks:
