@@ -25,7 +25,7 @@ export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
 help:
 	@echo "make demo          30 s of chat on three real nodes under random faults, then the verdict"
-	@echo "make simulate      whole simulated clusters under faults, in virtual time; a verdict within a minute"
+	@echo "make simulate      whole simulated clusters under faults, in virtual time; a verdict in about a minute"
 	@echo "make soak          ten minutes with TLS, logins, subscribers and all faults (SOAK_S=60: one minute)"
 	@echo "make verify        check that the code conforms to the specification; reports go to $(REPORTS)"
 	@echo "make test          linters, types, import rules and the default test tier (WORKERS=1: on one core)"

@@ -31,8 +31,8 @@ from linearizability.report.formatting import plural
 DEFAULT_SEEDS = range(1, 61)
 """The default campaign runs these until every required event has occurred."""
 
-DEFAULT_BUDGET_S = 45.0
-"""Keeps the default campaign under a minute on a slow machine."""
+DEFAULT_BUDGET_S = 90.0
+"""About twice the time in which two cores reach every required event."""
 
 
 def simulate(
