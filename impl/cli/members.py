@@ -316,6 +316,7 @@ def voters_of(group: Json) -> list[int]:
 def table(group: Json) -> str:
     """Format the members as a table, with a question mark for each unknown value."""
     lines = [f"cluster {group['cluster']}, configuration {group['configuration_index']}, term {group['term']}"]
+    state_width = max(map(len, ["unreachable", *(member.get("state") or "" for member in group["members"])]))
     for member in group["members"]:
         shown = defaultdict(lambda: "?", {name: value for name, value in member.items() if value is not None})
         is_current = member["match_index"] and shown["state"] not in ("unreachable", "no-leader", "unknown")
@@ -326,7 +327,7 @@ def table(group: Json) -> str:
         leads = " (leads)" if member["node_id"] == group["leader_id"] else ""
         lines.append(
             f"{member['node_id']:>5}  {member['role']:<8} {member['behind'] if is_current else '?':>6} behind  "
-            f"{shown['state']:<11}  contact {contact:<11}  applied {shown['applied_index']:<8}  "
+            f"{shown['state']:<{state_width}}  contact {contact:<11}  applied {shown['applied_index']:<8}  "
             f"version {shown['version']:<6}  state {compared:<20}  "
             f"{member['url'] or '-'}{leads}  incarnation {shown['incarnation']}"
         )
