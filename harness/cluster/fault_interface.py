@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any, Protocol
 
 from harness.cluster.links import Links
@@ -14,6 +15,16 @@ class NodeFailed(RuntimeError):
 
 class FaultUnsupported(RuntimeError):
     """A fault cannot be injected in this environment. The message gives the cause and the remedy."""
+
+
+class DamageableNode(Protocol):
+    """The interface through which faults change a node's files; ``SupervisedNode`` implements it."""
+
+    def data_files(self) -> list[Path]: ...
+
+    async def start(self) -> None: ...
+
+    async def kill(self) -> None: ...
 
 
 class FaultableCluster(Protocol):

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster.node import SupervisedNode
+from harness.cluster.fault_interface import DamageableNode
 from harness.faults.family import Draw, FaultMissed, FaultPlan, NodeFamily, Target, describe_kill, format_nodes
 
 BLOCK_BYTES = 2**20
@@ -30,7 +30,7 @@ class DamageFamily(NodeFamily):
     exclusive = True
 
     @abstractmethod
-    async def damage(self, plan: FaultPlan, node: SupervisedNode) -> str:
+    async def damage(self, plan: FaultPlan, node: DamageableNode) -> str:
         """Change the files of a node that is down, and describe the change. Return "" if it has no data."""
 
     def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
@@ -75,7 +75,7 @@ class CorruptFile(DamageFamily):
         damage = "bit flip in" if plan.kind == "bit-flip" else "truncation of"
         return f"{describe_kill(target)} and {damage} a file of {format_nodes(hit, target) if hit else 'no node'}"
 
-    async def damage(self, plan: FaultPlan, node: SupervisedNode) -> str:
+    async def damage(self, plan: FaultPlan, node: DamageableNode) -> str:
         rng = random.Random(f"{plan.index} {plan.start_ms}")
         return await trio.to_thread.run_sync(damage_one, node.data_files(), plan.kind, rng)
 

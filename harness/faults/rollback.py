@@ -14,8 +14,7 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.node import SupervisedNode
+from harness.cluster.fault_interface import DamageableNode, NodeFailed
 from harness.faults.corrupt_file import DamageFamily, is_own_file
 from harness.faults.family import FaultMissed, FaultPlan, Target, describe_kill, format_nodes
 
@@ -29,7 +28,7 @@ class Rollback(DamageFamily):
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         return f"{describe_kill(target)} and rollback of the files of {format_nodes(hit, target) if hit else 'no node'}"
 
-    async def damage(self, plan: FaultPlan, node: SupervisedNode) -> str:
+    async def damage(self, plan: FaultPlan, node: DamageableNode) -> str:
         run_s = plan.select(RUN_TIMES_S)
         with tempfile.TemporaryDirectory(prefix="telegraft-") as folder:
             copies = await trio.to_thread.run_sync(save_files, node.data_files(), Path(folder))
