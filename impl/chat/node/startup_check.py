@@ -23,9 +23,9 @@ def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> li
     """Describe how the database differs from the snapshot and the log. Return nothing if it cannot be compared.
     One that is older than the snapshot, as after a power loss, is replaced by it. Raises ``SnapshotDamaged``."""
     machine = opened.machine
-    newest = opened.newest
+    newest = opened.newest if machine.applied_index else None  # an empty database must equal the initial state
     first = newest.base.index + 1 if newest else 1
-    if machine.path is None or not machine.applied_index:
+    if machine.path is None:
         return []
     if machine.plugin is not None:
         return []  # its program may have changed since it applied the entries

@@ -11,6 +11,7 @@ import trio
 from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from harness.simulation.runtime.scheduler import wait_out
 from impl.chat.search_index import SearchQuery
+from impl.chat.state_machine import ChatStateMachine
 from impl.node.comparison import COMPARISON_KIND, PAUSE_RATIO
 from impl.node.member_versions import MemberVersions
 from impl.node.service import NotDone
@@ -179,6 +180,21 @@ async def test_single_node_repairs_a_small_database_before_it_serves(tmp_path, v
             assert node.statistics().startup_rebuilds == is_damaged
         assert not await is_backup_confirmed(node)
         assert (await node.compare()).verdict == "unknown"
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+async def test_a_database_without_applied_entries_is_checked_too(tmp_path, virtual_clock, is_damaged):
+    async with chatting(tmp_path, 1, limits=replace(SIMULATED_LIMITS, startup_check_bytes=2**20)) as chat:
+        origin = chat.leader.raft.machine.origin
+        await chat.cluster.stop(1)
+        database = chat.cluster.machines[1].database
+        database.unlink()
+        with closing(ChatStateMachine.open(database, origin)) as empty:
+            empty.database.conn.execute("UPDATE progress SET time_ms = ?", (is_damaged,))
+            empty.database.conn.commit()
+
+        node = await chat.cluster.start(1)
+        assert node.statistics().startup_rebuilds == is_damaged
 
 
 @pytest.mark.parametrize(("offset", "alarm"), [(20, "fenced"), (300, "state-diverged")], ids=["header", "body"])
