@@ -280,8 +280,10 @@ async def test_a_bell_rings_once_for_all_that_happened_before_its_task_looked(ei
     assert rounds == ["round"] * 2
 
 
-async def test_an_answer_is_not_held_up_by_requests_that_are_read_together(quick, nursery):
+async def test_an_answer_is_not_held_up_by_requests_that_are_read_together(quick, nursery, monkeypatch):
     """More than the kernel reports together: the answer goes out before the rest is read, and the wakeup rings last."""
+    for name in ("READ_TURN_S", "URGENT_INTERVAL_S"):  # a busy machine must not end the turn early
+        monkeypatch.setattr(f"impl.runtime.event_loop.{name}", 60.0)
     wakeup, slots, seen = Wakeup(), Futures(Tokens()), []
     pipes = [os.pipe() for _ in range(MAX_EVENTS_PER_POLL + 1)]
 
