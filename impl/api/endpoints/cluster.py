@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import structlog
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
@@ -13,8 +14,10 @@ from impl.http import header_formats, problems
 from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_PIECE_BYTES, SNAPSHOT_TIMEOUT_S
 from impl.http.problems import Problem
 from impl.http.responses import encoded
-from impl.node.service import ClusterService
+from impl.node.service import ClusterService, NotDone
 from impl.raft.messages import Member
+
+log = structlog.get_logger()
 
 
 class ClusterEndpoints(EndpointGroup):
@@ -111,13 +114,19 @@ class _Download(Response):
                 header_formats.SNAPSHOT_CONFIRMED_HEADER: "true" if snapshot.view.is_confirmed else "false",
                 header_formats.CLUSTER_HEADER: snapshot.view.cluster,
             }
+            piece = await snapshot.read(0, SNAPSHOT_PIECE_BYTES)  # while a failure can still get a 503
             await send({"type": "http.response.start", "status": 200, "headers": list(encoded(headers.items()))})
             if scope["method"] == "HEAD":
                 await send({"type": "http.response.body", "body": b"", "more_body": False})
                 return
-            offset = 0
+
+            offset = len(piece)
             while offset < snapshot.view.size_bytes:
-                piece = await snapshot.read(offset, SNAPSHOT_PIECE_BYTES)
+                await send({"type": "http.response.body", "body": piece, "more_body": True})
+                try:
+                    piece = await snapshot.read(offset, SNAPSHOT_PIECE_BYTES)
+                except NotDone as error:
+                    log.warning("a backup download is aborted", why=error.detail)
+                    return  # the server aborts a response that is left unfinished
                 offset += len(piece)
-                more = offset < snapshot.view.size_bytes
-                await send({"type": "http.response.body", "body": piece, "more_body": more})
+            await send({"type": "http.response.body", "body": piece, "more_body": False})

@@ -142,9 +142,17 @@ async def test_a_snapshot_that_is_not_to_be_had_is_a_problem():
 async def test_a_snapshot_that_goes_away_meanwhile_is_cut_short_and_not_made_up_for():
     cluster = FakeCluster()
     cluster.gone_at = 300_000
-    with capture_logs():
+    with capture_logs() as logged:
         answer = await call(create_app(FakeService(), cluster=cluster), "GET", "/v1/cluster/snapshot", user=None)
     assert len(answer.body) < int(answer.headers["content-length"])
+    assert [line["log_level"] for line in logged] == ["warning"]
+
+
+async def test_a_snapshot_that_goes_away_before_its_first_byte_gets_503():
+    cluster = FakeCluster()
+    cluster.gone_at = 0
+    answer = await call(create_app(FakeService(), cluster=cluster), "GET", "/v1/cluster/snapshot", user=None)
+    assert (answer.status, answer.json["reason"]) == (503, "snapshot-gone")
 
 
 async def test_metrics_are_text():
