@@ -18,6 +18,9 @@ user's chats only, so that a word which is frequent elsewhere does not use up th
 *Erasure.* The words of deleted texts stay in the file until it is replaced: FTS5 would keep them in its segments even
 if their rows were deleted. Once the oldest deletion has expired, a replacement is built in a second file while the
 first serves searches. Both may be deleted while no node uses them, and are rebuilt if damaged or of another state.
+
+*Damage.* Nothing shows that a word in the file has changed. So a file is also replaced once it has been used for
+``MAX_AGE_S``, and one that a single step can rebuild is not reused after a start.
 """
 
 from __future__ import annotations
@@ -52,6 +55,9 @@ MAX_WORDS: Final = 32
 
 READ_MESSAGES: Final = 250
 """Messages per read from the state, by which a batch can exceed ``search_index_bytes``: at most 4 MB of text."""
+
+MAX_AGE_S: Final = 6 * 3600.0
+"""How long a process uses one file. Replacing a file takes about ten seconds per million messages."""
 
 MIN_FREE_BYTES: Final = 64 * 1024 * 1024
 """The disk space that building an index leaves to the log and the state."""
@@ -105,14 +111,16 @@ class IndexStatus(NamedTuple):
     """The messages that remain to be indexed: an estimate, but 0 only if there are none."""
     deleted_ms: int | None = None
     """The leader timestamp at which the index first held the words of a deleted text; None if it holds none."""
+    is_old: bool = False
+    """Whether the file is due to be replaced because of its age."""
 
     @property
     def percent(self) -> int:
         return 100 * self.indexed // (self.indexed + self.backlog) if self.backlog else 100
 
     def has_expired(self, expired_ms: int) -> bool:
-        """Return whether the index holds the words of a text that was deleted before this leader timestamp."""
-        return self.deleted_ms is not None and self.deleted_ms < expired_ms
+        """Return whether the file is old, or holds the words of a text deleted before this leader timestamp."""
+        return self.is_old or (self.deleted_ms is not None and self.deleted_ms < expired_ms)
 
 
 class SearchIndex:
@@ -130,7 +138,10 @@ class SearchIndex:
             _IndexFile(database and database.with_name(database.name + suffix), limits, connect)
             for suffix in (SUFFIX, NEXT_SUFFIX)
         )
-        self._limits, self._timer_s = limits, timer_s
+        self._limits = limits
+        self._timer_s = timer_s
+        self._old_at_s = timer_s() + MAX_AGE_S
+        self._is_first_step = True
 
     def close(self) -> None:
         """Close the files. The next step opens them again."""
@@ -147,16 +158,14 @@ class SearchIndex:
         rebuilds a damaged file.
         """
         try:
-            if self._current.open(state):
-                self._next.remove()  # the new file knows of no deletion that would get this one replaced
-            status = self._current.extend(state, keeps_view=query is not None)
-            if status.backlog:
-                return None, status
+            self._open(state)
+            if self._current.extend(state, keeps_view=query is not None).backlog:
+                return None, self._status()
             if query is not None:
-                return self._find(self._current.connection, state, query), status
-            if status.has_expired(expired_ms):
-                self._extend_replacement(state)
-            return None, self._current.status
+                return self._find(self._current.connection, state, query), self._status()
+            if self._status().has_expired(expired_ms):
+                self._extend_replacement(state, expired_ms)
+            return None, self._status()
         except sqlite3.DatabaseError as error:
             self.close()
             # An index that cannot follow the state would miss deletions, and keep their words.
@@ -164,16 +173,31 @@ class SearchIndex:
                 self._current.remove()
             raise
 
-    def _extend_replacement(self, state: sqlite3.Connection) -> None:
+    def _open(self, state: sqlite3.Connection) -> None:
+        if self._is_first_step:
+            batch = (self._limits.search_index_batch,)
+            if not state.execute("SELECT 1 FROM messages LIMIT 1 OFFSET ?", batch).fetchall():
+                self._current.remove()
+            self._is_first_step = False
+        if self._current.open(state):
+            self._next.remove()  # the new file knows of no deletion that would get this one replaced
+
+    def _status(self) -> IndexStatus:
+        return self._current.status._replace(is_old=self._timer_s() >= self._old_at_s)
+
+    def _extend_replacement(self, state: sqlite3.Connection, expired_ms: int) -> None:
+        must_erase = self._current.status.has_expired(expired_ms)
         state.execute("BEGIN")  # a new view
         try:
             self._next.open(state)
             if not self._next.extend(state).backlog:
                 self._current.replace_with(self._next)
-                log.info("replaced the search index to erase the words of deleted texts")
+                self._old_at_s = self._timer_s() + MAX_AGE_S
+                log.info("replaced the search index", reason="erasure" if must_erase else "age")
         except (sqlite3.Error, OSError):
             self._next.remove()
-            self._current.remove()  # there may be no space for both, and erasure comes before searching
+            if must_erase:
+                self._current.remove()  # there may be no space for both, and erasure comes before searching
             raise
 
     def _find(self, index: sqlite3.Connection, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages:

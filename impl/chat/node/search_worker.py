@@ -101,6 +101,8 @@ class SearchWorker:
                 if not isinstance(error, sqlite3.Error | OSError):
                     log.exception("the search index failed; delete its file while the node is stopped")
                 raise NotDone("search-failed", f"the search index cannot be used now: {error}") from error
+        if self.status.is_old:
+            self.notify()  # a node that only serves searches must replace its index too
         return found
 
     def _step_on_thread(self, query: SearchQuery | None, expired_ms: int) -> tuple[FoundMessages | None, IndexStatus]:

@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from impl.chat import search_index
-from impl.chat.search_index import SearchIndex, SearchQuery, words_in
+from impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_in
 from impl.chat.snowflake import ID_MAX
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.tests.test_read_transactions import pinned_pages
@@ -127,10 +127,10 @@ def test_words_are_found_without_their_particles_and_strokes(indexed):
 
 def test_a_batch_is_bounded_in_bytes_and_takes_few_calls(indexed):
     both = indexed(["tea " * 100] * 1000, search_index_bytes=150_000)
-    assert both.step()[1] == (500, 500, None)
+    assert both.step()[1] == IndexStatus(500, 500, None)
     statements = []
     both.index._current.connection.set_trace_callback(statements.append)
-    assert both.step()[1] == (1000, 0, None)
+    assert both.step()[1] == IndexStatus(1000, 0, None)
     assert len([statement for statement in statements if not statement.startswith("--")]) < 10
 
 
@@ -156,7 +156,7 @@ def test_a_replacement_is_built_in_steps_while_searches_go_on(indexed):
     both = indexed(["xylophone", "quagmire", *["tea"] * 8], search_index_batch=3)
     both.search("tea")
     both.erase(1)
-    assert both.step()[1] == (10, 0, 0)
+    assert both.step()[1] == IndexStatus(10, 0, 0)
     assert not (both.folder / "chat.db-search-next").exists()
     both.step(expired_ms=1)
     both.erase(2)  # the replacement has it already
@@ -171,6 +171,24 @@ def test_a_replacement_is_built_in_steps_while_searches_go_on(indexed):
     while both.step(expired_ms=6)[1].deleted_ms is not None:
         pass
     assert b"quagmire" not in both.files()
+
+
+@pytest.mark.parametrize("cause", ["age", "start"])
+def test_a_changed_word_in_the_file_is_repaired(indexed, cause):
+    both = indexed(["oolong", "tea", "tea"], search_index_batch=2)
+    both.search("tea")
+    both.index.close()
+    file = both.folder / "chat.db-search"
+    file.write_bytes(file.read_bytes().replace(b"oolong", b"oolonk"))
+    assert both.search("oolong") == []
+
+    if cause == "age":
+        both.index._timer_s = lambda: search_index.MAX_AGE_S
+        assert [both.step()[1].has_expired(0) for _ in range(2)] == [True, False]
+    else:
+        both.index.close()
+        both.index = SearchIndex(both.machine.path)
+    assert both.search("oolong") == [1]
 
 
 def test_a_deleted_index_takes_its_replacement_along(indexed):

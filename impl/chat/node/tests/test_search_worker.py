@@ -14,7 +14,7 @@ from impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, R
 from impl.chat.node.id_clock import CORRECTIONS_SINCE
 from impl.chat.node.version_gate import VersionGate
 from impl.chat.out_of_process import server
-from impl.chat.search_index import SearchIndex, SearchQuery, words_in
+from impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_in
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.header_formats import ID_MAX
@@ -77,7 +77,7 @@ async def test_the_index_keeps_up_without_a_search_and_then_rests(tmp_path, virt
     async with chatting(tmp_path, 1) as chat:
         await chat.send_many(chat.leader, "tea ", 10)
         await trio.sleep(3)
-        assert chat.leader._search.status == (11, 0, None)
+        assert chat.leader._search.status == IndexStatus(11, 0, None)
         await trio.sleep(10)
         assert steps == [None]
 
@@ -98,7 +98,7 @@ async def test_a_node_that_installs_a_snapshot_indexes_it(tmp_path, virtual_cloc
         node = await chat.cluster.start(late)
         await trio.sleep(2)
         assert node.statistics().applier.restored
-        assert node._search.status == (91, 0, None)
+        assert node._search.status == IndexStatus(91, 0, None)
 
 
 async def test_a_rebuild_reports_its_progress(tmp_path, virtual_clock):
