@@ -15,7 +15,7 @@ Faults are armed in advance:
   Truncations and name changes are journaled, so they are only delayed until the next successful sync.
 - ``capacity_bytes``: growth beyond it raises ENOSPC after writing or allocating what fits. With ``copies_on_write``
   (the worst case of btrfs), overwrites also consume space until the file is removed.
-- ``flip_bit``: corrupts both contents.
+- ``flip_bit``, ``zero_from``: corrupt both contents.
 - ``power_off_after(n)``: after n more operations, every call raises ``PowerLost``.
 
 An *operation* is a mutating call. ``operations`` counts them, and the ``observe`` callback receives each one's number,
@@ -222,6 +222,13 @@ class SimulatedDisk:
         file.current[offset] ^= 1 << bit
         if offset < len(file.durable):
             file.durable[offset] ^= 1 << bit
+
+    def zero_from(self, path: Path, offset: int) -> None:
+        """Replace the end of a file with zeros, as if the device had lost those writes."""
+        file = self._file(path)
+        file.pending.clear()
+        file.current[offset:] = bytes(len(file.current) - offset)
+        file.durable[:] = file.current
 
     # Disk
 

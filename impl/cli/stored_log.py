@@ -26,8 +26,7 @@ class StoredLog:
         self._disk, self._directory, self._seed = disk, directory, frame_seed(identity)
         self._log = Recovery(directory, check_formatted(disk, directory), disk.read_file, identity, max_memory_bytes=0)
         self._log.run()
-        if self._log.tail_damage is not None:
-            raise self._log.tail_damage
+        self._log.check_tail(disk)
         self.base_index = self._log.end.base_index
         folder = directory / SNAPSHOTS_FOLDER
         names = sorted(disk.list_directory(folder), reverse=True) if folder.exists() else []

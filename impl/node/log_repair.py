@@ -104,9 +104,10 @@ class LogRepair:
             found = Recovery(self._directory, names, self._disk.read_file, self._identity, max_memory_bytes=0)
             with disk_operation("read", self._directory):
                 found.run()
+            found.check_tail(self._disk)
         except LogDamaged:
             return None
-        return None if found.tail_damage else RaftLog(found.entries, found.base)
+        return RaftLog(found.entries, found.base)
 
     def _cover(self, intact: RaftLog, snapshot: Base | None) -> bool:
         """See to it that a snapshot holds the entries before an intact log. Return False if that is impossible."""

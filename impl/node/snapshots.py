@@ -8,8 +8,8 @@ that member could need one snapshot after another.
 
 A snapshot is written during a comparison (``impl.node.comparison``), and stays a draft until a majority has confirmed
 its bytes. So a damaged state replaces neither this node's log nor a peer's state, and a snapshot can be sent whoever is
-up. It needs no confirmation if there is nobody to compare with, or if a leader has lost its last one and cannot
-commit without sending one. An unconfirmed backup is kept apart, and only while it is read.
+up. It needs no confirmation only if there is nobody to compare with. An unconfirmed backup is kept apart, and only
+while it is read.
 
 No snapshot is taken during a transfer, because only the newest can be sent. Stalled transfers do not count, so a
 member's full disk cannot make the leader's log grow. If the newest snapshot is found damaged or missing, another is
@@ -33,6 +33,7 @@ import msgspec
 import structlog
 import trio
 
+from impl.node.alarms import AlarmKind
 from impl.node.applier import Applier
 from impl.node.comparison import ASK_S, DISPUTED, DIVERGED, Comparisons, Participation
 from impl.node.disk_io import RunBlocking
@@ -66,6 +67,8 @@ exports its state only for the others' snapshots."""
 BACKUP_ATTEMPTS = 8
 """How many abandoned snapshots fail a backup. The chat's state machine tolerates twice as many concurrent writes after
 each, so only a nearly full disk exhausts them."""
+
+SNAPSHOT_LOST = AlarmKind("snapshot-lost", stops_service=False)
 
 log = structlog.get_logger()
 
@@ -218,7 +221,11 @@ class Snapshotter:
         else:
             part = await self._comparisons.compare(is_full=False, unless=lambda: self._is_suspect or not self._is_due())
             if self._is_lost and self._is_needed_for_quorum():
-                await self._take_alone(self._store)
+                self._comparisons.alarms.activate(
+                    SNAPSHOT_LOST,
+                    "its snapshot is damaged or missing, and too few voters are up to date to confirm another: start "
+                    "the missing voters, or see 'When a majority is lost' in docs/recovery.md",
+                )
             if self._counters.failed == failed:
                 pause_s = ASK_S
             if part is not None:
@@ -430,6 +437,7 @@ class Snapshotter:
             return
         self.newest = snapshot
         self._is_lost = False
+        self._comparisons.alarms.clear(SNAPSHOT_LOST)
         self._transfers.reverify_all()
         self._entries_since = max(self._counted_index - snapshot.base.index, 0)
         self._bytes_since = 0

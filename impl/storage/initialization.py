@@ -50,6 +50,7 @@ from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import segment_header
 from impl.storage.segments import DRAFT_NAME, create_draft, remove_draft, sync_directory
 from impl.storage.spare_copy import COPY_SUFFIX
+from impl.storage.sync_marker import remove_sync_marker
 
 FIRST_SEQUENCE = 1
 
@@ -94,6 +95,7 @@ def format_directory(
         else:
             raise AlreadyFormatted(directory, str(read_identity(disk, directory)))
         sync_parents(disk, directory)
+        remove_sync_marker(disk, directory)  # of a log that was deleted by hand
         draft, identity_draft = directory / DRAFT_NAME, directory / IDENTITY_DRAFT
         first = _first_segment(identity, base, segment_bytes)
         create_draft(disk, draft, first, max(segment_bytes, len(first))).close()

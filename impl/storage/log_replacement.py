@@ -27,6 +27,7 @@ from impl.storage.initialization import FIRST_SEQUENCE
 from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import segment_header
 from impl.storage.segments import DRAFT_NAME, create_draft, remove_draft, rename_draft, sync_directory
+from impl.storage.sync_marker import remove_sync_marker
 
 REPLACEMENT_NAME = "log.replacement"
 FOLDER_PREFIX = "damaged-log-"
@@ -105,6 +106,7 @@ def finish_replacement(disk: Disk, directory: Path) -> None:
     for name in segment_names(disk, directory):
         with disk_operation("move", directory / name):
             disk.rename(directory / name, folder / name)
+    remove_sync_marker(disk, directory)  # the new log numbers its frames anew
     sync_directory(disk, folder)
     sync_directory(disk, directory)
 

@@ -14,8 +14,8 @@ once it has its full size and header. So a power loss can leave only the very la
 If older segments were removed, the oldest header supplies the log's state, and the entries between its base and that
 segment are a gap. A later base must cover the gap, or part of the log is missing.
 
-Damage to a durable *last* frame also leaves such a tail. ``torn_write`` tells the two apart, for ``tail_damage``. A log
-whose end was zeroed, or whose newest segments were deleted, reads as an older log (see ``impl.node.log_guard``).
+Damage to a durable *last* frame also leaves such a tail. ``torn_write`` tells the two apart, for ``check_tail``. A log
+whose end was zeroed, or whose newest segments were deleted, reads as an older log; ``sync_marker`` exposes that.
 """
 
 from __future__ import annotations
@@ -52,6 +52,7 @@ from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, WrongIde
 from impl.storage.identity import Identity
 from impl.storage.record_validation import Discontinuity, LogEnd
 from impl.storage.segments import Extent, Segment, Segments
+from impl.storage.sync_marker import read_synced_sequence
 from impl.storage.torn_write import is_torn
 
 _ZEROS = bytes(64 * 1024)
@@ -91,7 +92,7 @@ class Recovery:
         self.segments = Segments()
         self.tail = Tail("", 0, 0, b"")
         self.torn_bytes = 0  # of the torn tail
-        self.tail_damage: LogDamaged | None = None  # if that tail seems to have been written completely
+        self._tail_damage: LogDamaged | None = None  # if that tail seems to have been written completely
         self._directory = directory
         self._names = names
         self._read = read
@@ -119,6 +120,15 @@ class Recovery:
                 f"the log begins with entry {self.first_index}, but its base is at {self.end.base_index}; part of the "
                 "log is missing",
             )
+
+    def check_tail(self, disk: Disk) -> None:
+        """After ``run``, raise ``LogDamaged`` if the log ends before a frame that was written completely."""
+        if self._tail_damage is not None:
+            raise self._tail_damage
+        synced = read_synced_sequence(disk, self._directory, self._identity)
+        if synced >= self.next_sequence:
+            problem = f"the log ends after frame {self.next_sequence - 1}, but frame {synced} had been synced"
+            raise self._damage(self._directory / self.tail.name, self.tail.size_bytes, problem)
 
     def _damage(self, path: Path, offset: int, problem: str) -> LogDamaged:
         frames = sum(segment.frames for segment in self.segments.files)
@@ -206,7 +216,7 @@ class Recovery:
                 path, offset, f"{problem}, but frame {later.sequence} after it, at {later.offset}, is intact"
             )
         if not is_torn(data[offset:end], self._seed, self.next_sequence, self.chain_crc):
-            self.tail_damage = self._damage(path, offset, f"{problem}, although the last write seems complete")
+            self._tail_damage = self._damage(path, offset, f"{problem}, although the last write seems complete")
 
     def _check_chain(self, path: Path, frame: Frame) -> None:
         if frame.sequence != self.next_sequence:

@@ -30,6 +30,7 @@ from impl.storage.disk import Disk
 from impl.storage.errors import FormatTooNew, WrongIdentity, disk_operation
 from impl.storage.identity import Identity
 from impl.storage.recovery import end_of_data
+from impl.storage.sync_marker import read_synced_sequence
 from impl.storage.torn_write import is_torn
 
 
@@ -44,7 +45,7 @@ class Salvage:
         self.may_lack_end = True
         """Whether a lost frame may have held later entries."""
         self.is_cut = True
-        """Whether the newest segment has lost its end, and with it any number of frames."""
+        """Whether the log has lost its end, and with it any number of frames."""
         self._runs: list[list[Entry]] = []
         self._is_after_gap = True
         self._base: Base | None = None  # the current one, unless a gap has followed it
@@ -58,6 +59,12 @@ class Salvage:
             with disk_operation("read", directory / name):
                 data = disk.read_file(directory / name)
             self._read_segment(directory / name, data, first_sequence_of(successor or "") or math.inf)
+
+        lost_frames = read_synced_sequence(disk, directory, identity) + 1 - self._sequence
+        if lost_frames > 0:
+            self.may_lack_end = True
+        if lost_frames > 1:
+            self.is_cut = True
 
     def _read_segment(self, path: Path, data: bytes, end_sequence: float) -> None:
         offset, size_bytes = self._read_header(path, data)

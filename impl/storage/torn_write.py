@@ -5,7 +5,7 @@ body's last byte, or a zeroed sector in between. A frame without a hole counts a
 shows that only its length or a single bit is wrong, because a payload may have zeros of its own.
 
 Disks tear at sectors, which always leaves a hole. A finer tear may count as damage, which is safe. Damage that leaves a
-hole cannot be told from a tear.
+hole can be told from a tear only by ``sync_marker``.
 """
 
 from __future__ import annotations

@@ -7,6 +7,7 @@ impossible are in ``harness.simulation.checks.lost_history``.
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from random import Random
@@ -19,6 +20,7 @@ from harness.simulation.cluster.machines import DATA_DIR, Machine, NodeProcess
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.runtime.scheduler import wait_out
 from impl.node.log_guard import FENCED, LOG_DIVERGED, LOG_END_LOST
+from impl.node.snapshots import SNAPSHOT_LOST
 from impl.storage.codec import FRAME_MAGIC, first_sequence_of
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.log_replacement import FOLDER_PREFIX
@@ -64,6 +66,20 @@ def flip_last_write(disk: SimulatedDisk, random: Random) -> str:
     return f"byte {offset} of {path.name}, in its last write, has a flipped bit"
 
 
+def erase_log_end(disk: SimulatedDisk, random: Random) -> str:
+    """Remove the newest segment or zero its last frames, which leaves a well-formed shorter log, and describe that."""
+    path = segments_of(disk)[-1]
+    data = disk.read_file(path).rstrip(b"\0")
+    frame_offsets = [found.start() for found in re.finditer(re.escape(FRAME_MAGIC), data)]
+    if not frame_offsets or random.random() < 0.3:
+        disk.remove(path)
+        disk.sync_directory(path.parent)
+        return f"its newest segment {path.name} is missing"
+    offset = random.choice(frame_offsets[-3:])
+    disk.zero_from(path, offset)
+    return f"{path.name} is zeroed from byte {offset}"
+
+
 class DirectoryCopy:
     """The files of a machine at one moment, as in a snapshot of a virtual machine's disk."""
 
@@ -96,7 +112,8 @@ def explains(process: NodeProcess, message: str, fields: Mapping[str, Any]) -> b
         return machine.may_have_forgotten or was_repaired
     if fields.get("alarm") == LOG_DIVERGED.name:
         return machine.may_diverge
-    return message.startswith("the newest snapshot is lost") and machine.may_have_forgotten
+    is_snapshot_lost = fields.get("alarm") == SNAPSHOT_LOST.name or message.startswith("the newest snapshot is lost")
+    return is_snapshot_lost and machine.may_have_forgotten
 
 
 def _is_repairable(it: Injection) -> bool:
@@ -109,15 +126,20 @@ async def damage_log(it: Injection) -> None:
     if not _is_repairable(it):
         return
     with it.supervisor.holding(it.target):
-        it.random.choice((Machine.kill, Machine.power_off))(it.target)
+        crash = it.random.choice((Machine.kill, Machine.power_off))
+        was_disk_full = it.target.disk.failures > 0
+        crash(it.target)
         it.target.may_have_forgotten = True
         disk = it.target.disk
-        if it.random.random() < 0.4:
+        # A power loss or a full disk can leave the sync marker behind. An erased end is then an unnoticed rollback.
+        is_marker_current = crash is Machine.kill and not was_disk_full
+        if is_marker_current and it.random.random() < 0.5:
+            damage = erase_log_end(disk, it.random)
+        elif it.random.random() < 0.4:
             damage = flip_last_write(disk, it.random)
         else:
             segments = segments_of(disk)
             path = it.random.choice(segments)
-            # Without its newest segment, a log is an older log: that is a rollback.
             damage = damage_file(disk, path, it.random, may_remove=path == segments[0] or path != segments[-1])
         await it.last(f"{it.name} crashes, and {damage}")
 

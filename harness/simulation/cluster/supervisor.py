@@ -17,6 +17,7 @@ from harness.simulation.cluster.outcome import Journal
 from impl.cli.node_process import hand_over_timeout_s
 from impl.runtime.output import leaf_exceptions
 from impl.storage.errors import DiskFull, StorageFailed, is_out_of_space
+from impl.storage.sync_marker import SYNC_MARKER_FILE
 
 RESTART_DELAY_S = 0.2
 
@@ -44,6 +45,8 @@ class Supervisor:
             machine.disk.observe = partial(self._observe_disk, machine)
 
     def _observe_disk(self, machine: Machine, _: int, operation: str, path: Path) -> None:
+        if path.name == SYNC_MARKER_FILE:
+            return  # saved plans count operations, and those of earlier releases knew none on this file
         for observe in [*self.on_disk_operation]:
             if machine.process is not None:
                 observe(machine.process, operation, path)

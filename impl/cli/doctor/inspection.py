@@ -206,8 +206,7 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
         report.segments = found.segment_reports()
         report.term, report.voted_for = found.hard_state.term, found.hard_state.voted_for
         report.base, report.last_index, report.torn_bytes = found.base, found.end.last_index, found.torn_bytes
-    if found.tail_damage is not None:
-        raise found.tail_damage
+    found.check_tail(disk)
     if report.torn_bytes:
         report.verdict = "torn tail"
         report.advice = (

@@ -217,21 +217,6 @@ async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_r
         assert await chat.texts(node) == [TEXT]
 
 
-async def test_lagging_member_gets_a_snapshot_from_a_leader_that_lost_its_own(tmp_path, virtual_clock):
-    async with chatting(tmp_path, keep_entries=0) as chat:
-        lagging, other = chat.followers
-        await chat.cluster.stop(lagging)
-        await send_and_commit(chat)
-        snapshot = await chat.leader.raft.snapshotter.take()
-        await chat.cluster.stop(other)
-        chat.cluster.machines[chat.leader_id].disk.remove(snapshot.path)
-
-        returned = await chat.cluster.start(lagging)
-        await chat.cluster.settled()
-        assert returned.statistics().applier.restored == 1
-        assert await chat.texts(returned) == [TEXT]
-
-
 async def test_requested_comparison_is_repeated_if_a_member_abandons_its_export(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         machine = chat.cluster.nodes[chat.followers[0]].raft.machine

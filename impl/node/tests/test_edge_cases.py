@@ -21,6 +21,7 @@ from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.raft.events import DiskSpace
 from impl.raft.messages import AppendEntriesResponse, Base, TimeoutNow
 from impl.storage.errors import EntriesLost
+from impl.storage.sync_marker import SYNC_MARKER_FILE
 from impl.transport.framing import MAX_FRAME_BYTES, Forward, ForwardReply
 
 LONGEST_TEXT = "\U0001f600" * (TEXT_MAX_CHARACTERS - 10)
@@ -141,6 +142,7 @@ async def test_a_log_that_has_lost_what_was_applied_does_not_start(tmp_path, vir
         disk, folder = cluster.machines[1].disk, chat.leader.config.data_dir
         segment = folder / max(name for name in disk.list_directory(folder) if name.startswith("log-"))
         disk.open_file(segment).write(len(disk.read_file(segment).rstrip(b"\0")) - 8, bytes(8))
+        disk.remove(folder / SYNC_MARKER_FILE)  # as a power loss may
         for _ in range(2):  # the second time the damaged write has been cut
             with pytest.raises(EntriesLost) as refused:
                 await cluster.start(1)

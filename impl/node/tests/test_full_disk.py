@@ -10,6 +10,7 @@ from impl.chat.out_of_process.tests.in_thread import served
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.runtime.limits import Limits
+from impl.storage.sync_marker import SYNC_MARKER_FILE
 
 
 def rejected_as_disk_full():
@@ -110,7 +111,9 @@ async def test_a_leader_elected_on_a_full_disk_reports_that_it_refuses_reads(tmp
             await cluster.stop(1)
             await cluster.start(1)
             await chat.texts(await cluster.leader())
-        machine.disk.capacity_bytes = machine.disk.used_bytes + (machine.disk.used_bytes - used_bytes) - 1
+        last_marker_bytes = machine.disk.file_size(machine.config().data_dir / SYNC_MARKER_FILE)
+        needed_bytes = machine.disk.used_bytes - used_bytes - last_marker_bytes
+        machine.disk.capacity_bytes = machine.disk.used_bytes + needed_bytes - 1
         await cluster.stop(1)
         node = await cluster.start(1)
         with pytest.raises(NotDone):

@@ -11,7 +11,13 @@ from random import Random
 import pytest
 import trio
 
-from harness.simulation.cluster.file_damage import DirectoryCopy, flip_last_write, segments_of, snapshots_of
+from harness.simulation.cluster.file_damage import (
+    DirectoryCopy,
+    erase_log_end,
+    flip_last_write,
+    segments_of,
+    snapshots_of,
+)
 from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
@@ -76,6 +82,47 @@ async def test_forgetful_node_elects_nobody_until_the_other_copy_returns(tmp_pat
         await cluster.start(forgetful)
         await cluster.start(chat.leader_id)
         await assert_repaired(chat, ["acknowledged"])
+
+
+@pytest.mark.parametrize("seed", [0, 1], ids=["zeroed frames", "deleted segment"])
+async def test_node_with_an_erased_log_end_elects_nobody_until_the_other_copy_returns(tmp_path, virtual_clock, seed):
+    async with chatting(tmp_path, limits=SMALL_SEGMENTS) as chat:
+        cluster = chat.cluster
+        forgetful, absent = chat.followers
+        await cluster.crash(absent)
+        texts = await chat.send_many(chat.leader, "acknowledged", 10)
+        machine = cluster.machines[forgetful]
+        machine.kill()
+        await cluster.crash(chat.leader_id)
+        assert len(segments_of(machine.disk)) > 1
+        erase_log_end(machine.disk, Random(seed))
+
+        await cluster.start(absent)
+        await cluster.start(forgetful)
+        await trio.sleep(2)
+        assert (cluster.leader_id(), alarms(cluster)) == (0, {forgetful: ["fenced"]})
+        await cluster.start(chat.leader_id)
+        await assert_repaired(chat, texts)
+
+
+async def test_lost_snapshot_is_not_replaced_with_an_unconfirmed_one(tmp_path, virtual_clock):
+    async with chatting(tmp_path, snapshot_entries=5, keep_entries=0) as chat:
+        cluster = chat.cluster
+        lagging, current = chat.followers
+        await cluster.stop(lagging)
+        texts = await chat.send_many(chat.leader, "early", 15)
+        await trio.sleep(2)
+        await cluster.stop(current)
+        disk = cluster.machines[chat.leader_id].disk
+        disk.flip_bit(snapshots_of(disk)[-1], 20, 0)
+
+        await cluster.start(lagging)
+        await trio.sleep(5)
+        assert snapshots_of(cluster.machines[lagging].disk) == []
+        assert alarms(cluster) == {chat.leader_id: ["snapshot-lost"]}
+        await cluster.start(current)
+        await trio.sleep(3)
+        await assert_repaired(chat, texts)
 
 
 @pytest.mark.parametrize("voters", [2, 3])
