@@ -43,9 +43,11 @@ from impl.chat.commands import (
     Page,
     QueryInSession,
     ReadMessages,
+    ReadTimeline,
 )
 from impl.chat.node.node import ChatNode
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store import derived
 from impl.chat.store.database import FORMAT_3_VERSION, FORMAT_4_VERSION, Origin, open_read_only
 from impl.chat.store.migration import FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, FORMAT_6_SCHEMA
 from impl.chat.store.tests.test_database import copy_of
@@ -54,6 +56,9 @@ from impl.cli.restore import restore
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.runtime.config import load_config
 from impl.storage.disk import RealDisk
+from model_checks.conformance.chat_lockstep import to_spec
+from spec import chat as spec
+from spec.chat import timeline
 
 RELEASED = sorted((Path(__file__).parent / "released").iterdir())
 PROGRAM = Path(__file__).parents[2] / "docs" / "examples" / "kv.py"
@@ -112,6 +117,10 @@ async def differences(node: ChatNode, expected) -> list[str]:
         members = (await query(ListMembers(reader, chat))).user_ids
         if (told, names[chat], list(members)) != (wanted["messages"], wanted["name"], wanted["members"]):
             found.append(f"chat {chat}: {told[-1]}, {names[chat]}, {members}")
+        subject = spec.Chat(chat, "", to_spec(messages.items), frozenset())
+        shown = to_spec(await query(ReadTimeline(reader, chat, "after", 0, 250)))
+        if shown != timeline.timeline_of(subject, reader, timeline.item_seqs(subject)):
+            found.append(f"the timeline of chat {chat}: {shown}")
     for name, sessions in expected.get("sessions", {}).items():
         living = (await query(ListSessions(expected["users"][name]))).items
         if [[session.session_id, session.label] for session in living] != sessions:
@@ -203,7 +212,7 @@ def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_p
             assert names >= FORMAT_3_SCHEMA.keys() | FORMAT_5_SCHEMA.keys()
             tables = (
                 machine.database.conn.execute(f"SELECT * FROM {one}").fetchall()
-                for one in ("members", "mentions", "open_chats")
+                for one in ("members", "open_chats", *derived.TABLES)
             )
             return machine.digest(), *tables
 

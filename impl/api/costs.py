@@ -41,6 +41,7 @@ REVOCATION = Cost(True, 40, 32, per_session=True)
 READ = Cost(False, 4)
 LIST = Cost(False, 20, 64, per_kib=12)  # its items are small, and each is encoded by itself
 MESSAGE_PAGE = Cost(False, 1, 64)
+TIMELINE = Cost(False, 8, 64, per_kib=2)
 SEARCH = Cost(False, 1000, 64, per_kib=4)
 EXPORT = Cost(False, 20, 64, per_kib=2)  # each page
 BACKUP = Cost(False, 8000)

@@ -212,6 +212,15 @@ def _sequence_number(name: str, excludes: set[str], advice: str) -> Parameter:
     return _query(read, **{name: {"type": "integer", "minimum": 1, "maximum": header_formats.ID_MAX}})
 
 
+def _timeline_page(request: Request) -> tuple[str, int, int]:
+    given = [name for name in ("before", "after", "around", "seqs") if name in request.query_params]
+    conflicts = [(name, "send only one of before, after, around and seqs") for name in given[1:]]
+    direction = next((name for name in given if name != "seqs"), "before")
+    position = {direction: (header_formats.ID_MAX, 0, header_formats.ID_MAX)}
+    seq, limit = _integers(request, *conflicts, **position, limit=_LIMIT_RANGE)
+    return direction, seq, limit
+
+
 def _newest_first(request: Request) -> tuple[int, int]:
     before, limit = _integers(request, before=(header_formats.ID_MAX, 1, header_formats.ID_MAX), limit=_LIMIT_RANGE)
     return before, limit
@@ -339,14 +348,14 @@ def _name_page(request: Request) -> tuple[str, str, int]:
     return texts["prefix"].lower(), texts["after"], limit
 
 
-def _user_ids(request: Request) -> tuple[int, ...] | None:
-    text = request.query_params.get("ids")
+def _numbers(name: str, noun: str, request: Request) -> tuple[int, ...] | None:
+    text = request.query_params.get(name)
     if text is None:
         return None
     parts = text.split(",")
     if len(parts) > limits.PAGE_MAX_ITEMS:
-        raise invalid([("ids", f"at most {limits.PAGE_MAX_ITEMS} ids are allowed, this has {len(parts):,}")])
-    return tuple(_checked_id("ids", part, "user id: send comma-separated decimal numbers") for part in parts)
+        raise invalid([(name, f"at most {limits.PAGE_MAX_ITEMS} {name} are allowed, this has {len(parts):,}")])
+    return tuple(_checked_id(name, part, f"{noun}: send comma-separated decimal numbers") for part in parts)
 
 
 def _username(request: Request) -> str | None:
@@ -384,6 +393,34 @@ Around = Annotated[
     int | None, _sequence_number("around", {"after", "before"}, "send only one of around, before and after")
 ]
 """The sequence number in the middle of a page of messages, if given."""
+
+_TIMELINE_SEQ = {"type": "integer", "minimum": 0, "maximum": header_formats.ID_MAX}
+
+TimelinePage = Annotated[
+    tuple[str, int, int],
+    _query(
+        _timeline_page,
+        before={**_TIMELINE_SEQ, "description": "Return the items before this sequence number."},
+        after={**_TIMELINE_SEQ, "description": "Return the items after this sequence number."},
+        around={**_TIMELINE_SEQ, "description": "Return the items on both sides of this sequence number."},
+        limit={**_LIMIT, "default": limits.PAGE_DEFAULT_ITEMS},
+    ),
+]
+"""A page of a timeline: the direction, the sequence number and the limit; by default the newest."""
+
+Seqs = Annotated[
+    tuple[int, ...] | None,
+    _query(
+        partial(_numbers, "seqs", "sequence number"),
+        seqs={
+            "type": "string",
+            "pattern": f"^{_ID}(,{_ID}){{0,{limits.PAGE_MAX_ITEMS - 1}}}$",
+            "description": "Instead of a page, return the items that these comma-separated entries are or change.",
+        },
+    ),
+]
+
+ItemSeq = Annotated[int, _path_id("seq", problems.no_such_message, problems.NO_SUCH_MESSAGE)]
 
 NewestFirst = Annotated[
     tuple[int, int],
@@ -489,7 +526,7 @@ WantsInvitations = Annotated[bool, _query(_wants_invitations, invitations={"type
 UserIds = Annotated[
     tuple[int, ...] | None,
     _query(
-        _user_ids,
+        partial(_numbers, "ids", "user id"),
         ids={
             "type": "string",
             "pattern": f"^{_ID}(,{_ID}){{0,{limits.PAGE_MAX_ITEMS - 1}}}$",

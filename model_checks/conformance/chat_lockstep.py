@@ -31,7 +31,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import RETENTION_MS
 from impl.raft.messages import Entry
 from spec import chat as spec
-from spec.chat import account_types, accounts, directory, user_views
+from spec.chat import account_types, accounts, directory, timeline, user_views
 
 T = TypeVar("T")
 
@@ -50,6 +50,9 @@ SPECIFIED_ELSEWHERE = {
 }
 """The commands that this module does not compare, and where each is specified."""
 
+DATED = (impl.Message, impl.TimelineItem, impl.Activity)
+"""The types whose last field is ``id_ahead_ms``."""
+
 SPEC_TYPES: dict[type, type] = {}
 """The specification's type for each compared command and reply, and for the records in them."""
 
@@ -62,12 +65,11 @@ def pair_with_spec(kind: Any) -> None:
     if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct) or kind in SPEC_TYPES:
         return
     name, fields = kind.__name__, kind.__struct_fields__
-    if kind is impl.Message:
+    if kind in DATED:
         fields = fields[:-1]  # the specification derives ``id_ahead_ms`` from its state; see ``check_dates``
     # ``user_views`` comes first, because it extends the chat's ``User`` and ``Users`` with profiles.
-    found = next(
-        (vars(module)[name] for module in (user_views, account_types, directory, spec) if name in vars(module)), None
-    )
+    modules = (user_views, account_types, directory, timeline, spec)
+    found = next((vars(module)[name] for module in modules if name in vars(module)), None)
     assert found is not None, f"{name} is declared in impl.chat.commands but not in spec.chat: specify it"
     assert found._fields == fields, (
         f"{name} has the fields {found._fields} in spec.chat and {fields} in impl.chat.commands: "
@@ -158,6 +160,8 @@ def to_spec(value: object) -> Any:
     """Translate a reply of the state machine, or a part of one, into the specification's types."""
     if type(value) is impl.Message:
         return spec.Message(*msgspec.structs.astuple(value)[:-1])
+    if isinstance(value, DATED):
+        return SPEC_TYPES[type(value)](*map(to_spec, msgspec.structs.astuple(value)[:-1]))
     if isinstance(value, msgspec.Struct):
         return SPEC_TYPES[type(value)](*map(to_spec, msgspec.structs.astuple(value)))
     return tuple(map(to_spec, value)) if type(value) is tuple else value
@@ -165,7 +169,7 @@ def to_spec(value: object) -> Any:
 
 def check_dates(state: spec.State, value: object) -> None:
     """Raise ``Divergence`` unless every message in a value of the implementation has the specified time."""
-    if isinstance(value, impl.Message):
+    if isinstance(value, DATED):
         wanted = spec.id_ahead_ms(state, value.message_id)
         expect(f"id_ahead_ms of message {value.message_id}", wanted, value.id_ahead_ms)
     elif isinstance(value, msgspec.Struct):

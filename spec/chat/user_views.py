@@ -16,6 +16,7 @@ who can look up the user sees both.
 
 *Roles* follow from a chat's log, but a client can query them without reading it. Likewise, ``ReadAround`` returns the
 messages around a search hit or a reply's target without the rest of the log, so it returns each text as last edited.
+``spec.chat.timeline`` also applies deletions and reactions.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from __future__ import annotations
 from typing import NamedTuple, TypeAlias, assert_never
 
 from spec import chat
-from spec.chat import Message, Page, Rejected
+from spec.chat import Message, Page, Rejected, timeline
 from spec.chat.mentions import MAX_MENTIONS as MAX_MENTIONS
 from spec.chat.mentions import names_in
 from spec.chat.unread import unread_messages
@@ -166,7 +167,7 @@ class MaySearch(NamedTuple):
     actor: int
 
 
-QueryOnChat: TypeAlias = FindOwnChat | ListRoles | ListBans | ListInvited | ReadAround
+QueryOnChat: TypeAlias = FindOwnChat | ListRoles | ListBans | ListInvited | ReadAround | timeline.TimelineQuery
 PersonalQuery: TypeAlias = (
     MaySearch
     | ListOwnChats
@@ -178,6 +179,7 @@ PersonalQuery: TypeAlias = (
     | ListInvited
     | ListInvitations
     | ReadAround
+    | timeline.TimelineQuery
 )
 
 
@@ -202,6 +204,7 @@ class OwnChat(NamedTuple):
     user_id: int  # of a direct chat: the other user; else 0
     private: bool
     muted: bool
+    last_activity: timeline.Activity | None = None
 
 
 class OwnChats(NamedTuple):
@@ -268,7 +271,17 @@ class Users(NamedTuple):
 
 
 PersonalReply: TypeAlias = (
-    MarkerMoved | OwnChat | OwnChats | OwnTexts | Roles | Invitations | FoundMessages | Granted | Users
+    MarkerMoved
+    | OwnChat
+    | OwnChats
+    | OwnTexts
+    | Roles
+    | Invitations
+    | FoundMessages
+    | Granted
+    | Users
+    | timeline.Timeline
+    | timeline.ReactionEntries
 )
 
 
@@ -374,6 +387,12 @@ def query_on_chat(
             return invited_to(subject, command)
         case ReadAround():
             return messages_around(subject, command)
+        case timeline.ReadTimeline():
+            return timeline.read_timeline(subject, command)
+        case timeline.FindTimelineItems():
+            return timeline.find_items(subject, command)
+        case timeline.ListReactions():
+            return timeline.list_reactions(subject, command)
         case _:
             assert_never(command)
 
@@ -434,6 +453,7 @@ def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> O
         user_id=chat.other_in(subject, user_id),
         private=subject.guests is not None,
         muted=(user_id, subject.chat_id) in state.mutes,
+        last_activity=timeline.last_activity(subject),
     )
 
 

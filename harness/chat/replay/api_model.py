@@ -22,7 +22,7 @@ from impl.chat.snowflake import unix_ms
 from impl.http.header_formats import PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
 from impl.http.limits import PAGE_DEFAULT_ITEMS
 from spec import chat
-from spec.chat import Page, directory, search
+from spec.chat import Page, directory, search, timeline
 from spec.chat import account_types as account
 from spec.chat import user_views as views
 from spec.chat.account_types import State
@@ -90,6 +90,8 @@ class Question:
         self.txn = request.headers.get(TXN_HEADER, ANY)
         self.request = request
         self._sessions = sessions
+        self.has_last_activity = True
+        """False for a request that was recorded before chats had this field."""
         self.evaluated: set[type] = set()
         """The types of the specification's queries that were evaluated for this request."""
 
@@ -277,6 +279,12 @@ def to_json(value: Any, state: chat.State = _EMPTY) -> Any:
     match value:
         case chat.Message():
             return _message_json(value, chat.id_ahead_ms(state, value.message_id))
+        case timeline.TimelineItem() | timeline.Activity():
+            fields = {key: item for key, item in value._asdict().items() if item or key != "about"}
+            return _fields_json(fields, state) | _time_json(value.message_id, chat.id_ahead_ms(state, value.message_id))
+        case timeline.Timeline():
+            cursors = {"position": str(value.position), "previous": value.previous or None, "next": value.next or None}
+            return {"items": to_json(value.items, state), "as_of": value.as_of, **cursors}
         case views.Found():
             return {"chat_id": str(value.chat_id), **to_json(value.message, state)}
         case chat.Rejected():
@@ -287,19 +295,30 @@ def to_json(value: Any, state: chat.State = _EMPTY) -> Any:
             fields = {"items" if key == "user_ids" else key: item for key, item in value._asdict().items()}  # type: ignore[attr-defined]
             if isinstance(value, chat.ChatSummary | views.OwnChat | views.User):
                 fields = {key: item for key, item in fields.items() if item or key not in _ONLY_IF_SET}
-            return {k: (str(v) if v else None) if k in _ID_FIELDS else to_json(v, state) for k, v in fields.items()}
+            return _fields_json(fields, state)
     return value
+
+
+def _fields_json(fields: Json, state: chat.State) -> Json:
+    return {key: _id_json(value) if key in _ID_FIELDS else to_json(value, state) for key, value in fields.items()}
+
+
+def _id_json(value: int) -> str | None:
+    return str(value) if value else None
 
 
 @lru_cache(4096)
 def _message_json(message: chat.Message, id_ahead_ms: int) -> Json:
-    sent_at = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=unix_ms(message.message_id) - id_ahead_ms)
     encoded = message._asdict() | {"message_id": str(message.message_id), "author": str(message.author)}
     if message.kind in chat.ABOUT:
         about, _, text = message.text.partition(" ")
         encoded |= {"about": int(about), "text": text}
-    if id_ahead_ms:
-        encoded["id_ahead_ms"] = id_ahead_ms
+    return encoded | _time_json(message.message_id, id_ahead_ms)
+
+
+def _time_json(message_id: int, id_ahead_ms: int) -> Json:
+    sent_at = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=unix_ms(message_id) - id_ahead_ms)
+    encoded: Json = {"id_ahead_ms": id_ahead_ms} if id_ahead_ms else {}
     return encoded | {"sent_at": sent_at.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
 
 
@@ -311,6 +330,9 @@ def _evaluate(q: Question, state: State, query: Any) -> Any:
 def ask(q: Question, state: State, query: Any) -> Json:
     """Return the specification's answer to a query in the request's session."""
     answer: Json = to_json(_evaluate(q, state, query), state.chat)
+    if not q.has_last_activity and isinstance(query, views.FindOwnChat | views.ListOwnChats):
+        for summary in answer.get("items", [answer]):
+            summary.pop("last_activity", None)
     return answer
 
 
@@ -374,6 +396,19 @@ def _invited(q: Question, state: State) -> Json:
 def _invitations(q: Question, state: State) -> Json:
     query = views.ListInvitations(q.actor, Page(q.after, q.limit + 1))
     return _paged(q, ask(q, state, query), id_key="chat_id", always=True)
+
+
+def _timeline(q: Question, state: State) -> Json:
+    if "seqs" in q.query:
+        return ask(q, state, timeline.FindTimelineItems(q.actor, q.chat, tuple(map(_id, q.query["seqs"].split(",")))))
+    direction = next((name for name in timeline.DIRECTIONS if name in q.query), "before")
+    seq = int(q.query.get(direction, chat.ID_MAX))
+    return ask(q, state, timeline.ReadTimeline(q.actor, q.chat, direction, seq, q.limit))
+
+
+def _reactions(q: Question, state: State) -> Json:
+    query = timeline.ListReactions(q.actor, q.chat, _id(q.path["seq"]), Page(q.after, q.limit + 1))
+    return _paged(q, ask(q, state, query), id_key="seq", always=True)
 
 
 def _mentions(q: Question, state: State) -> Json:
@@ -513,6 +548,8 @@ QUERIES: dict[str, Callable[[Question, State], Json]] = {
     "roles": lambda q, state: _paged(q, ask(q, state, views.ListRoles(q.actor, q.chat, q.page)), "moderators"),
     "type": lambda q, state: _permission(q, state, chat.ListMembers(q.actor, q.chat)),
     "mentions": _mentions,
+    "timeline": _timeline,
+    "reactions": _reactions,
 }
 """The response of each endpoint that reads one state."""
 

@@ -93,6 +93,7 @@ class OrderCheck:
         self._tick = tick
         self._faults = faults
         self._guests_since_ns = guests_since_ns
+        self._has_last_activity = True
 
         self._log = SpecifiedLog()
         self._ledger = Ledger[_Part](self._log)
@@ -103,8 +104,11 @@ class OrderCheck:
         self._taken: set[int] = set()  # positions of writes
         self._floors: list[tuple[int, int, _Part]] = []  # each rise: the time, the index and the request
 
-    def run(self, entries: Sequence[EntryRecord], requests: Sequence[RequestRecord]) -> None:
+    def run(
+        self, entries: Sequence[EntryRecord], requests: Sequence[RequestRecord], *, has_last_activity: bool = True
+    ) -> None:
         """Raise ``Violation`` unless the entries explain the requests, or ``UnusableFile`` if either is malformed."""
+        self._has_last_activity = has_last_activity
         self._replay(entries)
 
         # Queries are most of the data, so each is decoded only when its turn comes.
@@ -142,6 +146,7 @@ class OrderCheck:
             if operation is None:
                 raise ValueError("the API has no such route")
             question = Question(request, operation, path, self._ledger.sessions)
+            question.has_last_activity = self._has_last_activity
             parts: list[_Part] = []
             for asked in parts_asked_by(question):
                 outcome: Outcome = "unknown" if record.was_sent else "not done"

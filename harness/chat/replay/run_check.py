@@ -85,7 +85,7 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
     try:
         entries = read_records(folder / LOG_FILE, run_id, EntryRecord)
         requests = read_records(folder / REQUESTS_FILE, run_id, RequestRecord)
-        check.run(entries.records, requests.records)
+        check.run(entries.records, requests.records, has_last_activity=requests.version > 1)
     except UnusableFile as error:
         return replace(unknown, reason=f"{NO_VERDICT}{error}. Restore the file, or repeat the run")
     except Exhausted as error:

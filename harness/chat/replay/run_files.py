@@ -25,7 +25,8 @@ RECORDING_MARK = "recording"
 GUESTS_MARK = "guests"
 """Observations in a history: the run has these files, and clients whose requests are not recorded have written."""
 
-VERSION = 1
+VERSION = 2
+"""The responses in a file of version 1 have no ``last_activity``."""
 
 SECRET_CHARACTERS = 43
 """The length of a token's secret, which its stand-in must have too."""
@@ -49,6 +50,7 @@ class _Trailer(msgspec.Struct):
 class Contents(NamedTuple, Generic[R]):
     records: list[R]
     is_unchanged: bool
+    version: int
 
 
 def concealed(secret: str) -> str:
@@ -93,8 +95,8 @@ def read_records(path: Path, run_id: object, kind: type[R]) -> Contents[R]:
         raise UnusableFile(f"{path} is empty")
 
     header = _decode(path, *lines[0], _Header)
-    if header.version != VERSION:
-        raise UnusableFile(f"{path} has the format version {header.version}, but this release reads only {VERSION}")
+    if not 1 <= header.version <= VERSION:
+        raise UnusableFile(f"{path} has the format version {header.version}, but this release reads 1 to {VERSION}")
     if header.run != run_id:
         raise UnusableFile(f"{path} belongs to another run than the history")
     try:
@@ -107,7 +109,7 @@ def read_records(path: Path, run_id: object, kind: type[R]) -> Contents[R]:
     for number, line in lines[1:-1]:
         digest.update(line)
         records.append(_decode(path, number, line, kind))
-    return Contents(records, digest.hexdigest() == trailer.sha256)
+    return Contents(records, digest.hexdigest() == trailer.sha256, header.version)
 
 
 def _decode(path: Path, number: int, line: bytes, kind: type[R]) -> R:

@@ -51,6 +51,7 @@ REVOKED: Final = "revoked"
 
 CHAT: Final = "/v1/chats/{chat}"
 MESSAGE: Final = CHAT + "/messages/{txn_id:path}"
+TIMELINE: Final = f"GET {CHAT}/timeline"
 
 
 async def _reset_with_code(client: Client, a: Arguments) -> None:
@@ -123,11 +124,16 @@ CALLS: Final[dict[str, Call]] = {
     "send_many": Call("POST /v1/messages", lambda c, a: c.send_many([(a.chat, a.text), (a.user, a.word)] * 2), "chat"),
     "reply": Call(f"PUT {MESSAGE}", lambda c, a: c.reply(a.chat, a.seq, a.text, **a.txn), "mentions"),
     "edit": Call(f"PUT {MESSAGE}", lambda c, a: c.edit(a.chat, a.seq, a.text, **a.txn), "read_around"),
-    "react": Call(f"PUT {MESSAGE}", lambda c, a: c.react(a.chat, a.seq, "+", **a.txn)),
+    "react": Call(f"PUT {MESSAGE}", lambda c, a: c.react(a.chat, a.seq, "+", **a.txn), "timeline"),
     "delete": Call(f"DELETE {MESSAGE}", lambda c, a: c.delete(a.chat, a.seq, **a.txn), "search"),
     "read": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, consistency=a.consistency)),
     "read_before": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, before=a.seq + 1, limit=a.limit)),
     "read_around": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, around=a.seq, limit=a.limit)),
+    "timeline": Call(TIMELINE, lambda c, a: c.timeline(a.chat, limit=a.limit, consistency=a.consistency)),
+    "timeline_after": Call(TIMELINE, lambda c, a: c.timeline(a.chat, after=a.seq - 1, limit=a.limit)),
+    "timeline_around": Call(TIMELINE, lambda c, a: a.get(c, f"/v1/chats/{a.chat}/timeline?around={a.seq}&limit=3")),
+    "timeline_items": Call(TIMELINE, lambda c, a: c.timeline(a.chat, seqs=range(a.seq + 1, a.seq + 4))),
+    "reactions": Call(TIMELINE + "/{seq}/reactions", lambda c, a: c.reactions(a.chat, a.seq, limit=a.limit)),
     "poll": Call(f"GET {CHAT}/messages", lambda c, a: a.get(c, f"/v1/chats/{a.chat}/messages?limit={a.limit}")),
     "export_chat": Call(f"GET {CHAT}/export", lambda c, a: c.export_chat(a.chat, BytesIO())),
     "export_account": Call("GET /v1/users/me/export", lambda c, _: c.export_account(BytesIO())),
@@ -161,6 +167,7 @@ ADMINISTRATIVE: Final = (
 THEMES: Final = (
     ("send", "reply", "edit", "search", "edit", "search", "forget_own", "search", "delete", "search", "mentions"),
     ("send", "send_many", "reply", "edit", "react", "delete", "mark_read", "own_chats", "poll", "read_around"),
+    ("send", "react", "react", "reply", "edit", "timeline_items", "reactions", "delete", "forget_own", "timeline"),
     ("join", "join", "leave", "invite", "uninvite", "remove", "give_role", "make_private", "delete", "rename", "roles"),
     ("leave", "invite", "invite", "invitations", "decline", "ban", "bans", "join", "invite", "unban", "unban", "join"),
     ("close_registration", "register", "register", "register", "open_registration", "register", "promote", "demote"),

@@ -33,6 +33,18 @@ MESSAGES = (
     commands.Message(2, MESSAGE_ID + 1, "text", 7, "t2", "hello"),
 )
 
+REPLY = commands.TimelineItem(
+    *(3, MESSAGE_ID + 2, "reply", 8, "t3", "500 boxes"),
+    edited=True,
+    quote=commands.Quote(2, 7, "hello", False),
+    reactions=(commands.Reaction("+1", 2, (7, 8), ("+1",)),),
+    about=2,
+    id_ahead_ms=1,
+)
+TIMELINE = commands.Timeline(
+    (commands.TimelineItem(2, MESSAGE_ID + 1, "text", 7, "t2", "hello"), REPLY), 5, MESSAGE_ID + 4, previous=2
+)
+
 
 def default_reply(command):
     """A reply of the right type for each command."""
@@ -45,6 +57,10 @@ def default_reply(command):
             return commands.Unchanged(4)
         case commands.ReadMessages() | commands.ReadAround():
             return commands.Messages(MESSAGES, 5)
+        case commands.ReadTimeline() | commands.FindTimelineItems():
+            return TIMELINE
+        case commands.ListReactions():
+            return commands.ReactionEntries((commands.ReactionEntry(4, 8, "+1", True),), 5)
         case commands.ListMembers():
             return commands.Members((7, 8), 5)
         case commands.ListChats():

@@ -115,6 +115,8 @@ async def fill(node, size, hashed):
     (edited,) = await write([commands.Send(ann, big, "edited", "first version")])
     await write(commands.SendAbout(ann, big, f"edit{n}", "edit", edited.seq, "tea") for n in numbers)
     await write(commands.SendAbout(cid, big, f"reply{n}", "reply", edited.seq, "tea @ann @cid") for n in numbers)
+    await write(commands.SendAbout(user, big, "like", "react", edited.seq, "+1") for user in crowd)
+    await write(commands.SendAbout(cid, big, f"react{n}", "react", edited.seq, f"{n}") for n in numbers)
     await write(commands.Send(bob, chat, "hello", "tea @ann") for chat in chats)
     await write(commands.MoveMarker(ann, chat, 1) for chat in chats)
     await write(commands.MoveMarker(user, big, 1) for user in crowd)
@@ -224,6 +226,10 @@ def chat_cases(data, config):
         case("GET /v1/chats/{chat}/messages", f"before={ID_MAX}&{PAGE}", **big),
         case("GET /v1/chats/{chat}/messages", f"around={data.edited + 125}&{PAGE}", **big),
         case("GET /v1/chats/{chat}/messages", caller="dan", status=403, **big),
+        case("GET /v1/chats/{chat}/timeline", PAGE, **big),
+        case("GET /v1/chats/{chat}/timeline", f"around={data.edited}&{PAGE}", **big),
+        case("GET /v1/chats/{chat}/timeline", "seqs=" + ",".join(str(data.edited + n) for n in range(250)), **big),
+        case("GET /v1/chats/{chat}/timeline/{seq}/reactions", PAGE, seq=data.edited, **big),
         case("GET /v1/search", f"text=tea&{PAGE}", is_large=True),
         case("POST /v1/markdown", "", {"texts": ["*tea*"] * 10 + ["*_" * 2000]}),
         case("GET /v1/sync", "since=0"),
@@ -267,6 +273,12 @@ def chat_cases(data, config):
             "PUT /v1/chats/{chat}/messages/{txn_id}",
             body={"text": longest, "kind": "edit", "about": data.edited},
             txn_id="again",
+            **big,
+        ),
+        case(
+            "PUT /v1/chats/{chat}/messages/{txn_id}",
+            body={"text": "+1", "kind": "react", "about": data.edited},
+            txn_id="like",
             **big,
         ),
         case("POST /v1/messages", "", batch("post")),

@@ -33,6 +33,8 @@ MAY_BE_LARGE: Final = frozenset(
         commands.ListOwnChats,
         commands.ListMentions,
         commands.FindOwnChat,
+        commands.ReadTimeline,
+        commands.FindTimelineItems,
     }
 )
 

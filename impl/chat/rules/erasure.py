@@ -17,7 +17,7 @@ from impl.chat.rules.context import Handlers, State, membership_of, user_exists
 from impl.chat.rules.idempotency import horizon_ms, scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store import mentions
+from impl.chat.store import derived
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, storable
 from impl.chat.store.migration import HAS_TEXT, IS_REACTION, IS_REGISTRATION, PERIOD_SHIFT
@@ -156,7 +156,7 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
         remaining = (steps.last_of_step(state, "seq", "WHERE chat_id = ? ORDER BY seq DESC", chat_id) or 1) - 1
     else:
         remaining = max(length - DELETE_LIMIT, 0)
-    mentions.remove(connection, "WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
+    derived.truncate(connection, chat_id, remaining)
     connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     steps.record_erasure(state, progress)
     if remaining:

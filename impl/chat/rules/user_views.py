@@ -14,7 +14,9 @@ import msgspec
 from impl.chat import commands
 from impl.chat.commands import Message, Rejected, Reply
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
+from impl.chat.rules.timeline import LAST_EDIT
 from impl.chat.snowflake import ID_MAX
+from impl.chat.store.change_runs import NEWEST_ITEM
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, bounds_of
@@ -81,12 +83,7 @@ def read_around(state: State, query: commands.ReadAround, membership: Membership
     begin = max(min(query.seq - 1 - limit // 2, membership.as_of - limit), 0)
     rows = state.database.conn.execute(
         f"""
-        SELECT (
-            SELECT edit.text FROM messages AS edit INDEXED BY edits
-            WHERE edit.chat_id = messages.chat_id AND edit.kind = 'edit' AND CAST(edit.text AS INTEGER)
-                = CASE messages.kind WHEN 'edit' THEN CAST(messages.text AS INTEGER) ELSE messages.seq END
-            ORDER BY edit.message_id DESC LIMIT 1
-        ), seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}
+        SELECT {LAST_EDIT}, seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}
         FROM messages WHERE chat_id = ? AND seq > ? ORDER BY seq LIMIT ?
         """,
         (query.chat_id, begin, limit),
@@ -114,7 +111,7 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
             FROM members JOIN chats USING (chat_id) LEFT JOIN markers USING (user_id, chat_id)
             WHERE user_id = :user AND chat_id > :after ORDER BY chat_id LIMIT :limit
         )
-        SELECT chat_id, name, as_of, read, (
+        SELECT mine.chat_id, name, as_of, read, (
             SELECT count(*) FROM ({SELECT_UNREAD} LIMIT {UNREAD_WINDOW})
         ), (
             SELECT count(*) FROM (
@@ -125,15 +122,18 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
         coalesce((SELECT CASE one WHEN :user THEN other ELSE one END
                           FROM direct_chats WHERE direct_chats.chat_id = mine.chat_id), 0),
         EXISTS (SELECT 1 FROM private_chats WHERE private_chats.chat_id = mine.chat_id),
-        EXISTS (SELECT 1 FROM mutes WHERE user_id = :user AND mutes.chat_id = mine.chat_id)
-        FROM mine
+        EXISTS (SELECT 1 FROM mutes WHERE user_id = :user AND mutes.chat_id = mine.chat_id),
+        newest.seq, newest.message_id, {ID_AHEAD_MS}
+        FROM mine CROSS JOIN messages AS newest ON newest.chat_id = mine.chat_id AND newest.seq = {NEWEST_ITEM}
+        ORDER BY mine.chat_id
         """,
         {"user": query.actor, "after": after, "limit": limit},
     )
-    items = (
-        msgspec.structs.replace(commands.OwnChat(*row), private=bool(private), muted=bool(muted))
-        for *row, private, muted in rows
-    )
+    items = []
+    for *row, private, muted, seq, message_id, id_ahead_ms in rows:
+        activity = commands.Activity(seq, message_id, id_ahead_ms)
+        chat = commands.OwnChat(*row)
+        items.append(msgspec.structs.replace(chat, private=bool(private), muted=bool(muted), last_activity=activity))
     return commands.OwnChats(tuple(items), state.progress.users)
 
 

@@ -20,10 +20,9 @@ from typing import Final
 
 import msgspec
 
-from impl.chat.commands import Message, Session
-from impl.chat.store import mentions
+from impl.chat.commands import CHANGES, Message, Session
+from impl.chat.store import derived
 from impl.chat.store.change_log import ChangeLog, MessageRow
-from impl.chat.store.mentions import INSERT_MENTIONS, WITH_MENTIONS, names_as_json
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 MESSAGE_CHARACTERS: Final = 500
@@ -118,7 +117,7 @@ class TableCache:
         self._responses: dict[bytes, StoredResponse | None] = {}  # by scope, for the transactions of this batch
         self._next_response = 0  # the ``log_index`` of the next response
         self._new_messages: list[MessageRow] = []
-        self._new_mentions: list[tuple[int, int, int, str, int]] = []
+        self._to_derive: list[MessageRow] = []  # the new messages that may have rows in derived tables
         self._buffered_bytes = 0
         self._new_scopes: set[bytes] = set()  # those of ``_new_responses``
         self._new_responses: list[tuple[int, bytearray, bytearray, bytearray, int]] = []
@@ -230,18 +229,18 @@ class TableCache:
     # --- rows --------------------------------------------------------------------------------------------------
 
     def add_message(self, row: MessageRow) -> None:
-        """Buffer a new message and its @mentions for insertion, and record the message for delivery to subscribers."""
-        message_id, chat_id, seq, kind, author, _, text = row
+        """Buffer a new message for insertion, and record it for delivery to subscribers."""
+        _, chat_id, seq, kind, _, _, text = row
         if chat_id in self._lengths:
             self._lengths[chat_id] = seq
         self._new_messages.append(row)
         if self._changes.is_enabled:
             self._changes.message(row)
-        if "@" in text and kind in WITH_MENTIONS:
-            self._new_mentions.append((message_id, chat_id, seq, names_as_json(kind, text), author))
+        if "@" in text or kind in CHANGES:
+            self._to_derive.append(row)
 
     def add_messages(self, rows: Sequence[MessageRow]) -> None:
-        """Buffer one or more messages as ``add_message`` does. All must belong to one chat whose length is cached."""
+        """Buffer one or more texts as ``add_message`` does. All must belong to one chat whose length is cached."""
         if self._changes.is_enabled or any("@" in row[-1] for row in rows):
             for row in rows:
                 self.add_message(row)
@@ -254,7 +253,7 @@ class TableCache:
         """Erase the texts of the messages that the SQL after ``FROM messages`` selects, and return their number.
         References to other messages (sequence numbers) are kept."""
         self.flush()
-        mentions.remove(self._connection, selection, values)
+        derived.erase(self._connection, selection, values)
         erase = f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE rowid IN (SELECT rowid FROM messages {selection})"
         count = self._connection.execute(erase, values).rowcount
         if count:
@@ -271,9 +270,9 @@ class TableCache:
         if self._new_messages:
             insert_messages(self._connection, self._new_messages)
             self._new_messages = []
-        if self._new_mentions:
-            self._connection.executemany(INSERT_MENTIONS, self._new_mentions)
-            self._new_mentions = []
+        if self._to_derive:
+            derived.add(self._connection, self._to_derive)
+            self._to_derive = []
         if self._new_responses:
             insert_responses(self._connection, self._new_responses)
             self._new_responses = []

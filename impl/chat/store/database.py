@@ -23,8 +23,8 @@ SQLite has no page checksums, so opening a file detects only structural damage, 
 million messages the check would take ten seconds. Any other damage shows in a comparison with the log
 (``impl.chat.recovery``) or with the peers (``impl.node.comparison``).
 
-Tables are STRICT, and have no counters that could disagree with their rows: a chat's length is ``max(seq)``, an index
-lookup. The connection uses the legacy transaction mode, which sqlite-utils requires.
+Tables are STRICT. The replicated ones have no counters that could disagree with their rows: a chat's length is
+``max(seq)``, an index lookup. The connection uses the legacy transaction mode, which sqlite-utils requires.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from sqlite_utils import Database
 
-from impl.chat.store import epochs, mentions
+from impl.chat.store import derived, epochs, mentions
 from impl.chat.store.migration import ADDITIONS, migrate
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock
@@ -455,7 +455,7 @@ def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Conn
 def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
     """Create an empty database's tables, version markers and ``origin`` row, in the caller's transaction."""
     additions = (statements for schema in ADDITIONS.values() for statements in schema.values())
-    for statement in chain(TABLES, FORMAT_2_SCHEMA, mentions.TABLES, *additions, [epochs.SCHEMA]):
+    for statement in chain(TABLES, FORMAT_2_SCHEMA, mentions.TABLES, [derived.SCHEMA], *additions, [epochs.SCHEMA]):
         connection.execute(statement)
     connection.execute("INSERT INTO origin VALUES (1, ?, ?, ?, 0)", origin)
     connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
@@ -486,10 +486,14 @@ def derived_data_problems(connection: sqlite3.Connection) -> list[str]:
     problems = [f"SQLite reports {line}" for (line,) in lines if line != "ok"]
     if connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'open_chats'").fetchall():  # since format 5
         stored = "SELECT chat_id FROM open_chats"
-        derived = "SELECT chat_id FROM chats WHERE chat_id NOT IN (SELECT chat_id FROM private_chats)"
-        select = f"SELECT 1 WHERE EXISTS ({stored} EXCEPT {derived}) OR EXISTS ({derived} EXCEPT {stored})"
+        wanted = "SELECT chat_id FROM chats WHERE chat_id NOT IN (SELECT chat_id FROM private_chats)"
+        select = f"SELECT 1 WHERE EXISTS ({stored} EXCEPT {wanted}) OR EXISTS ({wanted} EXCEPT {stored})"
         if connection.execute(select).fetchall():
             problems.append("its table open_chats does not match the chats")
+
+    has_timeline = connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'reaction_entries'").fetchall()
+    if has_timeline and not problems and derived.is_current(connection):  # the next start rebuilds stale tables
+        problems += [f"its table {table} does not match the messages" for table in derived.damaged_tables(connection)]
     return problems
 
 
@@ -527,12 +531,12 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
         if is_empty:
             create_tables(connection, origin)
         else:
-            for statement in (MOVES_INDEX, *FORMAT_2_SCHEMA, *mentions.TABLES, epochs.SCHEMA):
+            for statement in (MOVES_INDEX, *FORMAT_2_SCHEMA, *mentions.TABLES, derived.SCHEMA, epochs.SCHEMA):
                 connection.execute(statement)
     migrate(connection, Path(path).parent)  # with SQLite's small default cache, which limits the memory for sorting
     connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
     with database.atomic():
-        mentions.rebuild_if_stale(connection)
+        derived.rebuild_if_stale(connection)
     if is_empty:  # sync the schema: if a power loss erased it, the node could not start on a full disk
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
     connection.execute("PRAGMA temp_store = MEMORY")

@@ -3,11 +3,7 @@
 A name in a text gets a row if it is another user's, and keeps it until the text is erased. The table is not part of the
 logical state: nodes may differ in rows that queries ignore, such as those of a name that was registered later.
 
-Rows are written together with their messages, because every chat list counts mentions. An SQLite trigger would cost
-every message 4 to 8 us, whereas Python rules out a text without ``@`` in under 0.1 us.
-
-The table ``follows`` holds the applied index up to which the mentions are current. An earlier release does not update
-it, or does so without ``RULES_OFFSET``, so ``rebuild_if_stale`` rebuilds the mentions after an upgrade.
+Rows are written together with their messages (``impl.chat.store.derived``), because every chat list counts mentions.
 """
 
 from __future__ import annotations
@@ -20,9 +16,6 @@ import msgspec
 
 from impl.chat.text import MAX_MENTIONS as MAX_MENTIONS
 from impl.chat.text import names_in as names_in
-
-RULES_OFFSET: Final = 1 << 48
-"""Is added to the index in ``follows``. Double it when ``names_in`` changes, so that the mentions are rebuilt."""
 
 WITH_MENTIONS: Final = ("text", "reply")
 """The kinds of messages that can mention users."""
@@ -38,7 +31,6 @@ TABLES: Final = (
     ) STRICT, WITHOUT ROWID
     """,
     "CREATE INDEX IF NOT EXISTS mentions_by_chat ON mentions (username, chat_id, seq)",
-    "CREATE TABLE IF NOT EXISTS follows (applied_index INTEGER NOT NULL) STRICT",
 )
 
 INSERT_MENTIONS: Final = """
@@ -47,9 +39,6 @@ INSERT_MENTIONS: Final = """
 """
 """Inserts all mentions of one message. Each statement releases the GIL, which a busy thread may then keep for
 milliseconds, so one statement per name would stall the event loop."""
-
-MARK_MENTIONS_CURRENT: Final = f"UPDATE follows SET applied_index = ? + {RULES_OFFSET}"
-"""Marks the mentions as current; part of every transaction that applies entries."""
 
 
 def names_as_json(kind: str, text: str) -> str:
@@ -66,17 +55,6 @@ def remove(connection: sqlite3.Connection, selection: str, values: Sequence[int]
     )
 
 
-def rebuild_if_stale(connection: sqlite3.Connection) -> None:
-    """Rebuild the mentions from all messages if they are out of date, in the caller's transaction."""
-    (index,) = connection.execute("SELECT applied_index FROM progress").fetchone()
-    if connection.execute("SELECT applied_index FROM follows").fetchall() == [(index + RULES_OFFSET,)]:
-        return
-    connection.execute("DELETE FROM mentions")
-    columns = "message_id, chat_id, seq, kind, author, txn_id, text"
-    add(connection, connection.execute(f"SELECT {columns} FROM messages WHERE instr(text, '@')"))
-    mark_current(connection, index)
-
-
 def add(connection: sqlite3.Connection, messages: Iterable[tuple[Any, ...]]) -> None:
     """Record the mentions in these rows of the table ``messages``."""
     found = (
@@ -85,9 +63,3 @@ def add(connection: sqlite3.Connection, messages: Iterable[tuple[Any, ...]]) -> 
         if "@" in text and kind in WITH_MENTIONS
     )
     connection.executemany(INSERT_MENTIONS, found)
-
-
-def mark_current(connection: sqlite3.Connection, index: int) -> None:
-    """Record that the mentions are complete up to this applied index."""
-    connection.execute("DELETE FROM follows")
-    connection.execute("INSERT INTO follows VALUES (?)", (index + RULES_OFFSET,))

@@ -1,7 +1,7 @@
 """Adds the schemas of formats 3 to 6 to a database: their tables, and the indexes that spare commands a table scan.
 
 Each addition has its own transaction, so an interrupted migration continues at the next start. SQLite maintains the
-additions under a release that does not know them, so they do not prevent a downgrade.
+additions under a release that does not know them, or they are rebuilt afterward, so they do not prevent a downgrade.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final
 
 import structlog
 
-from impl.chat.store import corrections
+from impl.chat.store import change_runs, corrections, reactions
 from impl.chat.store.sorting import sort_in
 from impl.chat.store.unread import TEXTS_BY_SEGMENT
 
@@ -130,6 +130,9 @@ FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     # The digests of the nodes' claim secrets, besides that in ``claims``.
     "offered_claims": ("CREATE TABLE offered_claims (claim TEXT NOT NULL PRIMARY KEY) STRICT, WITHOUT ROWID",),
     "clock_corrections": (corrections.SCHEMA,),
+    # ``impl.chat.store.derived`` fills these two.
+    "change_runs": (change_runs.SCHEMA,),
+    "reaction_entries": reactions.SCHEMA,
 }
 
 ADDITIONS: Final = {3: FORMAT_3_SCHEMA, 5: FORMAT_5_SCHEMA, 6: FORMAT_6_SCHEMA}

@@ -35,7 +35,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from impl.chat.store import mentions
+from impl.chat.store import derived, reactions
 from impl.chat.store.cache import Insert
 from impl.chat.store.database import (
     AUXILIARY_SUFFIXES,
@@ -393,6 +393,7 @@ SPARSE_INDEXES: Final = (
     "edits_with_text",
     "moved",
     "registrations",
+    *reactions.INDEXES,  # their triggers need them
 )
 """The indexes of few rows. Filling them during an import costs less than scanning the table for each."""
 
@@ -533,7 +534,7 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
     with _deferring_indexes(connection):
         digest = digest_of(connection, 0) if blocks is None else _load(connection, blocks, origin)
     progress = progress_of(connection)
-    mentions.mark_current(connection, progress.applied_index)
+    derived.mark_current(connection)
     connection.execute("COMMIT")
     return progress, digest
 
@@ -595,8 +596,8 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             raise SnapshotUnusable(f"the rows in {block.location} are out of order: take a new snapshot")
         with _storing(block.location):
             inserts[table_number](connection, rows)
-        if table.name == "messages":  # the users, whom they mention, come earlier
-            mentions.add(connection, rows)
+            if table.name == "messages":  # the users, whom they mention, come earlier
+                derived.add(connection, rows)
         digest.update(block.content[1 + _ARRAY.size :])
         counts[table_number] += len(rows)
         last_row = rows[-1] if rows else last_row

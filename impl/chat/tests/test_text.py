@@ -145,7 +145,7 @@ def test_the_table_has_what_it_describes():
 def test_every_python_gives_the_same_results():
     """The digest was recorded on Unicode 14.0. ``make test-newest-python`` checks it on the latest tables.
 
-    If a rule changes, raise ``search_index.VERSION`` or ``mentions.RULES_OFFSET``, and record the digest again."""
+    If a rule changes, raise ``search_index.VERSION`` or ``derived.RULES_OFFSET``, and record the digest again."""
     sample = [c for c in every_character() if not ("\u3400" < c < "\u9ff0" or (ord(c) % 16 and c > "\U00020000"))]
     text = "\u0301a".join(sample)
     results = [

@@ -19,6 +19,7 @@ POLLED = (
     "/v1/chats/{chat}/messages",
     "/v1/chats/{chat}/messages?before=3",
     "/v1/chats/{chat}/messages?around=2",
+    "/v1/chats/{chat}/timeline",
     "/v1/users?username=cat",
     "/v1/users?ids={ann},{bob}",
     "/v1/users/me",

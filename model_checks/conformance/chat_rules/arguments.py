@@ -31,6 +31,8 @@ TYPICAL: Values = {
     "SendAbout.kind": chat.ABOUT,
     "Describe.kind": chat.DESCRIBE,
     "seq": [2],
+    "seqs": [(3, 1, 3)],
+    "direction": ["around"],
     "text": ["hello @bob"],
     "Describe.text": ["@bob", ""],
     "remark": ["indeed"],

@@ -16,7 +16,7 @@ from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenari
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
 from spec.chat import account_types as account
-from spec.chat import erasure, sessions, unread, user_views
+from spec.chat import erasure, sessions, timeline, unread, user_views
 from spec.chat.account_types import InSession
 
 EVERYTHING = chat.Page(0, 100)
@@ -70,10 +70,12 @@ def clock_corrections(driver: Driver) -> None:
         driver.take(event)
         seq = driver.send(ann, chat_id, "hello @bob")
         driver.do(chat.SendAbout(ann, chat_id, driver.unique(), "edit", seq, "hello again @bob"))
+        driver.do(user_views.FindOwnChat(bob, chat_id))
         driver.take(Event.COMPARE_STATES)
 
     driver.do(chat.ReadMessages(bob, chat_id, 0, 100))
     driver.do(user_views.ReadAround(bob, chat_id, 1, 100))
+    driver.do(timeline.ReadTimeline(bob, chat_id, "after", 0, 100))
     driver.do(user_views.ListMentions(bob, chat.ID_MAX, 100))
     driver.do(user_views.ListOwnTexts(ann, EVERYTHING))
     driver.take(steps.CatchUp(bob, 0, 100, 0, 0))
@@ -354,6 +356,7 @@ def erasing_in_steps(driver: Driver) -> None:
             for run in (driver.do, driver.finish, driver.do):
                 driver.do(chat.ReadMessages(bob, chat_id, 0, 100))
                 driver.do(user_views.ReadAround(bob, chat_id, 0, 100))
+                driver.do(timeline.ReadTimeline(bob, chat_id, "after", 0, 100))
                 run(command)
 
 
@@ -461,6 +464,7 @@ def pages(driver: Driver) -> None:
         "page": [chat.Page(after, limit) for after, limit in product(positions, limits)],
         **dict.fromkeys(("after", "before", "seq"), positions),
         "limit": limits,
+        "ListReactions.seq": [4],
         **dict.fromkeys(("prefix", "ListUsers.after"), ("", "a", "an", "ann", "b", "z", "A", "%")),
     }
     paged = [kind for kind in REQUESTS if {"page", "limit"} & {*kind._fields}]

@@ -7,6 +7,7 @@ which releases can read it.
 from __future__ import annotations
 
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store import derived
 from impl.chat.store.change_log import Change
 from impl.chat.store.database import FORMAT_2_VERSION, VERSION_BY_TABLE, read_pragma
 from impl.chat.store.logical_state import FORMAT_2_TABLES, LOGICAL_TABLES, Progress
@@ -43,6 +44,7 @@ def check_database(machine: ChatStateMachine) -> None:
     if version < needed:
         raise Divergence("the version of the database", f"at least {needed}", version)
     expect("the tables with rows that belong to no chat or text", [], connection.execute(_LEFTOVERS).fetchall())
+    expect("the derived tables that do not match the messages", [], derived.damaged_tables(connection))
 
     cached = {chat_id for chat_id, _after, _limit in machine.cache.pages}
     stored = {chat_id for (chat_id,) in connection.execute("SELECT chat_id FROM chats")}

@@ -16,7 +16,7 @@ from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, 
 from model_checks.conformance.chat_rules.driver import PASSWORD, Driver
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
-from spec.chat import account_types, sessions, user_views
+from spec.chat import account_types, sessions, timeline, user_views
 from spec.chat.account_types import Command, InSession
 
 LENGTH = 300
@@ -191,6 +191,8 @@ class _Walk:
             "session_id": [UNKNOWN_ID, *(session.session_id for session in state.sessions)],
             "txn_id": ["reused" if self._chance(0.1) else self._driver.unique()],
             "seq": [self._random.randint(0, subject.as_of + 1), *own[:2] * 2, *(text.seq for text in texts[-3:])],
+            "seqs": [tuple(range(max(subject.as_of - 3, 0), subject.as_of + 2))],
+            "direction": timeline.DIRECTIONS,
             "text": TEXTS,
             "remark": TEXTS,
             "Describe.text": ["", "tea", "@ann"],

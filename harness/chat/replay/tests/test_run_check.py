@@ -169,7 +169,7 @@ DAMAGE = {
     "is truncated": lambda data: data[: len(data) // 2],
     "does not end with its digest": lambda data: b"\n".join(data.splitlines()[:-1]),
     "belongs to another run": lambda data: data.replace(b'"run":"', b'"run":"0'),
-    "format version 2": lambda data: data.replace(b'"version":1', b'"version":2'),
+    "format version 3": lambda data: data.replace(b'"version":2', b'"version":3'),
     "line 2": lambda data: data.replace(b"\n", b"\n\xff", 1),
     "UTF-16": lambda data: data.decode().encode("utf-16"),
     "was changed after the run": lambda data: data.replace(b'"term":1', b'"term":2').replace(b'"node":1', b'"node":2'),

@@ -458,7 +458,8 @@ def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_pat
     inserts = [at for at, sql in enumerate(statements) if "INTO messages" in sql]
     assert len(inserts) == 10 + 1
     assert max(at for at, sql in enumerate(statements) if "INDEX messages_by_chat" in sql) > inserts[-1]
-    assert not [sql for sql in statements if "ORDER BY" in sql], "no table is read again for the digest"
+    executed = [sql for sql in statements if not sql.startswith("CREATE TRIGGER")]
+    assert not [sql for sql in executed if "ORDER BY" in sql], "no table is read again for the digest"
     imported, new = ChatStateMachine.open(prepared.path), ChatStateMachine.open(":memory:")
     assert imported.database.conn.execute("PRAGMA temp_store_directory").fetchall() == [(str(folder),)]
     assert imported.digest() == prepared.digest

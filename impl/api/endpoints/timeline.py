@@ -1,0 +1,44 @@
+"""Endpoints for a chat's timeline: its messages as a member sees them."""
+
+from __future__ import annotations
+
+from operator import attrgetter
+from typing import Annotated
+
+from impl.api import costs, schemas
+from impl.api.endpoints.base import EndpointGroup, cut
+from impl.api.parameters import Caller, ChatId, ConsistencyParameter, ItemSeq, Page, Seqs, TimelinePage
+from impl.api.routing import Operation
+from impl.chat import commands
+from impl.http import problems
+
+
+class TimelineEndpoints(EndpointGroup):
+    @Operation("GET", "/v1/chats/{chat}/timeline", problems=(problems.NOT_A_MEMBER,), cost=costs.TIMELINE)
+    async def timeline(
+        self, actor: Caller, chat: ChatId, page: TimelinePage, seqs: Seqs, consistency: ConsistencyParameter
+    ) -> Annotated[bytes, schemas.Timeline]:
+        """Read messages with their edits, deletions, reactions and quotes applied; by default the newest."""
+        query: commands.Query = commands.ReadTimeline(actor, chat, *page)
+        if seqs is not None:
+            query = commands.FindTimelineItems(actor, chat, seqs)
+        reply = await self._execute(query, commands.Timeline, consistency)
+
+        empty = schemas.Timeline(
+            items=(),
+            as_of=reply.as_of,
+            position=str(reply.position),
+            previous=reply.previous or None,
+            next=reply.next or None,
+        )
+        return await self._encode_list(empty, reply.items, schemas.timeline_item)
+
+    @Operation("GET", "/v1/chats/{chat}/timeline/{seq}/reactions", problems=(problems.NOT_A_MEMBER,))
+    async def reactions(
+        self, actor: Caller, chat: ChatId, seq: ItemSeq, page: Page, consistency: ConsistencyParameter
+    ) -> schemas.ReactionPage:
+        """List the undeleted entries that gave or took back a reaction to a message, oldest first."""
+        query = commands.ListReactions(actor, chat, seq, commands.Page(page.after, page.limit + 1))
+        reply = await self._execute(query, commands.ReactionEntries, consistency)
+        shown, cursor = cut(reply.items, page, attrgetter("seq"))
+        return schemas.ReactionPage(items=tuple(map(schemas.reaction_entry, shown)), as_of=reply.as_of, next=cursor)

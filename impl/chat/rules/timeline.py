@@ -1,0 +1,202 @@
+"""Implements the queries of a chat's timeline: its messages with edits, deletions, reactions and quotes applied.
+
+A page takes a fixed number of statements, and each item a bounded number of index lookups, whatever its history.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.chat import commands
+from impl.chat.commands import Quote, Reaction, Rejected, Timeline, TimelineItem
+from impl.chat.rules.context import Handlers, Membership, State
+from impl.chat.snowflake import ID_MAX
+from impl.chat.store import change_runs
+from impl.chat.store.corrections import ID_AHEAD_MS
+from impl.chat.store.logical_state import bounds_of, storable
+from impl.chat.store.reactions import displayed_spelling, same_reaction
+
+MAX_REACTIONS: Final = 20
+"""The most reactions in one item."""
+
+MAX_OWN_SPELLINGS: Final = 4
+"""The most of the reader's own spellings that are listed for one reaction."""
+
+QUOTE_CHARACTERS: Final = 200
+"""The length of the longest quote."""
+
+LAST_EDIT: Final = """(
+    SELECT edit.text FROM messages AS edit INDEXED BY edits
+    WHERE edit.chat_id = messages.chat_id AND edit.kind = 'edit' AND CAST(edit.text AS INTEGER)
+        = CASE messages.kind WHEN 'edit' THEN CAST(messages.text AS INTEGER) ELSE messages.seq END
+    ORDER BY edit.message_id DESC LIMIT 1
+)"""
+"""SQL for the stored text of the last edit, if any, of the message that a row of ``messages`` is or edits."""
+
+
+def read_timeline(state: State, query: commands.ReadTimeline, membership: Membership) -> Timeline:
+    length = membership.as_of
+    limit = min(max(query.limit, 0), length)
+    boundary = query.seq if query.direction == "after" else query.seq - 1
+    boundary = min(max(boundary, 0), length)
+
+    # One more item on each side shows whether another page follows.
+    older_limit = 0 if query.direction == "after" else limit
+    newer_limit = 0 if query.direction == "before" else limit
+    older = change_runs.items_up_to(state.database.conn, query.chat_id, boundary, older_limit + 1)
+    newer = change_runs.items_after(state.database.conn, query.chat_id, boundary, newer_limit + 1, length)
+    nearby = older + newer
+
+    match query.direction:
+        case "before":
+            page = older[max(len(older) - limit, 0) :]
+        case "after":
+            page = newer[:limit]
+        case _:
+            begin = max(min(len(older) - limit // 2, len(nearby) - limit), 0)
+            page = nearby[begin : begin + limit]
+
+    timeline = _timeline_of(state, query, length, page)
+    if not page:
+        return timeline
+    previous = page[0] if page[0] > nearby[0] else 0
+    following = page[-1] if page[-1] < nearby[-1] else 0
+    return replace(timeline, previous=previous, next=following)
+
+
+def find_items(state: State, query: commands.FindTimelineItems, membership: Membership) -> Timeline:
+    # A change leads to its target, which is another change if it is a deleted reaction.
+    rows = state.database.conn.execute(
+        f"""
+        WITH RECURSIVE reached (seq) AS (
+            SELECT value FROM json_each(:seqs)
+            UNION
+            SELECT CAST(text AS INTEGER) FROM reached CROSS JOIN messages USING (seq)
+            WHERE chat_id = :chat AND {change_runs.IS_CHANGE}
+        )
+        SELECT seq FROM reached CROSS JOIN messages USING (seq) WHERE chat_id = :chat AND NOT {change_runs.IS_CHANGE}
+        """,
+        {"chat": query.chat_id, "seqs": _as_json(map(storable, query.seqs))},
+    )
+    return _timeline_of(state, query, membership.as_of, sorted(seq for (seq,) in rows))
+
+
+def list_reactions(
+    state: State, query: commands.ListReactions, membership: Membership
+) -> commands.ReactionEntries | Rejected:
+    connection = state.database.conn
+    select = f"SELECT 1 FROM messages WHERE chat_id = ? AND seq = ? AND kind IN {commands.TEXTS}"
+    if not connection.execute(select, (query.chat_id, storable(query.seq))).fetchall():
+        return Rejected("no-such-message", membership.as_of)
+
+    rows = connection.execute(
+        f"""
+        SELECT seq, author, {displayed_spelling("entry")}, EXISTS (
+            SELECT 1 FROM given_reactions
+            WHERE {same_reaction("entry")} AND author = entry.author AND spelling = entry.spelling
+        )
+        FROM reaction_entries AS entry WHERE chat_id = ? AND about = ? AND seq > ? ORDER BY seq LIMIT ?
+        """,
+        (query.chat_id, query.seq, *bounds_of(query.page)),
+    )
+    entries = (commands.ReactionEntry(seq, author, text, bool(active)) for seq, author, text, active in rows)
+    return commands.ReactionEntries(tuple(entries), membership.as_of)
+
+
+def _timeline_of(
+    state: State, query: commands.ReadTimeline | commands.FindTimelineItems, length: int, seqs: list[int]
+) -> Timeline:
+    """Return the items with these numbers, as the query's actor sees them."""
+    connection = state.database.conn
+    items = _edited_items(connection, query.chat_id, seqs)
+    undeleted = [item for item in items.values() if not item.deleted]
+
+    replies = [item for item in undeleted if item.about]
+    originals = _edited_items(connection, query.chat_id, {reply.about for reply in replies})
+    for reply in replies:
+        original = originals[reply.about]
+        quote = Quote(original.seq, original.author, original.text[:QUOTE_CHARACTERS], original.deleted)
+        items[reply.seq] = replace(reply, quote=quote)
+
+    for seq, reactions in _reactions_to(connection, query.chat_id, query.actor, undeleted).items():
+        has_more = len(reactions) > MAX_REACTIONS
+        items[seq] = replace(items[seq], reactions=tuple(reactions[:MAX_REACTIONS]), more_reactions=has_more)
+
+    select = "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?"
+    (position,) = connection.execute(select, (query.chat_id, length)).fetchone()
+    return Timeline(tuple([items[seq] for seq in seqs]), length, position)
+
+
+def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[int]) -> dict[int, TimelineItem]:
+    """Return items by their numbers, without quotes and reactions."""
+    rows = connection.execute(
+        f"""
+        SELECT seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}, {LAST_EDIT}
+        FROM json_each(?) CROSS JOIN messages ON chat_id = ? AND seq = value
+        """,
+        (_as_json(seqs), chat_id),
+    )
+    items = {}
+    for seq, message_id, kind, author, txn_id, stored, id_ahead_ms, edit in rows:
+        about = int(stored.partition(" ")[0]) if kind == "reply" else 0
+        text = stored.partition(" ")[2] if kind == "reply" else stored
+        if text and edit:  # an erasure reaches a message before its edits
+            text = edit.partition(" ")[2]
+        items[seq] = TimelineItem(
+            seq,
+            message_id,
+            kind,
+            author,
+            txn_id,
+            text,
+            edited=bool(text and edit),
+            deleted=not text and kind in commands.TEXTS,
+            about=about,
+            id_ahead_ms=id_ahead_ms,
+        )
+    return items
+
+
+def _reactions_to(
+    connection: sqlite3.Connection, chat_id: int, reader: int, items: list[TimelineItem]
+) -> dict[int, list[Reaction]]:
+    """Return the oldest reactions, one more than ``MAX_REACTIONS``, by the number of each item that has any."""
+    rows = connection.execute(
+        f"""
+        SELECT about, first_seq, text, count, users, (
+            SELECT json_group_array(spelling) FROM (
+                SELECT spelling FROM given_reactions WHERE {same_reaction("total")} AND author = :user
+                ORDER BY spelling LIMIT {MAX_OWN_SPELLINGS}
+            )
+        )
+        FROM json_each(:seqs) CROSS JOIN reaction_totals AS total INDEXED BY reaction_totals_by_age
+        WHERE chat_id = :chat AND about = value AND first_seq <= coalesce((
+            SELECT first_seq FROM reaction_totals WHERE chat_id = :chat AND about = value
+            ORDER BY first_seq LIMIT 1 OFFSET {MAX_REACTIONS}
+        ), {ID_MAX})
+        """,
+        {"chat": chat_id, "user": reader, "seqs": _as_json([item.seq for item in items])},
+    )
+    reactions = defaultdict(list)
+    for about, _, text, count, users, own in sorted(rows):
+        user_ids = sorted(msgspec.json.decode(users))
+        spellings = sorted(msgspec.json.decode(own))
+        reactions[about].append(Reaction(text, count, tuple(user_ids), tuple(spellings)))
+    return reactions
+
+
+def _as_json(seqs: Iterable[int]) -> str:
+    return msgspec.json.encode(sorted(seqs)).decode()
+
+
+HANDLERS: Final[Handlers] = {
+    commands.ReadTimeline: read_timeline,
+    commands.FindTimelineItems: find_items,
+    commands.ListReactions: list_reactions,
+}

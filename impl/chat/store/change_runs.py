@@ -1,0 +1,100 @@
+"""Maintains the runs of consecutive edits, deletions and reactions, which a timeline skips in one step each.
+
+Sequence numbers have no gaps, so every number outside the runs is an item of the timeline. An index of the items would
+serve as well, but every plain message would pay for it. See ``impl.chat.store.derived``.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable
+from typing import Final
+
+from impl.chat.commands import CHANGES
+from impl.chat.store.change_log import MessageRow
+
+SCHEMA: Final = """
+    CREATE TABLE change_runs (
+        chat_id   INTEGER NOT NULL,
+        first_seq INTEGER NOT NULL,
+        last_seq  INTEGER NOT NULL,
+        PRIMARY KEY (chat_id, first_seq)
+    ) STRICT, WITHOUT ROWID
+"""
+
+IS_CHANGE: Final = f"kind IN {CHANGES}"
+
+NEWEST_ITEM: Final = """coalesce((
+    SELECT CASE last_seq WHEN mine.as_of THEN first_seq - 1 END FROM change_runs
+    WHERE change_runs.chat_id = mine.chat_id ORDER BY first_seq DESC LIMIT 1
+), mine.as_of)"""
+"""SQL for the number of a chat's newest item. The outer query has the row ``mine`` with ``chat_id`` and ``as_of``."""
+
+DEFINITIONS: Final = {
+    "change_runs": (
+        """
+        SELECT chat_id, first_seq, -1 FROM change_runs UNION ALL SELECT chat_id, last_seq, 1 FROM change_runs
+        """,
+        f"""
+        SELECT chat_id, seq, side FROM messages AS change CROSS JOIN (SELECT -1 AS side UNION ALL SELECT 1)
+        WHERE {IS_CHANGE} AND NOT EXISTS (
+            SELECT 1 FROM messages WHERE chat_id = change.chat_id AND seq = change.seq + side AND {IS_CHANGE}
+        )
+        """,
+    )
+}
+"""The ends of the stored runs, and those that the messages give."""
+
+_RUN_AT: Final = "coalesce((SELECT max(first_seq) FROM change_runs WHERE chat_id = :chat AND first_seq <= :seq), 0)"
+"""SQL for the beginning of the only run that may contain ``:seq``."""
+
+
+def add(connection: sqlite3.Connection, changes: Iterable[MessageRow]) -> None:
+    """Record changes, in log order. Each extends its chat's last run or begins a new one."""
+    connection.executemany(
+        """
+        INSERT INTO change_runs VALUES (:chat, coalesce((
+            SELECT CASE last_seq WHEN :seq - 1 THEN first_seq END FROM change_runs
+            WHERE chat_id = :chat ORDER BY first_seq DESC LIMIT 1
+        ), :seq), :seq) ON CONFLICT DO UPDATE SET last_seq = :seq
+        """,
+        ({"chat": chat_id, "seq": seq} for _, chat_id, seq, *_ in changes),
+    )
+
+
+def truncate(connection: sqlite3.Connection, chat_id: int, length: int) -> None:
+    """Forget the changes after the first ``length`` entries of a chat."""
+    values = {"chat": chat_id, "seq": length}
+    connection.execute("DELETE FROM change_runs WHERE chat_id = :chat AND first_seq > :seq", values)
+    shorten = f"UPDATE change_runs SET last_seq = min(last_seq, :seq) WHERE chat_id = :chat AND first_seq = {_RUN_AT}"
+    connection.execute(shorten, values)
+
+
+def items_up_to(connection: sqlite3.Connection, chat_id: int, seq: int, limit: int) -> list[int]:
+    """Return the numbers of the last ``limit`` items up to and including the entry ``seq``, ascending."""
+    # There is an item between any two runs.
+    runs = connection.execute(
+        "SELECT first_seq, last_seq FROM change_runs WHERE chat_id = ? AND first_seq <= ? ORDER BY 1 DESC LIMIT ?",
+        (chat_id, seq, limit + 1),
+    )
+    seqs: list[int] = []
+    for first_seq, last_seq in (*runs, (0, 0)):
+        seqs += range(seq, last_seq, -1)[: limit - len(seqs)]
+        seq = first_seq - 1
+    return seqs[::-1]
+
+
+def items_after(connection: sqlite3.Connection, chat_id: int, seq: int, limit: int, length: int) -> list[int]:
+    """Return the numbers of the first ``limit`` items after the entry ``seq``, in a chat of ``length`` entries."""
+    runs = connection.execute(
+        f"""
+        SELECT first_seq, last_seq FROM change_runs WHERE chat_id = :chat AND first_seq >= {_RUN_AT}
+        ORDER BY first_seq LIMIT :limit
+        """,
+        {"chat": chat_id, "seq": seq + 1, "limit": limit + 1},
+    )
+    seqs: list[int] = []
+    for first_seq, last_seq in (*runs, (length + 1, length + 1)):
+        seqs += range(seq + 1, first_seq)[: limit - len(seqs)]
+        seq = max(seq, last_seq)
+    return seqs

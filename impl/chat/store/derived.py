@@ -1,0 +1,99 @@
+"""Keeps the tables that are derived from the messages current: mentions, runs of changes, and reactions.
+
+They are not part of the logical state, so snapshots and digests omit them, and each node derives its own. Python writes
+them together with the messages: an SQLite trigger on ``messages`` would cost every plain message 4 to 8 us.
+
+The table ``follows`` holds the applied index up to which they are current. An earlier release does not update it, or
+does so with another ``RULES_OFFSET``, so ``rebuild_if_stale`` rebuilds them after an upgrade.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable, Sequence
+from functools import reduce
+from operator import xor
+from typing import Final
+
+from impl.chat.commands import CHANGES
+from impl.chat.store import change_runs, mentions, reactions
+from impl.chat.store.change_log import MessageRow
+
+RULES_OFFSET: Final = 1 << 49
+"""Is added to the index in ``follows``. Double it when a table is added or its rules change, to have it rebuilt."""
+
+SCHEMA: Final = "CREATE TABLE IF NOT EXISTS follows (applied_index INTEGER NOT NULL) STRICT"
+
+MARK_CURRENT: Final = f"UPDATE follows SET applied_index = ? + {RULES_OFFSET}"
+"""Part of every transaction that applies entries."""
+
+TABLES: Final = ("mentions", "change_runs", "reaction_entries", "given_reactions", "reaction_totals")
+"""In an order in which they can be emptied: the triggers of ``reaction_entries`` write to the last two."""
+
+REBUILD_ROWS: Final = 1000
+"""The number of messages that a rebuild holds in memory."""
+
+_SELECT_MESSAGES: Final = "SELECT message_id, chat_id, seq, kind, author, txn_id, text FROM messages"
+
+
+def add(connection: sqlite3.Connection, messages: Sequence[MessageRow]) -> None:
+    """Derive the rows for these messages, which must come in log order."""
+    mentions.add(connection, messages)
+    if changes := [row for row in messages if row[3] in CHANGES]:
+        change_runs.add(connection, changes)
+        reactions.add(connection, changes)
+
+
+def erase(connection: sqlite3.Connection, selection: str, values: Sequence[int]) -> None:
+    """Delete what stems from the texts that the SQL after ``FROM messages`` selects. Call it before erasing them."""
+    mentions.remove(connection, selection, values)
+    reactions.remove(connection, selection, values)
+
+
+def truncate(connection: sqlite3.Connection, chat_id: int, length: int) -> None:
+    """Delete what stems from a chat's messages after the first ``length``. Call it before deleting them."""
+    erase(connection, "WHERE chat_id = ? AND seq > ?", (chat_id, length))
+    change_runs.truncate(connection, chat_id, length)
+
+
+def is_current(connection: sqlite3.Connection) -> bool:
+    """Return whether this release has derived the tables from all messages."""
+    (index,) = connection.execute("SELECT applied_index FROM progress").fetchone()
+    return connection.execute("SELECT applied_index FROM follows").fetchall() == [(index + RULES_OFFSET,)]
+
+
+def mark_current(connection: sqlite3.Connection) -> None:
+    connection.execute("DELETE FROM follows")
+    connection.execute(f"INSERT INTO follows SELECT applied_index + {RULES_OFFSET} FROM progress")
+
+
+def rebuild_if_stale(connection: sqlite3.Connection) -> None:
+    """Rebuild the tables from all messages if they are out of date, in the caller's transaction."""
+    if is_current(connection):
+        return
+
+    for table in TABLES:
+        connection.execute(f"DELETE FROM {table}")
+    select = f"{_SELECT_MESSAGES} WHERE instr(text, '@') OR {change_runs.IS_CHANGE} ORDER BY message_id"
+    messages = connection.execute(select)
+    while rows := messages.fetchmany(REBUILD_ROWS):
+        add(connection, rows)
+    mark_current(connection)
+
+
+def damaged_tables(connection: sqlite3.Connection) -> list[str]:
+    """Return the timeline's tables whose rows do not follow from the messages. Reads all rows, in constant memory."""
+    damaged = []
+    entries = reactions.entries_in(connection.execute(f"{_SELECT_MESSAGES} WHERE kind = 'react'"))
+    if _fingerprint(entries) != _fingerprint(connection.execute("SELECT * FROM reaction_entries")):
+        damaged.append("reaction_entries")
+
+    for table, (stored, wanted) in (change_runs.DEFINITIONS | reactions.DEFINITIONS).items():
+        if _fingerprint(connection.execute(stored)) != _fingerprint(connection.execute(wanted)):
+            damaged.append(table)
+    return damaged
+
+
+def _fingerprint(rows: Iterable[object]) -> int:
+    """Hash the rows that occur an odd number of times, in any order. The value is valid only within this process."""
+    return reduce(xor, map(hash, map(repr, rows)), 0)

@@ -1,0 +1,144 @@
+"""The cost of a timeline, and the life of its derived tables. ``telegraft model chat`` checks its results."""
+
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from impl.chat import commands
+from impl.chat.commands import Reaction, SendAbout
+from impl.chat.snowflake import ID_MAX
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store import derived
+from impl.chat.store.database import derived_data_problems
+from impl.raft.messages import Entry
+
+ANN, TEA = 1, 2
+FIRST = 2
+"""The number of the first text."""
+
+NEWEST = commands.ReadTimeline(ANN, TEA, "before", ID_MAX, 20)
+
+
+def write(machine, *writes):
+    numbered = enumerate(writes, machine.applied_index + 1)
+    replies = machine.apply([Entry(index, 1, commands.encode_command(command)) for index, command in numbered])
+    assert not [reply for reply in replies if isinstance(reply, commands.Rejected)]
+
+
+def open_chat(path=":memory:"):
+    machine = ChatStateMachine.open(path)
+    write(machine, commands.CreateUser("t", "ann"), commands.CreateChat(ANN, "t", "tea"))
+    write(machine, commands.Send(ANN, TEA, "text", "hello"), SendAbout(ANN, TEA, "reply", "reply", FIRST, "hi"))
+    return machine
+
+
+def instructions_of(machine, command):
+    steps = []
+    machine.database.conn.set_progress_handler(lambda: steps.append(1), 1)
+    if commands.is_write(command):
+        write(machine, command)
+    else:
+        assert not isinstance(machine.query(command), commands.Rejected)
+    machine.database.conn.set_progress_handler(None, 0)
+    return len(steps)
+
+
+def spelling(number):
+    return "".join("\u2764" + ("", "\ufe0e", "\ufe0f")[number // 3**place % 3] for place in range(11))
+
+
+HISTORIES = {
+    "texts": lambda seq: ("text", ANN, "hello"),
+    "edits": lambda seq: ("edit", ANN, f"{FIRST} version {seq}"),
+    "toggles of one reaction": lambda seq: ("react", ANN, f"{FIRST} +1"),
+    "users of one reaction": lambda seq: ("react", seq, f"{FIRST} +1"),
+    "spellings of one reaction": lambda seq: ("react", ANN, f"{FIRST} {spelling(seq)}"),
+    "distinct reactions": lambda seq: ("react", ANN, f"{FIRST} {seq}"),
+    "reactions taken back": lambda seq: ("react", ANN, f"{FIRST} {seq // 2}"),
+    "erased reactions": lambda seq: ("react", ANN, f"{FIRST} "),
+    "deleted messages": lambda seq: ("delete", ANN, f"{seq - 1} ") if seq % 2 else ("text", ANN, ""),
+}
+"""The kind, author and stored text of each entry of a history."""
+
+
+def costs_after(history, size):
+    """Return the SQLite instructions of each request, and the bytes of the longest reply."""
+    with closing(open_chat()) as machine:
+        for seq in range(4, 4 + size):  # rows are faster than commands
+            kind, author, text = HISTORIES[history](seq)
+            machine.cache.add_message((seq + 1, TEA, seq, kind, author, "t", text))
+        machine.progress.last_id = seq + 1
+        write(machine, commands.MoveMarker(ANN, TEA, seq))
+
+        queries = [
+            NEWEST,
+            commands.ReadTimeline(ANN, TEA, "after", 0, 20),
+            commands.ReadTimeline(ANN, TEA, "around", size // 2, 20),
+            commands.FindTimelineItems(ANN, TEA, (FIRST, seq)),
+            commands.ListReactions(ANN, TEA, FIRST, commands.Page(size // 2, 20)),
+            commands.FindOwnChat(ANN, TEA),
+        ]
+        writes = [
+            SendAbout(ANN, TEA, "like", "react", FIRST, "+1"),
+            SendAbout(ANN, TEA, "love", "react", FIRST, spelling(0)),
+            SendAbout(ANN, TEA, "delete", "delete", seq + 1, ""),
+        ]
+        assert len(machine.query(NEWEST).items) >= 3
+        longest = max(len(commands.encode_reply(machine.query(query))) for query in queries)
+        requests = [*queries, *(commands.with_step_limit(one, 250, commands.RULES_V6) for one in writes)]
+        return [instructions_of(machine, request) for request in requests], longest
+
+
+@pytest.mark.parametrize("size", [1000, pytest.param(100_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("history", HISTORIES)
+def test_cost_and_reply_do_not_grow_with_the_history(history, size):
+    instructions, reply_bytes = costs_after(history, size)
+    assert instructions == costs_after(history, 200)[0]
+    assert reply_bytes < 100 * NEWEST.limit
+
+
+def test_plain_send_runs_no_statement_on_derived_tables():
+    with closing(open_chat()) as machine:
+        statements = []
+        machine.database.conn.set_trace_callback(statements.append)
+        write(machine, commands.Send(ANN, TEA, "plain", "hello"))
+    assert any("INTO messages" in sql for sql in statements)
+    assert not [sql for sql in statements if any(table in sql for table in derived.TABLES)]
+
+
+def test_reactions_that_changed_under_an_earlier_release_are_derived_again(tmp_path):
+    path = tmp_path / "chat.db"
+    with closing(open_chat(path)) as machine:
+        write(machine, SendAbout(ANN, TEA, "like", "react", FIRST, "regretted"))
+    with closing(sqlite3.connect(path)) as connection, connection:
+        connection.execute("PRAGMA secure_delete = ON")
+        connection.execute(f"UPDATE messages SET text = '{FIRST} ' WHERE kind = 'react'")
+        connection.execute(f"INSERT INTO messages VALUES (9, {TEA}, 5, 'react', {ANN}, 't', '{FIRST} +1')")
+        connection.execute("UPDATE follows SET applied_index = (SELECT applied_index + (1 << 48) FROM progress)")
+        assert derived_data_problems(connection) == [], "stale tables are no damage"
+
+    with closing(ChatStateMachine.open(path)) as machine:
+        _, text, _ = machine.query(NEWEST).items
+        assert text.reactions == (Reaction("+1", 1, (ANN,), ("+1",)),)
+    assert b"regretted" not in path.read_bytes()
+
+
+@pytest.mark.parametrize(
+    ("table", "change"),
+    [
+        ("change_runs", "first_seq = 3"),
+        ("change_runs", "last_seq = 5"),
+        ("reaction_entries", "seq = 9"),
+        ("given_reactions", "spelling = '-1'"),
+        ("reaction_totals", "count = 2"),
+        ("reaction_totals", "users = '[]'"),
+    ],
+)
+def test_damaged_derived_table_fails_a_verified_snapshot(table, change):
+    with closing(open_chat()) as machine:
+        write(machine, SendAbout(ANN, TEA, "like", "react", FIRST, "+1"))
+        assert list(machine.open_snapshot(verify=True).blocks())
+        machine.database.conn.executescript(f"UPDATE {table} SET {change}")
+        with pytest.raises(sqlite3.DatabaseError, match=f"{table} does not match"):
+            list(machine.open_snapshot(verify=True).blocks())
