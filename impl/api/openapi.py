@@ -25,6 +25,7 @@ from impl.api.endpoints.markdown import MarkdownEndpoints
 from impl.api.endpoints.node import NodeEndpoints
 from impl.api.endpoints.plugin import PluginEndpoints
 from impl.api.endpoints.subscriptions import SubscriptionEndpoints
+from impl.api.endpoints.timeline import TimelineEndpoints
 from impl.api.endpoints.user_views import UserViewEndpoints
 from impl.api.routing import Operation, operations_of
 from impl.http import header_formats
@@ -48,6 +49,7 @@ class OpenApiEndpoints(EndpointGroup):
 ENDPOINT_GROUPS: tuple[type[EndpointGroup], ...] = (
     AccountEndpoints,
     ChatEndpoints,
+    TimelineEndpoints,
     UserViewEndpoints,
     DirectoryEndpoints,
     ExportEndpoints,

@@ -11,6 +11,7 @@ import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
+from types import UnionType
 from typing import Any, NamedTuple, TypeAlias, get_args, get_origin
 from urllib.parse import quote
 
@@ -41,6 +42,7 @@ class Request(NamedTuple):
     decode: Decode
     has_txn_id: bool = False  # so the server recognizes a retry
     send: commands.Send | None = None  # the message, if the request may join a batch
+    is_new_route: bool = False  # nodes of the previous release lack it
 
 
 class Response(NamedTuple):
@@ -83,7 +85,15 @@ def build_request(
     path = path if "?" in path else path.replace("&", "?", 1)
     is_write = "proposed_id" in kind.__annotations__
     return Request(
-        method, path, body, headers, actor, is_write, decode or decoder_for(declared.replies), "txn_id" in fields
+        method,
+        path,
+        body,
+        headers,
+        actor,
+        is_write,
+        decode or decoder_for(declared.replies),
+        "txn_id" in fields,
+        is_new_route=declared.since == commands.SCHEMA_VERSION,
     )
 
 
@@ -170,6 +180,8 @@ def _object_of(kind: Any) -> Any:
     """Return a copy of the type ``kind`` whose structs decode from JSON objects, as the API sends them, not arrays."""
     if get_origin(kind) is tuple:
         return tuple[_object_of(get_args(kind)[0]), ...]  # type: ignore[misc]
+    if isinstance(kind, UnionType):  # an optional field
+        return _object_of(get_args(kind)[0]) | None
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         fields = [
             # Nodes of an earlier release omit fields that have a default.
@@ -293,6 +305,22 @@ def found_messages(body: bytes) -> commands.FoundMessages:
     return commands.FoundMessages(tuple(items), page.next or 0, page.as_of)
 
 
+class _TimelinePage(msgspec.Struct):
+    items: tuple[commands.TimelineItem, ...]
+    as_of: int
+    position: int
+    previous: int | None
+    next: int | None
+
+
+_timeline_page = decoder(_TimelinePage)
+
+
+def _timeline(body: bytes) -> commands.Timeline:
+    page = _timeline_page(body)
+    return commands.Timeline(page.items, page.as_of, page.position, page.previous or 0, page.next or 0)
+
+
 def plugin_reply(body: bytes) -> Any:
     """Decode the JSON value that the plug-in state machine returned."""
     response = json.loads(body)
@@ -318,6 +346,7 @@ _DECODERS: dict[tuple[type, ...], Decode] = {
     (commands.Messages,): messages,
     (commands.Missed,): missed_of,
     (commands.Roles,): _roles,
+    (commands.Timeline,): _timeline,
     (commands.FoundMessages,): found_messages,
     (commands.Done,): ignore_body,
     (commands.Done, commands.DoneInPart): ignore_body,

@@ -13,12 +13,14 @@ from typing import Any
 import msgspec
 
 from impl.api.schemas.responses import (
+    Activity,
     Cluster,
     ClusterHealth,
     Invitation,
     ListedChat,
     MemberState,
     OwnChat,
+    ReactionEntry,
     SessionItem,
     Status,
     UserItem,
@@ -77,7 +79,37 @@ def own_chat(chat: commands.OwnChat) -> OwnChat:
         mentions=chat.mentions,
         private=chat.private,
         muted=chat.muted,
+        last_activity=_activity(chat.last_activity) if chat.last_activity else None,
     )
+
+
+def _activity(newest: commands.Activity) -> Activity:
+    time = sent_at(newest.message_id, newest.id_ahead_ms)
+    return Activity(seq=newest.seq, message_id=str(newest.message_id), sent_at=time, id_ahead_ms=newest.id_ahead_ms)
+
+
+def timeline_item(item: commands.TimelineItem) -> bytes:
+    """Encode one item of a timeline as JSON (schema ``TimelineItem``)."""
+    fields = msgspec.structs.asdict(item)
+    fields["message_id"] = str(item.message_id)
+    fields["author"] = str(item.author)
+    fields["sent_at"] = sent_at(item.message_id, item.id_ahead_ms)
+    fields["reactions"] = [
+        msgspec.structs.asdict(reaction) | {"users": [*map(str, reaction.users)]} for reaction in item.reactions
+    ]
+
+    if item.kind in CLEANERS:  # earlier releases stored any text
+        fields["text"] = CLEANERS[item.kind](item.text)
+    if item.quote is not None:
+        fields["quote"] = msgspec.structs.asdict(item.quote) | {"author": str(item.quote.author)}
+    for optional in ("about", "id_ahead_ms"):
+        if not fields[optional]:
+            del fields[optional]
+    return _json(fields)
+
+
+def reaction_entry(entry: commands.ReactionEntry) -> ReactionEntry:
+    return ReactionEntry(seq=entry.seq, author=str(entry.author), text=entry.text, active=entry.active)
 
 
 def user_item(user: commands.User) -> UserItem:

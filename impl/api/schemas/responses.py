@@ -8,7 +8,9 @@ from pydantic import BaseModel, Field
 
 from impl.api.schemas.fields import AsOf, Body, Id, Line, NextId, Paragraph, Seq
 from impl.chat.commands import MessageKind
+from impl.chat.rules.timeline import MAX_OWN_SPELLINGS, MAX_REACTIONS, QUOTE_CHARACTERS
 from impl.chat.rules.user_views import UNREAD_WINDOW
+from impl.chat.store.reactions import MAX_USERS
 from impl.node.service import ComparisonResult
 
 
@@ -132,6 +134,15 @@ class DirectChat(Body):
     as_of: AsOf
 
 
+class Activity(Body):
+    """The newest item of a chat's timeline. Sort by `message_id`, as a number, to order chats by activity."""
+
+    seq: Seq
+    message_id: Id
+    sent_at: str = Field(description="RFC 3339, UTC, in milliseconds.")
+    id_ahead_ms: int = Field(0, exclude_if=lambda ahead_ms: not ahead_ms, description="As in a message.")
+
+
 class OwnChat(ListedChat):
     """A chat as one of its members sees it."""
 
@@ -146,6 +157,9 @@ class OwnChat(ListedChat):
     )
     private: bool = Field(description="Whether joining needs an invitation; also true for a direct chat.")
     muted: bool = Field(description="Whether the caller wants no notifications from this chat.")
+    last_activity: Activity | None = Field(
+        None, exclude_if=lambda activity: activity is None, description="Nodes of earlier releases omit it."
+    )
 
 
 class Marker(Body):
@@ -217,6 +231,55 @@ class MessageItem(Body):
 
 class MessagePage(Body):
     items: tuple[MessageItem, ...]
+    as_of: AsOf
+    next: Seq | None = Field(description="Send it as `after` to get the following page; null on the last page.")
+
+
+class Quote(Body):
+    """The message to which a reply refers."""
+
+    seq: Seq
+    author: Id
+    text: str = Field(description=f"The first {QUOTE_CHARACTERS} characters, as last edited.")
+    deleted: bool
+
+
+class Reaction(Body):
+    text: str
+    count: int = Field(ge=1, description="The number of users who give it, in any spelling.")
+    users: tuple[Id, ...] = Field(description=f"At most {MAX_USERS} of them, ascending.")
+    own: tuple[str, ...] = Field(
+        description=f"The spellings that the caller gives, at most {MAX_OWN_SPELLINGS}. Send each to take it back."
+    )
+
+
+class TimelineItem(MessageItem):
+    """A message of any kind but `edit`, `delete` and `react`, with those applied."""
+
+    edited: bool
+    deleted: bool = Field(description="If true, it has no text, edit mark, quote or reactions.")
+    quote: Quote | None
+    reactions: tuple[Reaction, ...] = Field(description=f"The oldest {MAX_REACTIONS}.")
+    more_reactions: bool
+
+
+class Timeline(Body):
+    items: tuple[TimelineItem, ...] = Field(description="The oldest first.")
+    as_of: AsOf
+    position: Id = Field(description="Subscribe with it as `since` to receive the entries after `as_of`.")
+    previous: Seq | None = Field(description="Send it as `before` to get older items; null on the first page.")
+    next: Seq | None = Field(description="Send it as `after` to get newer items; null on the last page.")
+
+
+class ReactionEntry(Body):
+    seq: Seq
+    author: Id
+    text: str = Field(description="The reaction, spelled as in the timeline.")
+    active: bool = Field(description="Whether the author gives the reaction now, in this entry's spelling.")
+
+
+class ReactionPage(Body):
+    items: tuple[ReactionEntry, ...]
     as_of: AsOf
     next: Seq | None = Field(description="Send it as `after` to get the following page; null on the last page.")
 

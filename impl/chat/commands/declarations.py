@@ -687,6 +687,36 @@ class ReadAround(msgspec.Struct, frozen=True, array_like=True, tag=58):
     limit: int
 
 
+@_declare(7, replies.Timeline, Route("GET /v1/chats/{chat_id}/timeline?{direction}={seq}&limit={limit}{options}"))
+class ReadTimeline(msgspec.Struct, frozen=True, array_like=True, tag=110):
+    """Read at most ``limit`` items of a chat's timeline next to the sequence number ``seq``."""
+
+    actor: int
+    chat_id: int
+    direction: str  # "before", "after" or "around"
+    seq: int
+    limit: int
+
+
+@_declare(7, replies.Timeline, Route("GET /v1/chats/{chat_id}/timeline?seqs={seqs}{options}"))
+class FindTimelineItems(msgspec.Struct, frozen=True, array_like=True, tag=111):
+    """Look up the items of a chat's timeline that the entries with these sequence numbers are or change."""
+
+    actor: int
+    chat_id: int
+    seqs: tuple[int, ...]
+
+
+@_declare(7, replies.ReactionEntries, Route("GET /v1/chats/{chat_id}/timeline/{seq}/reactions{page}{options}"))
+class ListReactions(msgspec.Struct, frozen=True, array_like=True, tag=112):
+    """List the undeleted entries that gave or took back a reaction to the message ``seq``."""
+
+    actor: int
+    chat_id: int
+    seq: int
+    page: Page  # by sequence number
+
+
 @_declare(2, replies.Granted, Route("PUT /v1/users/me/profile", {"name": "name", "about": "about"}))
 class SetProfile(msgspec.Struct, frozen=True, array_like=True, tag=53):
     """Set the calling user's display name and bio."""
@@ -716,6 +746,9 @@ PersonalQuery: TypeAlias = (
     | ListInvited
     | ListInvitations
     | ReadAround
+    | ReadTimeline
+    | FindTimelineItems
+    | ListReactions
 )
 
 # --- directories ------------------------------------------------------------------------------------------------

@@ -12,6 +12,16 @@ from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
 ABOUT = ("reply", "edit", "delete", "react")
 """The kinds of messages that refer to another message. Only its author may edit it; moderators may also delete it."""
 
+CHANGES = ("edit", "delete", "react")
+"""The kinds of messages that a timeline applies to another message instead of listing them."""
+
+TEXTS = ("text", "reply")
+"""The kinds of messages that can be edited, quoted and reacted to."""
+
+
+def _time_of(message_id: int, id_ahead_ms: int) -> datetime:
+    return datetime.fromtimestamp((EPOCH_MS + (message_id >> TIME_SHIFT) - id_ahead_ms) / 1000, UTC)
+
 
 class Message(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     """One message in a chat. ``seq`` numbers the messages of a chat from 1, without gaps."""
@@ -27,7 +37,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, 
     @property
     def sent_at(self) -> datetime:
         """The time at which the leader accepted the message, in UTC."""
-        return datetime.fromtimestamp((EPOCH_MS + (self.message_id >> TIME_SHIFT) - self.id_ahead_ms) / 1000, UTC)
+        return _time_of(self.message_id, self.id_ahead_ms)
 
     @property
     def about(self) -> int:
@@ -179,6 +189,84 @@ class MarkerMoved(msgspec.Struct, frozen=True, array_like=True, tag=50):
     as_of: int  # of the chat
 
 
+class Quote(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The first 200 characters of the message to which a reply refers, as last edited."""
+
+    seq: int
+    author: int
+    text: str
+    deleted: bool
+
+
+class Reaction(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A reaction to a message, in all its spellings."""
+
+    text: str
+    count: int  # of the users who give it
+    users: tuple[int, ...]  # at most 10 of them, ascending
+    own: tuple[str, ...]  # the spellings that the calling user gives; sending one again takes it back
+
+
+class TimelineItem(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A message or an event such as a join, with its edits, deletion and reactions applied."""
+
+    seq: int
+    message_id: int
+    kind: str  # a ``MessageKind`` that is not in ``CHANGES``
+    author: int
+    txn_id: str
+    text: str  # as last edited
+    edited: bool = False
+    deleted: bool = False  # then it has no text, edit mark, quote or reactions
+    quote: Quote | None = None
+    reactions: tuple[Reaction, ...] = ()  # the oldest 20
+    more_reactions: bool = False
+    about: int = 0  # of a reply: the sequence number of the message to which it refers
+    id_ahead_ms: int = 0  # as in ``Message``
+
+    @property
+    def sent_at(self) -> datetime:
+        """The time at which the leader accepted the message, in UTC."""
+        return _time_of(self.message_id, self.id_ahead_ms)
+
+
+class Timeline(msgspec.Struct, frozen=True, array_like=True, tag=110):
+    """A part of a chat as the calling user sees it."""
+
+    items: tuple[TimelineItem, ...]  # the oldest first
+    as_of: int
+    position: int  # a subscription from here delivers the entries after ``as_of``
+    previous: int = 0  # the ``before`` of the page of older items; 0: there is none
+    next: int = 0  # the ``after`` of the page of newer items; 0: there is none
+
+
+class ReactionEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """An entry of a chat's log that gave a reaction or took it back."""
+
+    seq: int
+    author: int
+    text: str  # as in ``Reaction``
+    active: bool  # its author gives its spelling now
+
+
+class ReactionEntries(msgspec.Struct, frozen=True, array_like=True, tag=111):
+    items: tuple[ReactionEntry, ...]  # the oldest first
+    as_of: int
+
+
+class Activity(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The newest item of a chat's timeline. ``message_id`` orders the activity of different chats."""
+
+    seq: int
+    message_id: int
+    id_ahead_ms: int = 0  # as in ``Message``
+
+    @property
+    def sent_at(self) -> datetime:
+        """The time at which the leader accepted the message, in UTC."""
+        return _time_of(self.message_id, self.id_ahead_ms)
+
+
 class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=81):
     chat_id: int
     name: str
@@ -190,6 +278,7 @@ class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=81):
     user_id: int = 0  # of a direct chat: the other user
     private: bool = False  # also true for a direct chat
     muted: bool = False
+    last_activity: Activity | None = None  # None from a node of an earlier release
 
 
 class OpenChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -355,6 +444,8 @@ Reply: TypeAlias = (
     | OwnChat
     | OwnChats
     | OwnTexts
+    | Timeline
+    | ReactionEntries
     | OpenChats
     | Roles
     | Invitations

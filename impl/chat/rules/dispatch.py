@@ -35,7 +35,7 @@ import msgspec
 
 from impl.chat import commands
 from impl.chat.commands import Posted, Rejected, Reply, Transaction, Write, decode_reply, encode_reply, in_session
-from impl.chat.rules import accounts, admission, chats, directory, erasure, idempotency, plugin, user_views
+from impl.chat.rules import accounts, admission, chats, directory, erasure, idempotency, plugin, timeline, user_views
 from impl.chat.rules.context import Handlers, Membership, State, is_on_chat, is_transaction, membership_of, user_exists
 from impl.chat.rules.idempotency import body_of, body_of_send, scope_of
 from impl.chat.snowflake import ID_MAX, TIME_SHIFT
@@ -173,6 +173,7 @@ HANDLERS: Final[Handlers] = {
     **directory.HANDLERS,
     **erasure.HANDLERS,
     **plugin.HANDLERS,
+    **timeline.HANDLERS,
     **user_views.HANDLERS,
 }
 """The handler of every command and query."""
@@ -189,12 +190,16 @@ def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMI
     """Return whether a query is cheap enough to run on the event loop. One that is not listed here is long."""
     _, request = in_session(query.query if isinstance(query, WithinBudget) else query)
     match request:
-        case commands.ReadMessages(limit=limit) | commands.ReadAround(limit=limit):
+        case commands.ReadMessages(limit=limit) | commands.ReadAround(limit=limit) | commands.ReadTimeline(limit=limit):
             return limit <= limits.max_items_in_place
         case commands.ListMembers(page=page) | commands.ListChats(page=page) | commands.ListRoles(page=page):
             return page is not None and page.limit <= limits.max_items_in_place
         case commands.ListBans(page=page) | commands.ListInvited(page=page) | commands.ListInvitations(page=page):
             return page.limit <= limits.max_items_in_place
+        case commands.ListReactions(page=page):
+            return page.limit <= limits.max_items_in_place
+        case commands.FindTimelineItems(seqs=seqs):
+            return len(seqs) <= limits.max_items_in_place
         case commands.ListOwnChats(page=page):
             return page.limit * user_views.UNREAD_WINDOW <= limits.max_scanned_in_place
         case commands.LookUpUsers(user_ids=user_ids):
