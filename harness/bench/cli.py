@@ -322,6 +322,17 @@ def core_command(
     show_figures(figures, json, quick=quick)
 
 
+@bench_app.command("client")
+def client_command(json: JsonOption = False, quick: Quick = False) -> None:
+    """Compare the CPU time of the Python clients with that of bare HTTP requests."""
+    from harness.bench import python_client
+    from harness.cluster.fault_interface import NodeFailed
+
+    with exit_on_error(NodeFailed), tempfile.TemporaryDirectory(prefix="telegraft-bench-") as folder:
+        figures = python_client.figures(Path(folder), quick=quick)
+    show_figures(figures, json, quick=quick)
+
+
 @bench_app.command("growth")
 def growth_command(
     messages: Annotated[

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from telegraft.compat import MERGED, MOVED, released_name
+from telegraft.compat import MOVED, released_name
 
 ROOT = Path(__file__).parents[2]
 
@@ -27,7 +27,7 @@ def test_every_name_of_a_moved_module_gives_the_same_object(old: str, new: str):
     module = import_module(old)
     assert module is import_module(new) is import_module(f"telegraft.{new}")
     assert module.__name__ == module.__spec__.name == new
-    assert released_name(new) == released_name(f"telegraft.{new}") == (new if old in MERGED else old)
+    assert released_name(new) == released_name(f"telegraft.{new}") == old
     assert not ROOT.joinpath(*old.split(".")).with_suffix(".py").exists(), "the alias would hide this module"
 
 

@@ -93,7 +93,7 @@ def statemachine(
 app.add_typer(commands.app)
 
 OWN_COMMANDS = frozenset(
-    {"node", "statemachine", "cluster", "chat"}
+    {"node", "statemachine", "cluster", "chat", "send"}
     | {"init", "member", "transfer", "backup", "restore", "doctor", "auth", "certs", "validate"}
 )
 """The commands that need no other package: those that run a program, and those that administer a cluster."""

@@ -193,6 +193,34 @@ def chat(
     raise typer.Exit(command.main(urls, username, int(number) if number else None))
 
 
+@app.command()
+def send(
+    chat_id: Annotated[int, typer.Argument(metavar="CHAT", min=1, help="The chat's id: the number in its link.")],
+    text: Annotated[str | None, typer.Argument(metavar="[TEXT]", help="Default, or `-`: standard input.")] = None,
+    cluster: ClusterOption = None,
+    username: Annotated[
+        str | None, typer.Option("--user", metavar="USERNAME", help="The sender, if login is not required.")
+    ] = None,
+    txn_id: Annotated[
+        str | None, typer.Option("--txn-id", metavar="ID", help="Repeating the command with this id posts only once.")
+    ] = None,
+    timeout_s: Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to retry.")] = 10.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Post a message as the user of TELEGRAFT_TOKEN, and print its sequence number.
+
+    Exit code: 0 posted, 1 not posted, 2 invalid input, 3 unknown (retry with the transaction id that is printed).
+    """
+    from impl.cli import send as command
+
+    if not timeout_s > 0:  # also true for NaN
+        raise typer.BadParameter("expected a positive number", param_hint="--timeout")
+    urls = node_urls(cluster)
+    with sigterm_as_interrupt():
+        code = command.main(urls, chat_id, text, username=username, txn_id=txn_id, timeout_s=timeout_s, as_json=as_json)
+    raise typer.Exit(code)
+
+
 def _operate(cluster: list[str] | None, work: Callable[[ClusterAdmin], Awaitable[T]], *, force: bool = False) -> T:
     """Run a membership operation against a running cluster."""
     from impl.cli.members import ClusterAdmin

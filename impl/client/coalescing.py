@@ -11,16 +11,16 @@ limit is near or its release has no batches, each message is sent by itself.
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
-
-import trio
 
 from impl.chat.commands import Rejected
 from impl.client import outcomes
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request
+from impl.client.scheduling import Latch, Scheduler
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 
 MAX_WAIT_S = 0.02
@@ -54,10 +54,11 @@ class _Member:
 class _Batch:
     """The sends that share one request."""
 
+    done: Latch
+    thread: int | None  # the one that makes the request, in a blocking client
     members: list[_Member] = field(default_factory=list)
     size_bytes: int = 0
     is_open: bool = True
-    done: trio.Event = field(default_factory=trio.Event)
 
     def join(self, member: _Member) -> bool:
         """Add a send, unless the batch is full or has left. Return whether it was added."""
@@ -71,46 +72,72 @@ class _Batch:
 
 
 class SendCoalescer:
-    """Groups the attempts of concurrent sends into batches."""
+    """Groups the attempts of concurrent sends, from tasks or threads, into batches."""
 
-    def __init__(self) -> None:
+    def __init__(self, scheduler: Scheduler) -> None:
+        self._scheduler = scheduler
         self._latest: dict[Hashable, _Batch] = {}  # until it is done
+        self._lock = threading.RLock()  # never held while waiting; reentrant for signal handlers
 
     async def attempt(self, key: Hashable, request: Request, deadline: float, exchange: Exchange) -> Result:
         """Make one attempt of a send, together with others that have the same ``key``: the node and the caller."""
-        if deadline - trio.current_time() < MIN_TIMEOUT_S:
+        if deadline - self._scheduler.now() < MIN_TIMEOUT_S:
             return await exchange([request], deadline)
-        member, previous = _Member(request), self._latest.get(key)
-        if previous is not None and previous.join(member):
-            try:
-                with trio.move_on_at(deadline):
-                    await previous.done.wait()
-            finally:
-                member.is_waiting = False
+
+        member = _Member(request)
+        thread = self._scheduler.blocked_thread()
+        with self._lock:
+            previous = self._latest.get(key)
+            if previous is not None and thread is not None and previous.thread == thread:
+                previous = None  # a signal handler cannot wait for the call that it has interrupted
+            if previous is not None and previous.join(member):
+                batch = previous
+            else:
+                batch = _Batch(self._scheduler.new_latch(), thread)
+                batch.join(member)
+                self._latest[key] = batch
+
+        if batch is previous:
+            await self._wait(batch, member, deadline)
         else:
-            batch = self._latest[key] = _Batch()
-            batch.join(member)
             try:
-                if previous is not None:
-                    with trio.move_on_after(MAX_WAIT_S):
-                        await previous.done.wait()
-                await trio.lowlevel.checkpoint()  # lets the tasks that are ready join
-                await _send(batch, deadline, exchange)
+                await self._send(batch, previous, deadline, exchange)
             finally:
-                batch.is_open = False
-                batch.done.set()
-                if self._latest.get(key) is batch:
-                    del self._latest[key]
+                self._finish(key, batch)
         return member.result or await exchange([request], deadline)
 
+    async def _wait(self, batch: _Batch, member: _Member, deadline: float) -> None:
+        """Wait while another call makes the request."""
+        try:
+            await batch.done.wait_until(deadline)
+            batch.is_open = False  # in case Ctrl-C kept that call from finishing the batch
+        finally:
+            with self._lock:
+                member.is_waiting = False
 
-async def _send(batch: _Batch, deadline: float, exchange: Exchange) -> None:
-    """Make one request for the sends that are still waiting, and set the result of each."""
-    batch.is_open = False
-    members = [member for member in batch.members if member.is_waiting]
-    for member in members:
-        member.result = _INTERRUPTED
-    attempt, leader = await exchange([member.request for member in members], deadline)
+    async def _send(self, batch: _Batch, previous: _Batch | None, deadline: float, exchange: Exchange) -> None:
+        """Make one request for the sends that are still waiting, and set the result of each."""
+        if previous is not None:
+            await previous.done.wait_until(self._scheduler.now() + MAX_WAIT_S)
+        await self._scheduler.checkpoint()  # lets the tasks that are ready join
+
+        with self._lock:
+            batch.is_open = False
+            members = [member for member in batch.members if member.is_waiting]
+            for member in members:
+                member.result = _INTERRUPTED
+        attempt, leader = await exchange([member.request for member in members], deadline)
+        _set_results(members, attempt, leader)
+
+    def _finish(self, key: Hashable, batch: _Batch) -> None:
+        with self._lock:
+            batch.is_open = False
+            batch.done.set()
+            if self._latest.get(key) is batch:
+                self._latest.pop(key, None)
+
+
+def _set_results(members: Sequence[_Member], attempt: Attempt, leader: str | None) -> None:
     is_refused = attempt.outcome is AttemptOutcome.INVALID or attempt.wait_s or isinstance(attempt.value, Rejected)
     for position, member in enumerate(members):
         if len(members) > 1 and is_refused:

@@ -19,9 +19,11 @@ import httpx2
 import msgspec
 
 from impl.node.service import NodeStatus
-from impl.transport.tls.certificates import CertificateUnusable, describe_ssl_error
+from impl.transport.tls.certificates import describe_ssl_error
 
-LIMITS = httpx2.Limits(max_connections=100, max_keepalive_connections=20, keepalive_expiry=10.0)
+MAX_IDLE_CONNECTIONS = 20
+
+LIMITS = httpx2.Limits(max_connections=100, max_keepalive_connections=MAX_IDLE_CONNECTIONS, keepalive_expiry=10.0)
 """One client's connection pool limits, across all nodes. Idle connections close before the server's 30 s timeout,
 because a request sent just as the server closes one has an unknown outcome."""
 
@@ -65,6 +67,8 @@ def _tls_of_environment() -> ssl.SSLContext | None:
             file = certificate
             context.load_cert_chain(certificate)
     except OSError as error:
+        from impl.client.errors import CertificateUnusable  # loads the chat, which operator commands do not need
+
         why = describe_ssl_error(error) if isinstance(error, ssl.SSLError) else error.strerror
         raise CertificateUnusable(f"{file} cannot be used for HTTPS: {why}; expected a PEM file") from error
     return context
@@ -73,6 +77,11 @@ def _tls_of_environment() -> ssl.SSLContext | None:
 def client_tls_context() -> ssl.SSLContext:
     """Return the environment's TLS context, for callers that open their own sockets. Raises ``CertificateUnusable``."""
     return _tls_of_environment() or ssl.create_default_context()
+
+
+def https_context() -> ssl.SSLContext:
+    """Return the environment's TLS context, or else the HTTP library's default. Raises ``CertificateUnusable``."""
+    return _tls_of_environment() or httpx2.create_ssl_context(trust_env=False)
 
 
 def _cause(error: BaseException | None, kind: type[E]) -> E | None:
@@ -131,7 +140,7 @@ class Transport(httpx2.AsyncBaseTransport):
         if request.url.scheme != "https":
             return await self._plain.handle_async_request(request)
         if self._secure is None:
-            verify = self._tls or _tls_of_environment() or True
+            verify = self._tls or https_context()
             self._secure = httpx2.AsyncHTTPTransport(verify=verify, limits=LIMITS, trust_env=False)
         return await self._secure.handle_async_request(request)
 

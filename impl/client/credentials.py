@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import TypeAlias
@@ -9,6 +10,9 @@ from typing import TypeAlias
 import msgspec
 
 from impl.http.header_formats import USER_HEADER, read_token
+
+_TOKEN_SECRET = re.compile(r"(tgs_\d+_)[\w-]+")
+_URL_PASSWORD = re.compile(r"(//[^/\s:@]*:)[^/\s]*(?=@)")
 
 
 class OpenSession(msgspec.Struct, frozen=True):
@@ -38,6 +42,16 @@ class ResetCode(msgspec.Struct, frozen=True):
 
     code: str
     expires_at: datetime
+
+
+def redacted(text: str) -> str:
+    """Mask tokens, and the passwords in URLs. A proxy's error message, for example, may quote the request."""
+    return _URL_PASSWORD.sub(r"\1***", _TOKEN_SECRET.sub(r"\1***", text))
+
+
+def trimmed(token: str) -> str:
+    """Remove what surrounds a token that was read from a file: a byte order mark, spaces and line breaks."""
+    return token and token.lstrip("\ufeff").strip()
 
 
 def session_of(token: str) -> int:

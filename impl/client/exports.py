@@ -7,23 +7,22 @@ from itertools import cycle
 from typing import BinaryIO
 
 import httpx2
-import trio
 
 from impl.chat.commands import Rejected
 from impl.client import outcomes
 from impl.client.errors import NotDone, RequestRejected
 from impl.client.requests import Request
-from impl.client.subscriptions import CLOSE_TIMEOUT_S, StreamSource, open_stream
+from impl.client.subscriptions import StreamSource, open_stream
 
 
 async def download(source: StreamSource, request: Request, file: BinaryIO) -> int:
     """Write an export to ``file`` in whole lines, and return the number of records before ``end``. If it is cut off,
     raise ``RequestRejected`` for a loss of access, and otherwise ``NotDone``."""
-    url, response = await open_stream(source, cycle(source.urls), request)
+    url, body = await open_stream(source, cycle(source.urls), request)
     last = rest = b""
     cause = "the response ended early"
     try:
-        async for piece in response.aiter_bytes():
+        async for piece in body.aiter_bytes():
             lines, newline, rest = (rest + piece).rpartition(b"\n")
             if newline:
                 file.write(lines + newline)
@@ -31,8 +30,7 @@ async def download(source: StreamSource, request: Request, file: BinaryIO) -> in
     except httpx2.RequestError as error:
         cause = outcomes.of_error(error).detail
     finally:
-        with trio.move_on_after(CLOSE_TIMEOUT_S, shield=True):
-            await response.aclose()
+        await body.aclose()
     if last.startswith(b'{"type":"end",'):
         return int(json.loads(last)["records"])
     reason = "connection-lost"

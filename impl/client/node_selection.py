@@ -16,7 +16,9 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from urllib.parse import urlsplit
 
-import trio
+import httpx2
+
+from impl.client.errors import Unsendable
 
 READER_RETURN_S = 30.0
 """The interval at which a client's reads return to its first reader, if a failure has moved them."""
@@ -29,16 +31,16 @@ class NodeSelector:
         """Take a list of base URLs, or a mapping from node id to base URL. Raises ``ValueError`` if it is empty or
         invalid."""
         if isinstance(nodes, str):
-            raise ValueError(f"pass the nodes as a list of URLs, not as the string {nodes!r}")
+            raise Unsendable(f"pass the nodes as a list of URLs, not as the string {nodes!r}")
         self._url_of = {node_id: _base(url) for node_id, url in nodes.items()} if isinstance(nodes, Mapping) else {}
         self._ids_given = bool(self._url_of)
         given = self._url_of.values() if isinstance(nodes, Mapping) else map(_base, nodes)
         self.urls = tuple(dict.fromkeys(given))
         for url in self.urls:
             if not _is_address(url):
-                raise ValueError(f"{url!r} is not a node URL; expected the form http://127.0.0.1:8101")
+                raise Unsendable(f"{url!r} is not a node URL; expected the form http://127.0.0.1:8101")
         if not self.urls:
-            raise ValueError("a client needs the URL of at least one node, such as http://127.0.0.1:8101")
+            raise Unsendable("a client needs the URL of at least one node, such as http://127.0.0.1:8101")
         self.current = self.urls[0]
 
     def id_of(self, url: str) -> int:
@@ -53,8 +55,8 @@ class NodeSelector:
         """Record that the node at ``url`` reported this id, unless the client was given an explicit mapping."""
         if self._ids_given or self._url_of.get(node_id) == url or url not in self.urls:
             return
-        self._url_of = {known: at for known, at in self._url_of.items() if at != url}
-        self._url_of[node_id] = url
+        others = {known: at for known, at in self._url_of.items() if at != url}
+        self._url_of = others | {node_id: url}  # replaced, because other threads may be iterating over it
 
     def leader(self, leader_id: int, leader_url: str) -> str | None:
         """Return the URL at which to reach the leader with this id and advertised address; None if unknown."""
@@ -84,10 +86,11 @@ class ReaderSelector(NodeSelector):
         super().__init__([*rng.sample(self.readers, len(self.readers)), *others])
         self._return_at = 0.0
 
-    def return_if_due(self) -> None:
+    def return_if_due(self, now: float) -> None:
         """Select the first reader again, at most every ``READER_RETURN_S``."""
-        if (now := trio.current_time()) >= self._return_at:
-            self.current, self._return_at = self.urls[0], now + READER_RETURN_S
+        if now >= self._return_at:
+            self.current = self.urls[0]
+            self._return_at = now + READER_RETURN_S
 
 
 def _base(url: str) -> str:
@@ -97,7 +100,8 @@ def _base(url: str) -> str:
 def _is_address(url: str) -> bool:
     """Return whether this is an HTTP or HTTPS URL with a host and a valid port, if any."""
     try:
+        httpx2.URL(url)  # unlike ``urlsplit``, it refuses a line break
         parts = urlsplit(url)
         return parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
-    except ValueError:
+    except (ValueError, httpx2.InvalidURL):
         return False

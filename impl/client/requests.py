@@ -19,6 +19,8 @@ import msgspec
 
 from impl.chat import commands
 from impl.chat.commands import Command
+from impl.client.errors import Unsendable as Unsendable
+from impl.client.messages import MessageAbout
 from impl.http import header_formats
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from impl.node.service import Consistency
@@ -43,6 +45,7 @@ class Request(NamedTuple):
     has_txn_id: bool = False  # so the server recognizes a retry
     send: commands.Send | None = None  # the message, if the request may join a batch
     is_new_route: bool = False  # nodes of the previous release lack it
+    txn_id: str | None = None  # for errors; None for a batch
 
 
 class Response(NamedTuple):
@@ -50,10 +53,6 @@ class Response(NamedTuple):
 
     status: int
     body: bytes
-
-
-class Unsendable(ValueError):
-    """The command cannot be expressed as a request. Nothing was sent."""
 
 
 def request_of(command: Command, consistency: Consistency = "linearizable") -> Request:
@@ -75,10 +74,10 @@ def build_request(
     if route is None:
         raise Unsendable(f"no route of the API takes this {kind.__name__}; check its arguments")
     if route.body:
-        body = _encode({key: fields[name] for key, name in route.body.items()})
+        body = json_body({key: fields[name] for key, name in route.body.items()})
     headers = {} if body is None else {"Content-Type": "application/json"}
     if "txn_id" in fields:
-        txn_id = _checked_txn_id(fields["txn_id"])
+        txn_id = checked_txn_id(fields["txn_id"])
         if "{txn_id}" not in route.template:
             headers[header_formats.TXN_HEADER] = txn_id
     method, path = route.template.format_map(_Placeholders(fields)).split(" ", 1)
@@ -92,7 +91,8 @@ def build_request(
         actor,
         is_write,
         decode or decoder_for(declared.replies),
-        "txn_id" in fields,
+        has_txn_id="txn_id" in fields,
+        txn_id=fields.get("txn_id"),
         is_new_route=declared.since == commands.SCHEMA_VERSION,
     )
 
@@ -136,7 +136,7 @@ def requests_of_many(sends: Sequence[commands.Send]) -> Iterator[tuple[Sequence[
     """
     begin, size_bytes, messages = 0, 0, list[bytes]()
     for at, send in enumerate(sends):
-        message = _encode({"chat_id": str(send.chat_id), "txn_id": _checked_txn_id(send.txn_id), "text": send.text})
+        message = json_body({"chat_id": str(send.chat_id), "txn_id": checked_txn_id(send.txn_id), "text": send.text})
         size_bytes += len(message) + 1
         if messages and (len(messages) == BATCH_MAX_MESSAGES or size_bytes > BATCH_MAX_BYTES - len(_BATCH_BODY)):
             yield sends[begin:at], _batch_request(messages, send.actor)
@@ -158,12 +158,12 @@ def plugin_body(**value: Any) -> bytes:
     return json.dumps(value, allow_nan=False).encode("ascii")
 
 
-def _encode(body: dict[str, Any]) -> bytes:
+def json_body(body: Mapping[str, Any]) -> bytes:
     """Encode a body as ASCII JSON, so that even a lone surrogate reaches the server, which reports the error."""
     return json.dumps(body).encode("ascii")
 
 
-def _checked_txn_id(txn_id: str) -> str:
+def checked_txn_id(txn_id: str) -> str:
     """Return the transaction id, or raise ``Unsendable`` if it is invalid."""
     if _TXN_ID.fullmatch(txn_id) is None or txn_id in (".", ".."):
         raise Unsendable(
@@ -198,35 +198,7 @@ def decoder(reply: Any) -> Decode:
     return lambda body: msgspec.convert(of_object.decode(body), reply, from_attributes=True)
 
 
-_plain_messages = decoder(commands.Messages)
-
-
-class _About(msgspec.Struct):
-    """The ``about`` field of a message in JSON: the sequence number of the earlier message that it refers to, or 0."""
-
-    about: int = 0
-
-
-class _AboutList(msgspec.Struct):
-    items: list[_About]
-
-
-def messages(body: bytes) -> commands.Messages:
-    """Decode a page of messages. The text of a reply, edit or other message that refers to an earlier message is
-    prefixed with the earlier message's sequence number, which is how the log stores it."""
-    reply: commands.Messages = _plain_messages(body)
-    if b'"about":' not in body:
-        return reply
-    abouts = msgspec.json.decode(body, type=_AboutList).items
-    items = (
-        msgspec.structs.replace(message, text=f"{item.about} {message.text}") if item.about else message
-        for message, item in zip(reply.items, abouts, strict=True)
-    )
-    return commands.Messages(tuple(items), reply.as_of)
-
-
-class _Event(msgspec.Struct, gc=False):
-    chat_id: int
+class _Message(msgspec.Struct, gc=False):
     seq: int
     message_id: int
     kind: str
@@ -236,12 +208,30 @@ class _Event(msgspec.Struct, gc=False):
     about: int = 0
     id_ahead_ms: int = 0
 
+    def to_message(self) -> commands.Message:
+        fields = self.seq, self.message_id, self.kind, self.author, self.txn_id, self.text, self.id_ahead_ms
+        return MessageAbout(*fields, self.about) if self.about else commands.Message(*fields)
+
+
+class _MessagePage(msgspec.Struct):
+    items: list[_Message]
+    as_of: int
+
+
+_message_page = msgspec.json.Decoder(_MessagePage, strict=False)
+
+
+def messages(body: bytes) -> commands.Messages:
+    """Decode a page of messages."""
+    page = _message_page.decode(body)
+    return commands.Messages(tuple(map(_Message.to_message, page.items)), page.as_of)
+
+
+class _Event(_Message, kw_only=True):
+    chat_id: int
+
     def to_event(self) -> commands.Event:
-        text = f"{self.about} {self.text}" if self.about else self.text
-        message = commands.Message(
-            self.seq, self.message_id, self.kind, self.author, self.txn_id, text, self.id_ahead_ms
-        )
-        return commands.Event(self.chat_id, message)
+        return commands.Event(self.chat_id, self.to_message())
 
 
 class _EventPage(msgspec.Struct):
@@ -301,7 +291,7 @@ class _FoundPage(msgspec.Struct):
 def found_messages(body: bytes) -> commands.FoundMessages:
     """Decode a page of mentions or search results."""
     page = msgspec.json.decode(body, type=_FoundPage, strict=False)  # ids come as strings
-    items = (commands.Found(item.chat_id, item.to_event().message) for item in page.items)
+    items = (commands.Found(item.chat_id, item.to_message()) for item in page.items)
     return commands.FoundMessages(tuple(items), page.next or 0, page.as_of)
 
 

@@ -22,34 +22,39 @@ outcome are retried together, in order and with their original transaction ids. 
 share requests too; see ``impl.client.coalescing``.
 
 Clients derived from each other share their connections and the cached leader. Many tasks may use a client concurrently.
+All waiting goes through ``impl.client.scheduling``, so that ``SyncClient`` runs this code too.
 """
 
 from __future__ import annotations
 
 import random
+import re
 import ssl
+import threading
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from copy import copy
 from dataclasses import dataclass
 from functools import partial
-from itertools import count
 from typing import NamedTuple, TypeAlias, TypeVar
 
 import httpx2
-import trio
 
 from impl.chat.commands import ChatCommand, Command, Posted, Rejected, Reply, Send
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.client import outcomes
 from impl.client.coalescing import Result, SendCoalescer
-from impl.client.connections import open_http
-from impl.client.credentials import Credentials, user_header
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.credentials import Credentials, trimmed, user_header
+from impl.client.errors import ClientClosed, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, Unsendable
+from impl.client.exchange import AsyncHttp, DeadlinePassed, Http, HttpRequest
 from impl.client.failures import Failures
+from impl.client.forks import ProcessLocal
 from impl.client.node_selection import NodeSelector, ReaderSelector
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request, request_of, requests_of_many
+from impl.client.scheduling import AsyncScheduler, Scheduler
+from impl.client.txn_ids import TxnIds
 from impl.http import header_formats
 from impl.node.service import Consistency
 
@@ -77,15 +82,9 @@ BACKOFF_BASE_S = 0.02
 BACKOFF_MAX_S = 0.5
 """The maximum backoff: about one election."""
 
-TXN_ID_BITS = 128
-"""The size of the random prefix of generated transaction ids, large enough to rule out collisions."""
+_HEADER_VALUE = re.compile(r"([!-~]([ -~]*[!-~])?)?")
 
-
-def _txn_ids(rng: random.Random) -> Iterator[str]:
-    """Generate transaction ids from one random prefix and a counter. Such ids are adjacent in a node's database index;
-    with a million stored ids, processing a fully random one costs about twice as much."""
-    prefix = f"{rng.getrandbits(TXN_ID_BITS):0{TXN_ID_BITS // 4}x}"
-    return (f"{prefix}-{number}" for number in count(1))
+_CLOSED: Result = Attempt(AttemptOutcome.NOT_DONE, "failed", "the client was closed"), None
 
 
 class Answer(NamedTuple):
@@ -98,7 +97,7 @@ class Answer(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ClientStatistics:
-    """Call counts since creation, for a client and all clients that share its connections."""
+    """Call counts in this process, for a client and all clients that share its connections."""
 
     open: int  # calls in progress
     attempts: int  # requests attempted
@@ -112,35 +111,57 @@ class CallCounters:
     """Counts a client's calls by outcome."""
 
     def __init__(self) -> None:
-        self.attempts = 0
+        self._attempts = 0
         self._open = 0
         self._answered = 0
         self._failed: Counter[type[Exception]] = Counter()
+        self._lock = threading.RLock()  # reentrant for signal handlers
+
+    def count_attempt(self) -> None:
+        with self._lock:
+            self._attempts += 1
 
     @contextmanager
     def counted(self) -> Iterator[None]:
         """Update the counters around a client call: it is in progress during the block, then answered or failed."""
-        self._open += 1
+        with self._lock:
+            self._open += 1
         try:
             yield
-            self._answered += 1
+            with self._lock:
+                self._answered += 1
         except (NotDone, OutcomeUnknown, RequestInvalid) as error:
-            self._failed[type(error)] += 1
+            with self._lock:
+                self._failed[type(error)] += 1
             raise
         finally:
-            self._open -= 1
+            with self._lock:
+                self._open -= 1
 
     def statistics(self) -> ClientStatistics:
         failed = (self._failed[kind] for kind in (NotDone, OutcomeUnknown, RequestInvalid))
-        return ClientStatistics(self._open, self.attempts, self._answered, *failed)
+        return ClientStatistics(self._open, self._attempts, self._answered, *failed)
 
 
 SendOutcome: TypeAlias = Posted | RequestRejected | NotDone | OutcomeUnknown | RequestInvalid
 """The outcome of one message: what ``Client.send`` would return or raise."""
 
 
+@dataclass
+class _Lifetime:
+    """Shared by clients that are derived from each other."""
+
+    is_closed: bool = False
+
+
 class RetryingClient:
     """The base class of ``Client``: executes requests with retries. ``as_user`` and similar return shallow copies."""
+
+    _scheduler: Scheduler = AsyncScheduler()
+
+    @staticmethod
+    def _open_http(transport: httpx2.AsyncBaseTransport | None, tls: ssl.SSLContext | None) -> Http:
+        return AsyncHttp(transport, tls)
 
     def __init__(
         self,
@@ -171,13 +192,14 @@ class RetryingClient:
         - ``readers``: the base URLs of learners that serve reads and subscriptions. ``nodes`` are used if all fail.
         """
         self.user_id = user_id
-        self.token = token
+        self.token = trimmed(token)
         self._nodes = NodeSelector(nodes)
-        self._http = open_http(attempt_timeout_s, transport, tls=tls)
-        self._calls = CallCounters()
-        self._coalescer = SendCoalescer()
+        self._lifetime = _Lifetime()
+        self._http = ProcessLocal(partial(self._open_http, transport, tls))
+        self._calls = ProcessLocal(CallCounters)
+        self._coalescer = ProcessLocal(partial(SendCoalescer, self._scheduler))
         self._rng = rng or random.SystemRandom()
-        self._txn_ids = _txn_ids(self._rng)
+        self._txn_ids = TxnIds(self._rng)
         self._readers = ReaderSelector(readers, self._nodes.urls, self._rng) if readers else None
         self._credentials = credentials
         self._timeout_s = timeout_s
@@ -215,7 +237,9 @@ class RetryingClient:
         ``RequestRejected`` if the state machine rejects the request."""
         attempt, attempts, node = await self._run(request, self._timeout_s)
         if isinstance(attempt.value, Rejected):
-            raise RequestRejected(attempt.value, attempts=attempts, node=node, detail=attempt.detail)
+            raise RequestRejected(
+                attempt.value, attempts=attempts, node=node, detail=attempt.detail, txn_id=request.txn_id
+            )
         return attempt.value
 
     async def _fetch(self, expected: type[Expected], request: Request) -> Expected:
@@ -231,15 +255,20 @@ class RetryingClient:
         if self.user_id is None and self.token:
             return 0
         if self.user_id is None:
-            raise ValueError(
+            raise Unsendable(
                 "this client acts for no user: call log_in(...), or as_user(user_id) if the cluster does not "
                 "require login"
             )
         return self.user_id
 
+    def _check_open(self) -> None:
+        if self._lifetime.is_closed:
+            raise ClientClosed("this client, or one that shares its connections, was closed: create a new one")
+
     async def _run(self, request: Request, timeout_s: float, only: str | None = None) -> tuple[Attempt, int, int]:
         """Send a request with retries (see ``_retry``), and record it as one call in the client's statistics."""
-        with self._calls.counted():
+        self._check_open()
+        with self._calls.get().counted():
             return await self._retry(request, timeout_s, only)
 
     # --- attempts ------------------------------------------------------------------------------------------------
@@ -247,7 +276,7 @@ class RetryingClient:
     async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[Attempt, int, int]:
         """Send a request repeatedly until the state machine replies; raise if it is invalid or time runs out. Return
         the last attempt, the number of attempts and the responding node's id. ``only`` restricts them to one URL."""
-        began_s = trio.current_time()
+        began_s = self._scheduler.now()
         deadline = began_s + timeout_s
         attempts = 0
         maybe_applied = False
@@ -255,13 +284,13 @@ class RetryingClient:
         failures: Failures | None = None  # most calls have none
         nodes, follows_leader = self._nodes, self._follow_leader
         if self._readers is not None and not request.is_write:
-            self._readers.return_if_due()
+            self._readers.return_if_due(began_s)
             nodes, follows_leader = self._readers, False
         target = only or nodes.current
         while True:
             attempts += 1
-            self._calls.attempts += 1
-            left_s = deadline - trio.current_time()
+            self._calls.get().count_attempt()
+            left_s = deadline - self._scheduler.now()
             attempt, leader = await self._attempt(request, target, left_s)
             node = nodes.id_of(target)
             is_hidden = maybe_applied and hides_outcome(attempt.value, has_txn_id=request.has_txn_id)
@@ -278,10 +307,10 @@ class RetryingClient:
                 break
             maybe_applied = maybe_applied or attempt.outcome is AttemptOutcome.UNKNOWN
             if attempt.wait_s:
-                if attempt.wait_s > deadline - trio.current_time() - ATTEMPT_MIN_S:
+                if attempt.wait_s > deadline - self._scheduler.now() - ATTEMPT_MIN_S:
                     break
-                await trio.sleep(attempt.wait_s)
-                if trio.current_time() < deadline:  # the sleep may have taken longer than requested
+                await self._scheduler.sleep(attempt.wait_s)
+                if self._scheduler.now() < deadline:  # the sleep may have taken longer than requested
                     continue
                 break
             if only is None:
@@ -290,85 +319,95 @@ class RetryingClient:
             if not await self._back_off(attempts, deadline):
                 break
 
-        taken_s = round(trio.current_time() - began_s, 1)
+        taken_s = round(self._scheduler.now() - began_s, 1)
         summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {taken_s:g} s; last error: {failures}"
         if maybe_applied:
-            raise OutcomeUnknown(summary, attempts=attempts, node=node)
+            raise OutcomeUnknown(summary, attempts=attempts, node=node, txn_id=request.txn_id)
         if is_invalid:
-            raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=node)
+            raise RequestInvalid(
+                attempt.status, attempt.problem or {}, attempts=attempts, node=node, txn_id=request.txn_id
+            )
         reason = attempt.reason if attempt.wait_s else failures.reason
-        raise NotDone(reason, summary, attempts=attempts, node=node, wait_s=attempt.wait_s)
+        raise NotDone(reason, summary, attempts=attempts, node=node, txn_id=request.txn_id, wait_s=attempt.wait_s)
 
     async def _back_off(self, attempts: int, deadline: float) -> bool:
         """Sleep for a random time whose limit doubles with each attempt. Return False if no time is left to retry."""
-        left_s = deadline - trio.current_time() - ATTEMPT_MIN_S
-        if left_s <= 0:
+        left_s = deadline - self._scheduler.now() - ATTEMPT_MIN_S
+        if left_s <= 0 or self._lifetime.is_closed:
             return False
         exponent = min(attempts - 1, 16)  # the limit reaches its maximum earlier
         pause_s = self._rng.uniform(0, min(BACKOFF_MAX_S, BACKOFF_BASE_S * 2**exponent))
-        await trio.sleep(max(BACKOFF_MIN_S, min(left_s, pause_s)))
-        return trio.current_time() < deadline  # the sleep may have taken longer than requested
+        await self._scheduler.sleep(max(BACKOFF_MIN_S, min(left_s, pause_s)))
+        return self._scheduler.now() < deadline  # the sleep may have taken longer than requested
 
     async def _attempt(self, request: Request, url: str, left_s: float) -> Result:
         """Send one request to one node. Return the result and the URL of the leader that the node reported."""
-        deadline = trio.current_time() + min(self._attempt_timeout_s, left_s)
+        deadline = self._scheduler.now() + min(self._attempt_timeout_s, left_s)
         if request.send is None:
             return await self._exchange(url, [request], deadline)
         key = url, self.token or request.actor
-        return await self._coalescer.attempt(key, request, deadline, partial(self._exchange, url))
+        return await self._coalescer.get().attempt(key, request, deadline, partial(self._exchange, url))
 
     async def _exchange(self, url: str, requests: Sequence[Request], deadline: float) -> Result:
         """Make one HTTP request: the given one, or the batch for several sends."""
+        if self._lifetime.is_closed:  # during the call, which must still report whether it may have had an effect
+            return _CLOSED
         request = requests[0]
         if len(requests) > 1:
             ((_, request),) = requests_of_many([one.send for one in requests if one.send])
-        timeout_s = max(deadline - trio.current_time(), 0.0)  # the deadline may have passed
+        timeout_s = max(deadline - self._scheduler.now(), 0.0)  # the deadline may have passed
         # Waiting for a free connection, and connecting, time out well before the attempt does. A request that fails
         # there was not sent.
         before_sending_s = min(self._connect_timeout_s, timeout_s / 3)
+        headers = self._headers(request)
+        prepared = HttpRequest(
+            request.method, url, request.path, headers, request.body, deadline, connect_timeout_s=before_sending_s
+        )
+
         leader = None
-        attempt = outcomes.of_timeout(round(timeout_s, 3))
-        with trio.move_on_at(deadline):
-            try:
-                response = await self._http.request(
-                    request.method,
-                    url + request.path,
-                    content=request.body,
-                    headers=self._headers(request),
-                    timeout=httpx2.Timeout(None, connect=before_sending_s, pool=before_sending_s),
-                )
-            except httpx2.RequestError as error:
-                attempt = outcomes.of_error(error)
-            else:
-                attempt = outcomes.of_response(request, response.status_code, response.content)
-                if response.status_code == 429:
-                    attempt = attempt._replace(wait_s=_number(response.headers.get("Retry-After", "")))
-                leader = self._observe(url, response.headers)
+        try:
+            response = await self._http.get().send(prepared)
+        except DeadlinePassed:
+            attempt = outcomes.of_timeout(round(timeout_s, 3))
+        except httpx2.RequestError as error:
+            attempt = outcomes.of_error(error)
+        else:
+            attempt = outcomes.of_response(request, response.status, response.body)
+            if response.status == 429:
+                attempt = attempt._replace(wait_s=_number(response.headers.get("retry-after", "")))
+            leader = self._observe(url, response.headers)
         return (attempt if request.is_write else attempt.of_query()), leader
 
     def _headers(self, request: Request) -> dict[str, str]:
+        """Return a request's headers with the caller's credentials. Raises ``Unsendable``."""
+        credentials: Mapping[str, str] = {}
         if self.token:
-            return {**request.headers, "Authorization": f"Bearer {self.token}"}
-        if request.actor is not None:
-            return {**request.headers, **self._credentials(request.actor)}
-        return request.headers
+            credentials = {"Authorization": f"Bearer {self.token}"}
+        elif request.actor is not None:
+            credentials = self._credentials(request.actor)
+        for name, value in credentials.items():
+            if not _HEADER_VALUE.fullmatch(value):  # the HTTP library's own error would quote the value
+                raise Unsendable(
+                    f"the credentials for the header {name} contain a line break or another invalid character: "
+                    "check how the token was copied or read"
+                )
+        return {**request.headers, **credentials}
 
-    def _observe(self, url: str, headers: httpx2.Headers) -> str | None:
+    def _observe(self, url: str, headers: Mapping[str, str]) -> str | None:
         """Record which node responded, and return the URL of the leader that it reported."""
-        node_id = _number(headers.get(header_formats.NODE_HEADER, ""))
+        node_id = _number(headers.get(header_formats.NODE_HEADER.lower(), ""))
         if node_id:
             self._nodes.learn(url, node_id)
             if self._readers is not None:
                 self._readers.learn(url, node_id)
-        return self._nodes.leader(
-            _number(headers.get(header_formats.LEADER_ID_HEADER, "")), headers.get(header_formats.LEADER_HEADER, "")
-        )
+        leader_id = _number(headers.get(header_formats.LEADER_ID_HEADER.lower(), ""))
+        return self._nodes.leader(leader_id, headers.get(header_formats.LEADER_HEADER.lower(), ""))
 
     # --- batches -------------------------------------------------------------------------------------------------
 
     async def _send_batch(self, sends: Sequence[Send], request: Request) -> list[SendOutcome]:
         """Send the messages of one batch request, retry those that fail, and return the outcome of each."""
-        deadline = trio.current_time() + self._timeout_s
+        deadline = self._scheduler.now() + self._timeout_s
         sent: dict[int, SendOutcome] = {}
         waiting = list(range(len(sends)))
         rounds = 0
@@ -386,12 +425,13 @@ class RetryingClient:
             if not await self._back_off(rounds, deadline):
                 break
             ((_, request),) = requests_of_many([sends[index] for index in waiting])
-        return [sent[index] for index in range(len(sends))]
+        return [_with_txn_id(sent[index], send.txn_id) for index, send in enumerate(sends)]
 
     async def _send_batch_once(self, request: Request, sample: Send, size: int, deadline: float) -> list[SendOutcome]:
         """Send one batch request and return the outcome of each message. ``sample`` is any one of the messages."""
         try:
-            attempt, attempts, node = await self._run(request, deadline - trio.current_time())
+            with self._calls.get().counted():
+                attempt, attempts, node = await self._retry(request, deadline - self._scheduler.now(), None)
         except (NotDone, OutcomeUnknown, RequestInvalid) as error:
             return [error] * size
         if isinstance(attempt.value, Rejected):
@@ -407,6 +447,14 @@ class RetryingClient:
 def _number(text: str) -> int:
     """Parse a header as a node id or a number of seconds; 0 if it is invalid."""
     return int(text) if text.isascii() and text.isdecimal() and len(text) <= 9 else 0
+
+
+def _with_txn_id(sent: SendOutcome, txn_id: str) -> SendOutcome:
+    if isinstance(sent, Posted):
+        return sent
+    error = copy(sent)  # all messages of a failed request have the same error
+    error.txn_id = txn_id
+    return error
 
 
 def _is_final(sent: SendOutcome) -> bool:

@@ -13,10 +13,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import suppress
 from datetime import UTC, datetime
-from itertools import cycle
-from typing import Final, NamedTuple, Self
+from inspect import iscoroutine
+from itertools import chain, cycle
+from typing import Final, NamedTuple, Self, TypeAlias
 
 import httpx2
 import msgspec
@@ -25,25 +25,24 @@ import trio
 from impl.chat.commands import Event, Missed, Rejected
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client import outcomes
-from impl.client.errors import NotDone, RequestInvalid, RequestRejected
+from impl.client.errors import NotDone, RequestInvalid, RequestRejected, TelegraftError
+from impl.client.exchange import HttpResponse, StreamedBody
 from impl.client.failures import Failures
+from impl.client.forks import current_process
 from impl.client.outcomes import AttemptOutcome
 from impl.client.requests import Request, event_of
 
-STREAM_READ_TIMEOUT_S: Final = 15.0
-"""The read timeout of a stream. A healthy node sends data more often than this."""
-
-CLOSE_TIMEOUT_S: Final = 1.0
-"""The time allowed for closing a stream during cancellation."""
-
 CLUSTER_RESTORED: Final = "cluster-restored"
 """The reason with which a subscription is rejected after a restore."""
+
+_ServerEvent: TypeAlias = tuple[str, int, bytes]
+"""The name, id and data of a server-sent event."""
 
 
 class StreamSource(NamedTuple):
     """The client functions and settings that a subscription needs."""
 
-    open: Callable[[str, Request], Awaitable[httpx2.Response]]
+    open: Callable[[str, Request], Awaitable[HttpResponse]]
     """Sends a request to the node at a URL and returns a streaming response."""
     missed: Callable[[int], Awaitable[Missed]]
     """Returns a page of the messages after a position."""
@@ -53,25 +52,29 @@ class StreamSource(NamedTuple):
     urls: tuple[str, ...]
     """The URLs of the nodes, in the order in which to try them."""
     timeout_s: float
+    now: Callable[[], float]
 
 
 async def open_stream(
-    source: StreamSource, urls: Iterator[str], request: Request, on_failure: Callable[[], object] = lambda: None
-) -> tuple[str, httpx2.Response]:
-    """Send a request to one node after another. Return the URL of the first that accepts it, and its unread response.
+    source: StreamSource, urls: Iterator[str], request: Request, on_failure: Callable[[], Awaitable[None]] | None = None
+) -> tuple[str, StreamedBody]:
+    """Send a request to one node after another. Return the URL of the first that accepts it, and its unread body.
     Raises ``RequestRejected``, ``RequestInvalid`` or ``NotDone``."""
-    attempts, failures = 0, Failures()
-    deadline = trio.current_time() + source.timeout_s
+    attempts = 0
+    failures = Failures()
+    deadline = source.now() + source.timeout_s
     while True:
-        attempts, url = attempts + 1, next(urls)
+        attempts += 1
+        url = next(urls)
         try:
             response = await source.open(url, request)
-            if response.status_code == 200:
-                return url, response
-            attempt = outcomes.of_response(request, response.status_code, await response.aread())
+            if response.stream is not None:
+                return url, response.stream
+            attempt = outcomes.of_response(request, response.status, response.body)
         except httpx2.RequestError as error:
             attempt = outcomes.of_error(error)
-        on_failure()
+        if on_failure is not None:
+            await on_failure()
         if isinstance(attempt.value, Rejected):
             raise RequestRejected(attempt.value, attempts=attempts, node=0, detail=attempt.detail)
         failures.add(url, attempt)
@@ -95,8 +98,18 @@ def _link_to(url: str) -> Link:
     return Link(url, datetime.now(UTC))
 
 
+async def _notify(callback: Callable[..., object] | None, *arguments: object) -> None:
+    """Call a callback of the program, which may be an async function."""
+    if callback is not None:
+        result = callback(*arguments)
+        if iscoroutine(result):
+            await result
+
+
 class Events(trio.abc.AsyncResource):
     """An async iterator and context manager that yields new messages exactly once, in log order.
+
+    Entering it begins the subscription. A cancelled read loses no message, and the next one reconnects.
 
     To resume later, pass ``position`` as ``since`` to ``Client.events``; it is None until the stream has begun. Raises
     ``NotDone`` if no node is reachable within the call timeout, and ``RequestRejected`` or ``RequestInvalid`` if the
@@ -127,6 +140,22 @@ class Events(trio.abc.AsyncResource):
         self._url = ""  # of the stream
         self._stream: _Stream | None = None
         self._pending: deque[Event] = deque()
+        self._reported_url = ""  # to the callback ``link``
+        self._is_starting = False
+        self._start_error: TelegraftError | None = None
+        self._was_interrupted = False
+        self._is_ended = False
+
+    async def __aenter__(self) -> Self:
+        """Begin the subscription. Errors and callbacks wait for the first read, where programs expect them."""
+        self._is_starting = True
+        try:
+            await self.begin()
+        except TelegraftError as error:
+            self._start_error = error
+        finally:
+            self._is_starting = False
+        return self
 
     def __aiter__(self) -> Self:
         return self
@@ -134,109 +163,158 @@ class Events(trio.abc.AsyncResource):
     async def begin(self) -> int:
         """Wait until the server reports the message id after which the stream starts, and return that id. A later read
         sees every message that precedes the stream. Raises the same errors as iterating over the stream."""
+        await self._report_start()
         while self.position is None:
             await self._read()
         return self.position
 
     async def __anext__(self) -> Event:
+        await self._report_start()
         while not self._pending:
             await self._read()
-        event = self._pending.popleft()
+        event = self._pending[0]
         self.position = event.message.message_id
-        return event
+        return self._pending.popleft()
+
+    async def _report_start(self) -> None:
+        self._stop_if_ended()
+        error = self._start_error
+        self._start_error = None
+        if error is not None:
+            raise error
+        await self._set_link(self.link.url)
 
     async def _read(self) -> None:
         """Read and process one server-sent event, first opening a stream if none is open."""
-        if self._stream is None:
-            request = self._request(self.position)
-            self._url, response = await open_stream(self._source, self._urls, request, lambda: self._set_link(""))
-            self._stream = _Stream(response)
         try:
-            found = await self._stream.next()
-        except httpx2.RequestError:  # the node is gone, or the stream timed out
-            found = None
+            found = await self._next_event()
+            if found is not None:
+                await self._handle(*found)
+        except BaseException as error:
+            # An event may be half processed. The next stream repeats it.
+            has_failed = isinstance(error, TelegraftError)
+            self._was_interrupted = self._stream is not None and not has_failed
+            await self._close_stream()
+            if has_failed:
+                await self._report_disconnection()
+            raise
         if found is None:
-            self._set_link("")
             await self._close_stream()
+            await self._report_disconnection()
             return
-        name, message_id, data = found
-        if name == "position":
-            await self._check_epoch(int(msgspec.json.decode(data).get("epoch", 0)))
-        self._set_link(self._url)  # only now, so that a link is never one to a restored cluster
-        await self._handle(name, message_id, data)
 
-    async def _check_epoch(self, epoch: int) -> None:
-        if self.epoch not in (None, epoch):
+        # Callbacks come last, because they may raise, close the subscription or call the client.
+        name, _, data = found
+        await self._set_link(self._url)  # only now, so that a link is never one to a restored cluster
+        if name == "people":
+            await _notify(self._people, msgspec.json.decode(data, type=ChatPresence, strict=False))
+        elif name == "invitations":
+            await _notify(self._on_invitations)
+
+    async def _next_event(self) -> _ServerEvent | None:
+        self._stop_if_ended()
+        stream = self._stream
+        if stream is None or stream.process != current_process():
+            return await self._connect()
+        return await stream.next()
+
+    async def _connect(self) -> _ServerEvent:
+        """Open a stream, and return its first event."""
+        urls = chain([self._url], self._urls) if self._was_interrupted else self._urls  # the node was not at fault
+        self._was_interrupted = False
+        request = self._request(self.position)
+        deadline = None
+        attempts = 0
+        while True:
+            self._url, body = await open_stream(self._source, urls, request, self._report_disconnection)
+            stream = _Stream(body)
+            self._stream = stream
+            self._stop_if_ended()
+            if first := await stream.next():
+                return first
+
+            # The node has just failed, or another kind of server has responded.
             await self._close_stream()
+            await self._report_disconnection()
+            attempts += 1
+            deadline = deadline or self._source.now() + self._source.timeout_s
+            if not await self._source.pause(attempts, deadline):
+                detail = f"the stream from {self._url} ended before its first event: check that this is a node's URL"
+                raise NotDone("connection-lost", detail, attempts=attempts, node=0)
+
+    def _check_epoch(self, epoch: int) -> None:
+        if self.epoch not in (None, epoch):
             detail = "The cluster was restored from a backup. Discard cached messages, and subscribe again."
             raise RequestRejected(Rejected(CLUSTER_RESTORED, 0), attempts=1, node=0, detail=detail)
         self.epoch = epoch
 
     async def _handle(self, name: str, message_id: int, data: bytes) -> None:
         position = self.position or 0
-        if name == "people":
-            if self._people is not None:
-                self._people(msgspec.json.decode(data, type=ChatPresence, strict=False))  # ids come as strings
-        elif name == "invitations":
-            if self._on_invitations is not None:
-                self._on_invitations()
+        if name == "position":
+            self._check_epoch(int(msgspec.json.decode(data).get("epoch", 0)))
+            if self.position is None:
+                self.position = message_id
         elif name == "gap":
-            try:
-                missed = await self._source.missed(position)
-            except BaseException:  # the next stream reports this gap again
-                self._set_link("")
-                with trio.move_on_after(CLOSE_TIMEOUT_S, shield=True):
-                    await self._close_stream()
-                raise
+            missed = await self._source.missed(position)
             self._pending.extend(missed.events)
             if not missed.is_all:
                 await self._close_stream()  # the next stream reports the rest of the gap
         elif name == "message" and message_id > position:
             self._pending.append(event_of(data))
-        elif self.position is None:
-            self.position = message_id
 
-    def _set_link(self, url: str) -> None:
+    async def _report_disconnection(self) -> None:
+        self._stop_if_ended()
+        await self._set_link("")
+
+    async def _set_link(self, url: str) -> None:
         if url != self.link.url:
             self.link = _link_to(url)
-            if self._on_link is not None:
-                self._on_link(self.link)
+        if url != self._reported_url and not self._is_starting:
+            self._reported_url = url
+            await _notify(self._on_link, self.link)
+
+    def _stop_if_ended(self) -> None:
+        if self._is_ended:
+            raise StopAsyncIteration
+
+    async def end(self) -> None:
+        """Close the stream and end the iteration, also if another task is waiting for an event."""
+        self._is_ended = True
+        await self.aclose()
 
     async def aclose(self) -> None:
         """Close the stream. Reading another event opens a new one."""
-        self.link = _link_to("")  # no callback: the caller closed the stream
+        self.link = _link_to("")
+        self._reported_url = ""  # no callback: the caller closed the stream
         await self._close_stream()
 
     async def _close_stream(self) -> None:
-        stream, self._stream = self._stream, None
-        if stream is not None:
-            await stream.aclose()
+        stream = self._stream
+        self._stream = None
+        if stream is not None and stream.process == current_process():
+            await stream.body.aclose()
 
 
 class _Stream:
     """A parser for the server-sent events in a response body."""
 
-    def __init__(self, response: httpx2.Response) -> None:
-        self._response = response
-        self._pieces = response.aiter_bytes()
+    def __init__(self, body: StreamedBody) -> None:
+        self.body = body
+        self.process = current_process()  # a forked child opens a stream of its own
+        self._pieces = body.aiter_bytes()
         self._partial = b""
         self._blocks: deque[bytes] = deque()
 
-    async def next(self) -> tuple[str, int, bytes] | None:
-        """Return the name, id and data of the next event, or None if the stream has ended."""
+    async def next(self) -> _ServerEvent | None:
+        """Return the next event, or None if the stream has ended."""
         while True:
             while not self._blocks:
-                piece = await anext(self._pieces, None)
-                if piece is None:
+                try:
+                    piece = await anext(self._pieces)
+                except (StopAsyncIteration, httpx2.RequestError):  # the node is gone, or the stream timed out
                     return None
                 *blocks, self._partial = (self._partial + piece).split(b"\n\n")
                 self._blocks.extend(blocks)
             fields = dict(line.split(b": ", 1) for line in self._blocks.popleft().split(b"\n") if b": " in line)
             if b"data" in fields:
                 return fields.get(b"event", b"message").decode("ascii"), int(fields.get(b"id", 0)), fields[b"data"]
-
-    async def aclose(self) -> None:
-        await self._response.aclose()
-        with suppress(httpx2.HTTPError, httpx2.StreamError):
-            # This ends the iterators of the HTTP library, which would otherwise be left to the garbage collector.
-            await anext(self._pieces, None)

@@ -29,6 +29,7 @@ from impl.client.client import CALL_TIMEOUT_S, Answer, Client
 from impl.client.connections import open_http
 from impl.client.credentials import Credentials, user_header
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.messages import as_logged
 from impl.client.retry_loop import ATTEMPT_MIN_S, SendOutcome
 
 COMMANDS = {kind.__name__: kind for kind in commands.DECLARATIONS}
@@ -190,7 +191,10 @@ def _completion_of(request: Value, outcome: Answer | SendOutcome) -> Completion:
         case RequestRejected() if masks_stored_response(outcome.reply):  # the history's model has no sessions
             return failed("fail", request, outcome.reply.reason, "", outcome.attempts, outcome.node)
     answer = Answer(outcome, 1, 0) if isinstance(outcome, commands.Posted) else outcome
-    value = {"request": request, "reply": history_records.reply_record(answer.reply), "attempts": answer.attempts}
+    reply = answer.reply
+    if isinstance(reply, commands.Messages):
+        reply = commands.Messages(tuple(map(as_logged, reply.items)), reply.as_of)
+    value = {"request": request, "reply": history_records.reply_record(reply), "attempts": answer.attempts}
     return Completion("ok", value | ({"node": answer.node} if answer.node else {}))
 
 

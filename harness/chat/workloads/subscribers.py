@@ -30,6 +30,7 @@ from harness.chat.workloads.websocket_client import SocketClosed
 from impl.chat.commands import Event, Message
 from impl.client.client import Client
 from impl.client.errors import NotDone, RequestInvalid
+from impl.client.messages import as_logged
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.http.server import parse_bind
 from impl.runtime.supervisor import TimeLimit
@@ -273,7 +274,7 @@ async def log_of(chat_id: int, client: Client) -> list[Message]:
     log: list[Message] = []
     while True:
         page = await client.read(chat_id, after=len(log), limit=PAGE_MAX_ITEMS)
-        log += page.items
+        log += map(as_logged, page.items)
         if len(log) >= page.as_of:
             return log
 

@@ -21,6 +21,7 @@ from impl.chat.commands import Event
 from impl.chat.subscriptions.subscriber import ChatPresence, Gap
 from impl.client.client import Client
 from impl.client.errors import RequestRejected
+from impl.client.messages import as_logged
 from impl.client.requests import event_of, missed_of
 from impl.http.parser import Body, ChunkedBody
 
@@ -181,7 +182,7 @@ class Subscription:
                 self._notify(Gap(int(msgspec.json.decode(data)["after"]), position))
                 raise SocketClosed("gap")  # the next subscription fetches the skipped messages
             elif data:
-                self._notify(Page(() if name else (event_of(data),), position))
+                self._notify(Page(() if name else (_as_logged(event_of(data)),), position))
                 if name == b"end":
                     self._notify(End(msgspec.json.decode(data)["reason"]))
 
@@ -224,15 +225,19 @@ class Subscription:
             async with self.client.events(self.since, chat_id=self.only_chat, people=people) as events:
                 self._notify(Page((), await events.begin()))
                 async for event in events:
-                    self._notify(Page((event,), event.message.message_id))
+                    self._notify(Page((_as_logged(event),), event.message.message_id))
                     await trio.sleep(self._stall_s())
         except RequestRejected as rejected:
             self._notify(End(rejected.reply.reason))
 
 
+def _as_logged(event: Event) -> Event:
+    return Event(event.chat_id, as_logged(event.message))
+
+
 def _page_of(body: bytes) -> Page:
     missed = missed_of(body)
-    return Page(missed.events, missed.position, missed.is_all)
+    return Page(tuple(map(_as_logged, missed.events)), missed.position, missed.is_all)
 
 
 def _fields(block: bytes) -> dict[bytes, Any]:

@@ -82,7 +82,7 @@ def route_of(method, path):
 
 def calls_of(client):
     for name, method in vars(Client).items():
-        if name.startswith("_") or name in {*NO_REQUEST, "call", "execute", "events"}:
+        if name.startswith(("_", "iter_")) or name in {*NO_REQUEST, "call", "execute", "events"}:
             continue
         parameters = list(inspect.signature(method).parameters.values())[1:]
         needed = [parameter.name for parameter in parameters if parameter.default is parameter.empty]

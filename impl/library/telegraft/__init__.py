@@ -6,7 +6,7 @@
         ann = client.log_in("ann", "correct horse battery")
         print(ann.chats())
 
-``Client`` is the same for programs on trio. ``telegraft.state_machine`` is for services that a cluster replicates, and
+``Client`` is the same for asyncio and trio. ``telegraft.state_machine`` is for services that a cluster replicates, and
 ``telegraft.embedded`` runs a node inside your own program. Neither loads the client, which takes half a second.
 ``assert_valid_under_faults`` runs the fault-injection harness on any system from a test.
 """
@@ -16,24 +16,133 @@ if TYPE_CHECKING:
     from typing import Any
 
     from harness.campaign.testing import assert_valid_under_faults
-    from impl.client.client import Client, SyncClient
-    from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+    from impl.chat.commands import (
+        Activity,
+        ChatCreated,
+        ChatFound,
+        Chats,
+        ChatSummary,
+        Event,
+        Found,
+        FoundMessages,
+        Invitation,
+        Invitations,
+        MarkerMoved,
+        Members,
+        Message,
+        Messages,
+        OpenChat,
+        OpenChats,
+        OwnChat,
+        OwnChats,
+        Posted,
+        Quote,
+        Reaction,
+        ReactionEntries,
+        ReactionEntry,
+        Rejected,
+        Roles,
+        Timeline,
+        TimelineItem,
+        Unchanged,
+        User,
+        UserCreated,
+        Users,
+    )
+    from impl.chat.markdown import MarkdownNode
+    from impl.chat.subscriptions.subscriber import ChatPresence
+    from impl.client.client import Client
+    from impl.client.credentials import ResetCode, Session
+    from impl.client.errors import (
+        ClientClosed,
+        NotDone,
+        OutcomeUnknown,
+        RequestInvalid,
+        RequestRejected,
+        TelegraftError,
+        Unsendable,
+    )
+    from impl.client.retry_loop import Answer, ClientStatistics, SendOutcome
+    from impl.client.subscriptions import Events, Link
+    from impl.client.sync import SyncClient, SyncEvents
+    from impl.node.service import NodeStatus
 
 __all__ = [
+    "Activity",
+    "Answer",
+    "ChatCreated",
+    "ChatFound",
+    "ChatPresence",
+    "ChatSummary",
+    "Chats",
     "Client",
+    "ClientClosed",
+    "ClientStatistics",
+    "Event",
+    "Events",
+    "Found",
+    "FoundMessages",
+    "Invitation",
+    "Invitations",
+    "Link",
+    "MarkdownNode",
+    "MarkerMoved",
+    "Members",
+    "Message",
+    "Messages",
+    "NodeStatus",
     "NotDone",
+    "OpenChat",
+    "OpenChats",
     "OutcomeUnknown",
+    "OwnChat",
+    "OwnChats",
+    "Posted",
+    "Quote",
+    "Reaction",
+    "ReactionEntries",
+    "ReactionEntry",
+    "Rejected",
     "RequestInvalid",
     "RequestRejected",
+    "ResetCode",
+    "Roles",
+    "SendOutcome",
+    "Session",
     "SyncClient",
+    "SyncEvents",
+    "TelegraftError",
+    "Timeline",
+    "TimelineItem",
+    "Unchanged",
+    "Unsendable",
+    "User",
+    "UserCreated",
+    "Users",
     "assert_valid_under_faults",
 ]
 
-_MODULES = {
-    "Client": "impl.client.client",
-    "SyncClient": "impl.client.client",
-    "assert_valid_under_faults": "harness.campaign.testing",
+_NAMES_BY_MODULE = {
+    "harness.campaign.testing": ("assert_valid_under_faults",),
+    "impl.chat.markdown": ("MarkdownNode",),
+    "impl.chat.subscriptions.subscriber": ("ChatPresence",),
+    "impl.client.client": ("Client",),
+    "impl.client.credentials": ("ResetCode", "Session"),
+    "impl.client.errors": (
+        "ClientClosed",
+        "NotDone",
+        "OutcomeUnknown",
+        "RequestInvalid",
+        "RequestRejected",
+        "TelegraftError",
+        "Unsendable",
+    ),
+    "impl.client.retry_loop": ("Answer", "ClientStatistics", "SendOutcome"),
+    "impl.client.subscriptions": ("Events", "Link"),
+    "impl.client.sync": ("SyncClient", "SyncEvents"),
+    "impl.node.service": ("NodeStatus",),
 }
+"""Where names are imported from at their first use. All others are replies of the chat."""
 
 
 def __getattr__(name: str) -> "Any":
@@ -41,4 +150,9 @@ def __getattr__(name: str) -> "Any":
 
     if name not in __all__:
         raise AttributeError(f"module 'telegraft' has no attribute {name!r}")
-    return getattr(import_module(_MODULES.get(name, "impl.client.errors")), name)
+    module = next((module for module, names in _NAMES_BY_MODULE.items() if name in names), "impl.chat.commands")
+    return getattr(import_module(module), name)
+
+
+def __dir__() -> list[str]:
+    return [*globals(), *__all__]

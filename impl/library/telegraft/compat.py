@@ -24,7 +24,6 @@ MOVED = {
     "harness.systems.verdicts": "harness.systems.expected_verdicts",
     "harness.tests.public_surface": "harness.tools.public_surface",
     "impl.chat.snapshot": "impl.chat.store.snapshots",
-    "impl.client.sync": "impl.client.client",
     "impl.http.tests.judged": "harness.tools.api_fuzzing",
     "impl.http.tests.reference": "harness.tools.api_reference",
     "impl.network.security": "impl.transport.peer_tls",
@@ -41,9 +40,6 @@ MOVED = {
 }
 """The compatibility table: the released name of each public module that has moved, and its name in the checkout."""
 
-MERGED = {"impl.client.sync"}
-"""The keys of ``MOVED`` that were merged into a module that was already released under its own name."""
-
 _HERE = os.path.dirname(__file__)
 _IS_WHEEL = os.path.isdir(os.path.join(_HERE, "spec"))
 _PREFIX = "telegraft." if _IS_WHEEL else ""
@@ -55,7 +51,7 @@ def released_name(module: str) -> str:
     name = module.removeprefix("telegraft.")
     if name.partition(".")[0] not in PACKAGES:
         return module
-    return next((old for old, new in MOVED.items() if new == name and old not in MERGED), name)
+    return next((old for old, new in MOVED.items() if new == name), name)
 
 
 def install() -> None:

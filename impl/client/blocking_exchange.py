@@ -1,0 +1,141 @@
+"""Makes the HTTP requests of ``SyncClient`` on the calling thread.
+
+httpcore2 speaks the protocol. The pool is ours because it must work without a lock: Ctrl-C, a signal handler or a fork
+can come between any two statements. A thread takes a connection out of the pool in one atomic step, and puts it back
+only after a complete response.
+"""
+
+from __future__ import annotations
+
+import ssl
+import time
+import weakref
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
+from string import punctuation
+from typing import Self
+from urllib.parse import quote
+
+import httpcore2
+import httpx2
+
+from impl.client.blocking_sockets import SocketStream, connect
+from impl.client.connections import LIMITS, MAX_IDLE_CONNECTIONS, https_context
+from impl.client.exchange import STREAM_READ_TIMEOUT_S, HttpRequest, HttpResponse, all_headers, by_name
+
+
+class _Connection:
+    """A connection to one node. It is in the set ``streams`` until it is closed or garbage collected."""
+
+    def __init__(self, url: httpx2.URL, port: int, stream: SocketStream, streams: set[SocketStream]) -> None:
+        self.stream = stream
+        self._streams = streams
+        streams.add(stream)
+        finalizer = weakref.finalize(self, _close, stream, streams)
+        finalizer.atexit = False  # other exit handlers may still send
+        self._origin = httpcore2.Origin(url.raw_scheme, url.raw_host, port)
+        self._path_prefix = url.raw_path.rstrip(b"/")
+        self.protocol = httpcore2.HTTP11Connection(self._origin, stream, LIMITS.keepalive_expiry)
+
+    def close(self) -> None:
+        _close(self.stream, self._streams)
+
+    def exchange(self, request: HttpRequest) -> HttpResponse:
+        origin = self._origin
+        target = self._path_prefix + quote(request.path, safe=punctuation).encode("ascii")
+        url = httpcore2.URL(scheme=origin.scheme, host=origin.host, port=origin.port, target=target)
+        prepared = httpcore2.Request(request.method, url, headers=all_headers(request), content=request.body)
+
+        self.stream.deadline = request.deadline
+        try:
+            response = self.protocol.handle_request(prepared)
+            headers = by_name(response.headers)
+            if request.is_streamed and response.status == 200:
+                return HttpResponse(200, headers, b"", _BlockingBody(self, response.iter_stream()))
+            body = response.read()
+        except httpcore2.ProtocolError as error:
+            raise httpx2.RemoteProtocolError(str(error)) from error
+        response.close()
+        return HttpResponse(response.status, headers, body)
+
+
+def _close(stream: SocketStream, streams: set[SocketStream]) -> None:
+    stream.close()
+    streams.discard(stream)
+
+
+class _BlockingBody:
+    def __init__(self, connection: _Connection, pieces: Iterator[bytes]) -> None:
+        self._connection = connection
+        self._pieces = pieces
+
+    def aiter_bytes(self) -> Self:
+        return self
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> bytes:
+        self._connection.stream.deadline = time.monotonic() + STREAM_READ_TIMEOUT_S
+        try:
+            return next(self._pieces)
+        except StopIteration:
+            raise StopAsyncIteration from None
+        except httpcore2.ProtocolError as error:
+            raise httpx2.RemoteProtocolError(str(error)) from error
+
+    async def aclose(self) -> None:
+        self._connection.close()
+
+
+class BlockingHttp:
+    """An ``Http`` whose coroutines block. Each thread in a call, and each subscription, has one connection."""
+
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self._tls = tls
+        self._idle: dict[str, deque[_Connection]] = {}
+        self._streams: set[SocketStream] = set()
+        self._is_closed = False
+
+    async def send(self, request: HttpRequest) -> HttpResponse:
+        idle = self._idle.setdefault(request.url, deque())
+        connection = _take_usable(idle) or self._connect(request)
+        try:
+            if self._is_closed:  # by another thread, which may have missed this connection
+                raise httpx2.ConnectError("the client was closed")
+            response = connection.exchange(request)
+        except BaseException:
+            connection.close()
+            raise
+
+        if connection.protocol.is_idle() and len(idle) < MAX_IDLE_CONNECTIONS:
+            idle.append(connection)
+        elif response.stream is None:
+            connection.close()
+        return response
+
+    def _connect(self, request: HttpRequest) -> _Connection:
+        url = httpx2.URL(request.url)
+        is_secure = url.scheme == "https"
+        if is_secure and self._tls is None:
+            self._tls = https_context()
+        port = url.port or (443 if is_secure else 80)
+        tls = self._tls if is_secure else None
+        stream = connect(url.raw_host.decode("ascii"), port, tls, request.connect_timeout_s)
+        return _Connection(url, port, stream, self._streams)
+
+    async def aclose(self) -> None:
+        self._is_closed = True
+        for stream in self._streams.copy():
+            stream.close()
+
+
+def _take_usable(idle: deque[_Connection]) -> _Connection | None:
+    with suppress(IndexError):
+        while True:
+            connection = idle.pop()
+            if not connection.protocol.has_expired():
+                return connection
+            connection.close()
+    return None

@@ -1,0 +1,192 @@
+"""Defines how the client makes one HTTP request, and implements that for asyncio and trio.
+
+Requests go straight to a transport of httpx2. Its ``AsyncClient`` would add cookies, redirects and a log line with the
+URL, none of which is wanted here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from base64 import b64encode
+from collections.abc import AsyncIterator, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from typing import NamedTuple, Protocol, Self
+
+import anyio
+import httpx2
+
+from impl.client.connections import Transport
+
+STREAM_READ_TIMEOUT_S = 15.0
+"""The read timeout of a stream. A healthy node sends data more often than this."""
+
+CLOSE_TIMEOUT_S = 1.0
+"""The time allowed for closing a response during cancellation."""
+
+MAX_CACHED_URLS = 256
+
+USER_AGENT = "telegraft-python"
+
+
+class HttpRequest(NamedTuple):
+    method: str
+    url: str  # of the node
+    path: str
+    headers: Mapping[str, str]
+    body: bytes | None
+    deadline: float  # for the whole response, or the headers of a stream
+    connect_timeout_s: float
+    is_streamed: bool = False
+
+
+class StreamedBody(Protocol):
+    def aiter_bytes(self) -> AsyncIterator[bytes]:
+        """Iterate over the body. Raises ``httpx2.RequestError``."""
+
+    async def aclose(self) -> None:
+        """Release the connection, also in a cancelled task or while another task or thread reads."""
+
+
+class HttpResponse(NamedTuple):
+    status: int
+    headers: Mapping[str, str]  # by lower-case name
+    body: bytes
+    stream: StreamedBody | None = None  # instead of ``body``, if a streamed request got the status 200
+
+
+class DeadlinePassed(httpx2.ReadTimeout):
+    """A request, which may have been sent, got no complete response by its deadline."""
+
+    def __init__(self) -> None:
+        super().__init__("no response in time")
+
+
+class Http(Protocol):
+    """The connections of a client in one process."""
+
+    async def send(self, request: HttpRequest) -> HttpResponse:
+        """Raises ``httpx2.RequestError``."""
+
+    async def aclose(self) -> None: ...
+
+
+@lru_cache(MAX_CACHED_URLS)
+def _headers_for(url: str) -> dict[str, str]:
+    parsed = httpx2.URL(url)
+    headers = {"Host": parsed.netloc.decode("ascii"), "Accept": "*/*", "User-Agent": USER_AGENT}
+    if parsed.userinfo:  # for a proxy
+        login = f"{parsed.username}:{parsed.password}"
+        headers["Authorization"] = f"Basic {b64encode(login.encode()).decode()}"
+    return headers
+
+
+def all_headers(request: HttpRequest) -> list[tuple[str, str]]:
+    """Return a request's own headers, and those that follow from its URL and its body."""
+    own_names = {name.lower() for name in request.headers}
+    headers = [header for header in _headers_for(request.url).items() if header[0].lower() not in own_names]
+    headers += request.headers.items()
+    if request.body is not None or request.method in ("POST", "PUT", "PATCH"):
+        headers.append(("Content-Length", str(len(request.body or b""))))
+    return headers
+
+
+def by_name(headers: list[tuple[bytes, bytes]]) -> dict[str, str]:
+    return {name.decode("latin-1").lower(): value.decode("latin-1") for name, value in headers}
+
+
+class AsyncHttp:
+    """Makes requests under asyncio or trio. ``transport`` replaces the network."""
+
+    def __init__(self, transport: httpx2.AsyncBaseTransport | None, tls: ssl.SSLContext | None) -> None:
+        self._given = transport
+        self._tls = tls
+        self._own: Transport | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def _transport(self) -> httpx2.AsyncBaseTransport:
+        if self._given is not None:
+            return self._given
+        # The connections of asyncio belong to one loop, and a program may call ``asyncio.run`` repeatedly.
+        loop = _asyncio_loop()
+        if self._own is None or loop is not self._loop:
+            self._own = Transport(self._tls)
+            self._loop = loop
+        return self._own
+
+    async def send(self, request: HttpRequest) -> HttpResponse:
+        with anyio.CancelScope(deadline=request.deadline):
+            try:
+                return await self._exchange(request)
+            except ssl.SSLError as error:  # under asyncio, httpx2 translates it only during the handshake
+                raise httpx2.ReadError(str(error)) from error
+        raise DeadlinePassed
+
+    async def _exchange(self, request: HttpRequest) -> HttpResponse:
+        timeouts = {
+            "pool": request.connect_timeout_s,
+            "connect": request.connect_timeout_s,
+            "write": None,
+            "read": STREAM_READ_TIMEOUT_S if request.is_streamed else None,
+        }
+        prepared = httpx2.Request(
+            request.method,
+            request.url + request.path,
+            headers=all_headers(request),
+            stream=httpx2.ByteStream(request.body or b""),
+            extensions={"timeout": timeouts},
+        )
+        prepared.read()  # sets ``content``, which a given transport may use
+
+        response = await self._transport().handle_async_request(prepared)
+        headers = by_name(response.headers.raw)
+        if request.is_streamed and response.status_code == 200:
+            return HttpResponse(200, headers, b"", _AsyncBody(response))
+        try:
+            return HttpResponse(response.status_code, headers, await response.aread())
+        except BaseException:
+            with anyio.move_on_after(CLOSE_TIMEOUT_S, shield=True):
+                await response.aclose()
+            raise
+
+    async def aclose(self) -> None:
+        await self._transport().aclose()
+
+
+def _asyncio_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
+class _AsyncBody:
+    def __init__(self, response: httpx2.Response) -> None:
+        self._response = response
+        self._pieces = response.aiter_bytes()
+        self._is_reading = False
+
+    def aiter_bytes(self) -> Self:
+        return self
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> bytes:
+        self._is_reading = True
+        try:
+            return await anext(self._pieces)
+        except (ssl.SSLError, httpx2.StreamClosed) as error:
+            raise httpx2.ReadError(str(error)) from error
+        finally:
+            self._is_reading = False
+
+    async def aclose(self) -> None:
+        with anyio.move_on_after(CLOSE_TIMEOUT_S, shield=True):
+            await self._response.aclose()
+            if not self._is_reading:
+                # This ends the generators of the HTTP library, which would otherwise be left to the garbage collector.
+                with suppress(httpx2.HTTPError):
+                    async for _ in self:
+                        pass

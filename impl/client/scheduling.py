@@ -1,0 +1,126 @@
+"""Defines how a client waits: in an event loop, or by blocking its thread.
+
+Retries, coalescing, subscriptions and paging are written once, as coroutines that wait only through a ``Scheduler`` and
+an ``impl.client.exchange.Http``. With their blocking variants, such a coroutine never suspends, so ``run_blocking``
+can run it on the caller's stack like an ordinary function.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Coroutine
+from typing import Any, Protocol, TypeVar
+
+import anyio
+import anyio.lowlevel
+
+T = TypeVar("T")
+
+MAX_BLOCKING_S = 1e6
+"""Replaces a longer timeout, such as infinity, which locks and sockets do not accept."""
+
+
+class Latch(Protocol):
+    """An event that is set once."""
+
+    def set(self) -> None: ...
+
+    async def wait_until(self, deadline: float) -> None: ...
+
+
+class Scheduler(Protocol):
+    def now(self) -> float:
+        """Return the time in seconds on the clock to which deadlines refer."""
+
+    async def sleep(self, seconds: float) -> None: ...
+
+    async def checkpoint(self) -> None:
+        """Let other tasks run."""
+
+    def new_latch(self) -> Latch: ...
+
+    def blocked_thread(self) -> int | None:
+        """Return the id of the thread that a wait would block, or None if it would only suspend a task."""
+
+
+class AsyncScheduler:
+    """Waits under asyncio or trio."""
+
+    def now(self) -> float:
+        return anyio.current_time()
+
+    async def sleep(self, seconds: float) -> None:
+        await anyio.sleep(seconds)
+
+    async def checkpoint(self) -> None:
+        await anyio.lowlevel.checkpoint()
+
+    def new_latch(self) -> Latch:
+        return _AsyncLatch()
+
+    def blocked_thread(self) -> None:
+        return None
+
+
+class _AsyncLatch:
+    def __init__(self) -> None:
+        self._event = anyio.Event()
+
+    def set(self) -> None:
+        self._event.set()
+
+    async def wait_until(self, deadline: float) -> None:
+        with anyio.CancelScope(deadline=deadline):
+            await self._event.wait()
+
+
+class BlockingScheduler:
+    """Waits by blocking the calling thread."""
+
+    def now(self) -> float:
+        return time.monotonic()
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)  # noqa: ASYNC251
+
+    async def checkpoint(self) -> None:
+        """Do nothing, because threads are preempted."""
+
+    def new_latch(self) -> Latch:
+        return _BlockingLatch()
+
+    def blocked_thread(self) -> int:
+        return threading.get_ident()
+
+
+class _BlockingLatch:
+    """Not a ``threading.Event``, whose ``set`` can hang after a ``KeyboardInterrupt`` in a waiting thread."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._lock.acquire()
+
+    def set(self) -> None:
+        self._lock.release()
+
+    async def wait_until(self, deadline: float) -> None:
+        if self._lock.acquire(timeout=seconds_until(deadline)):
+            self._lock.release()
+
+
+def seconds_until(deadline: float) -> float:
+    """Return the timeout for a blocking call that must end by a deadline of the ``BlockingScheduler``."""
+    return min(max(deadline - time.monotonic(), 0.0), MAX_BLOCKING_S)
+
+
+def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine that never suspends, and return its result."""
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        result: T = stop.value
+        return result
+    finally:
+        coroutine.close()
+    raise TypeError("a SyncClient cannot await anything: pass it ordinary functions as callbacks, or use Client")
