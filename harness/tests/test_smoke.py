@@ -25,6 +25,7 @@ from harness.cluster.ports import free_ports
 from harness.systems.adapters import executables
 from harness.tests.test_local_cluster import contiguous_ports
 from impl.cli.app import build
+from telegraft import SyncClient
 
 TIMEOUT_S = 240.0
 PASSWORD = "a long password\n"
@@ -207,13 +208,13 @@ def test_growth_benchmark(shell):
     assert {"300 messages: new node", "300 messages: backup"} < {figure["name"] for figure in found["figures"]}
 
 
-@pytest.mark.smoke("bench core", "bench model", "bench check")
+@pytest.mark.smoke("bench core", "bench model", "bench check", "bench client")
 def test_quick_benchmarks(shell):
-    for line in ("core --trials 1", "model", "check --only reading"):
+    for line in ("core --trials 1", "model", "check --only reading", "client"):
         assert shell.json(f"bench {line} --quick")["figures"]
 
 
-@pytest.mark.smoke("cluster up", "chat", "certs")
+@pytest.mark.smoke("cluster up", "chat", "certs", "send")
 def test_terminal_chat(shell):
     assert "certs" in shell.run("certs smoke 1=127.0.0.1 2 3")
     port = contiguous_ports(6)
@@ -234,6 +235,10 @@ def test_terminal_chat(shell):
             shown += os.read(screen, 4096)
         os.write(screen, answer.encode())
     assert chat.wait(TIMEOUT_S) == 0
+
+    with SyncClient([url]) as client:
+        chat_id = client.as_user(client.find_user("ann").user_id).create_chat("builds").chat_id
+    assert shell.run(f"send {chat_id} --user ann --cluster {url}", stdin="passed\n") == "2\n"
 
 
 @pytest.mark.smoke(
