@@ -47,8 +47,9 @@ def explains(process: NodeProcess, message: str, fields: Mapping[str, Any]) -> b
     """Return whether a correct node may log this error. A slow disk or a pause explains none."""
     if fields.get("alarm") in ("disk-hung", "state-machine-hung"):
         return process.machine.disk_hangs_until_s > 0
-    is_about_files = fields.get("alarm") == "files-missing" or message.startswith("the newest snapshot is lost")
-    return is_about_files and process in _lost_directory
+    if fields.get("alarm") in ("files-missing", "snapshot-lost"):
+        return process in _lost_directory
+    return message.startswith("the newest snapshot is lost") and process in _lost_directory
 
 
 def explains_exit(process: NodeProcess, error: BaseException) -> bool:
