@@ -36,8 +36,8 @@ REJECTIONS: Mapping[str, str] = {
     "not-an-administrator": "Only an administrator may do this.",
     "wrong-claim": "The claim secret is wrong or has already been used. On a node's machine, `telegraft auth "
     "new-claim DATA_DIR` creates another.",
-    "wrong-reset-code": "The username or the reset code is wrong, or the code has expired or was already used. If you "
-    "used it, log in with the new password; otherwise ask an administrator for a new code.",
+    "wrong-reset-code": "The username or the reset code is wrong, or the code has expired, was revoked or was used. "
+    "If you used it, log in with the new password; otherwise ask an administrator for a new code.",
     "registration-closed": "Registration is closed. Ask an administrator to create your account.",
     "last-administrator": "The cluster has no other administrator. Make another user an administrator first.",
     "unknown-chat": "No chat has the id {chat}: GET /v1/users/me/chats lists the caller's chats.",

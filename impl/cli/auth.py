@@ -162,12 +162,24 @@ def log_out(cluster: ClusterOption = None) -> None:
 def make_token(
     label: Annotated[str, typer.Argument(help="A label for the token.")],
     cluster: ClusterOption = None,
-    write: Annotated[bool, typer.Option("--write", help="Allow writes as well.")] = False,
+    write: Annotated[
+        bool, typer.Option("--write", help="Also allow posting, editing, deleting and managing chats.")
+    ] = False,
     chat: Annotated[int | None, typer.Option("--chat", metavar="ID", help="Restrict the token to this chat.")] = None,
     days: Annotated[int | None, typer.Option("--days", min=1, help="Expire the token after this many days.")] = None,
+    post: Annotated[bool, typer.Option("--post", help="Also allow posting, replying and reacting.")] = False,
+    webhook: Annotated[
+        bool, typer.Option("--webhook", help="Only allow posting to --chat, at /v1/webhooks/TOKEN.")
+    ] = False,
 ) -> None:
     """Create and print an API token for the user of TELEGRAFT_TOKEN. It is read-only by default."""
-    body: dict[str, object] = {"label": label, "scope": "write" if write else "read"}
+    scopes = [scope for scope, is_chosen in (("post", post), ("write", write), ("webhook", webhook)) if is_chosen]
+    if len(scopes) > 1:
+        raise typer.BadParameter("use only one of --post, --write and --webhook")
+    if webhook and chat is None:
+        raise typer.BadParameter("--webhook requires --chat")
+
+    body: dict[str, object] = {"label": label, "scope": scopes[0] if scopes else "read"}
     body |= {} if chat is None else {"chat_id": str(chat)}
     body |= {} if days is None else {"lasts_s": days * 24 * 60 * 60}
     print(operate(cluster, lambda api: api.request("POST", "/v1/tokens", body))["token"])

@@ -24,9 +24,15 @@ class Session(NamedTuple):
     label: str  # identifies the device or program to the user
     opened_ms: int  # log time
     used_ms: int  # log time of the last recorded use
-    scope: str = ""  # API tokens only: "read", or "write", which includes read
+    scope: str = ""  # API tokens only: "read", "write" or one of ``NARROW_SCOPES``
     only_chat: int = 0  # the chat that an API token is limited to; 0: all of the user's chats
     ends_ms: int = 0  # log time at which an API token expires; 0: never
+
+
+NARROW_SCOPES = ("post", "webhook")
+"""The scopes that allow only some writes; see ``sessions.scope_allows``."""
+
+UNKNOWN_ISSUER = 0
 
 
 class ResetCode(NamedTuple):
@@ -34,7 +40,8 @@ class ResetCode(NamedTuple):
 
     user_id: int
     secret: str  # a digest
-    ends_ms: int  # log time at which it expires; 0 once the password has changed
+    ends_ms: int  # log time at which it expires; 0 once the password has changed or the issuer is demoted
+    issuer: int = UNKNOWN_ISSUER  # recorded since ``RULES_V7``
 
 
 class State(NamedTuple):
@@ -91,6 +98,7 @@ class MakeToken(NamedTuple):
     only_chat: int  # 0: all chats of the actor
     lasts_ms: int  # 0: until revoked
     proposed_id: int = 0
+    scope: str = ""  # one of NARROW_SCOPES; empty: ``may_write`` decides
 
 
 class UseSession(NamedTuple):

@@ -25,10 +25,13 @@ register users, from their sessions. A retried registration still gets its store
 
 *Reset codes.* An administrator can issue a code with which a user sets a new password without the old one or a session.
 A user has at most one. It ends after ``RESET_CODE_MS``, and when the password changes, so it works only once.
+It also ends, for good, when its issuer stops being an administrator. A code from before ``RULES_V7`` has no recorded
+issuer, so it ends when any administrator does.
 
-*API tokens.* ``MakeToken`` opens a session with limited rights: read, or read and write, in one or all of the user's
-chats. It cannot change passwords, sessions or administrators. It has no idle timeout, since a program may be silent for
-months.
+*API tokens.* ``MakeToken`` opens a session with limited rights in one or all of the user's chats. Its scope is "read";
+"post", which also adds messages; "write", which has the user's rights in chats; or "webhook", which only sends texts to
+one chat. No token can change passwords, sessions or administrators. It has no idle timeout, since a program may be
+silent for months.
 
 *Closing an account* removes everything stored about the user: name, password, sessions, and the stored responses for
 creating a user of that name. The user leaves its chats, and those it owns get a new owner. Its messages remain, with an
@@ -40,7 +43,8 @@ and old texts mention it; the service keeps a digest of the name for this purpos
 *Steps.* Deleting a chat, erasing a user's texts, closing an account and deleting a message with its edits can be any
 amount of work. The leader therefore gives such a command a *step limit*. A command that exceeds it does a part of the
 work and returns ``DoneInPart``, which is never stored for retries, and the caller repeats it. The first step of a chat
-deletion makes the chat private.
+deletion makes the chat private. A ban withdraws invitations in steps too. It is in force from the first step, so that
+the user cannot add to the work.
 
 *Retries.* These commands are idempotent and have no transaction ids: the secret identifies a repeated login, and the
 hash a repeated password change.
@@ -100,10 +104,12 @@ from spec.chat.erasure import (
     close_account,
     delete_chat,
     excess_edits,
+    excess_invitees,
     forget_texts,
     without_texts,
 )
 from spec.chat.sessions import (
+    demote,
     end_other_sessions,
     end_session,
     find_session,
@@ -144,7 +150,7 @@ def initial() -> State:
 
 
 def apply(
-    state: State, command: Command, step_limit: int = 0, rules_version: int = chat.RULES_V6
+    state: State, command: Command, step_limit: int = 0, rules_version: int = chat.RULES_V7
 ) -> tuple[State, Reply]:
     """Return the new state and the response for any command, without side effects. Queries leave the state as is."""
     changed, reply = execute(state, command, step_limit, rules_version)
@@ -208,7 +214,7 @@ def dispatch(
 
 
 def write_chat(state: State, command: chat.Write, step_limit: int, rules_version: int) -> tuple[State, Reply]:
-    """Apply a write of ``spec.chat``. A deletion with too many edits for one step only erases some of them."""
+    """Apply a write of ``spec.chat``. A deletion or ban with too much work for one step does only a part of it."""
     changed, reply = chat.apply(state.chat, command, rules_version)
     takes_effect = changed.last_id > state.chat.last_id
     if isinstance(command, chat.SendAbout) and command.kind == "delete" and takes_effect:
@@ -217,6 +223,13 @@ def write_chat(state: State, command: chat.Write, step_limit: int, rules_version
             if rules_version >= chat.RULES_V6:
                 state = state._replace(chat=chat.with_succession(state.chat, command.chat_id))
             return without_texts(state, edits), DoneInPart(0)
+
+    if isinstance(command, chat.Manage) and command.kind == "ban" and takes_effect and rules_version >= chat.RULES_V7:
+        invitees = excess_invitees(state, command, step_limit)
+        if invitees:
+            service = chat.with_succession(state.chat, command.chat_id)
+            new_id = max(service.last_id + 1, command.proposed_id)
+            return state._replace(chat=chat.exclude(service, new_id, command, invitees)), DoneInPart(0)
     return state._replace(chat=changed), reply
 
 
@@ -238,7 +251,7 @@ def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
 
 
 def write(
-    state: State, command: AccountWrite, session_id: int, step_limit: int = 0, rules_version: int = chat.RULES_V6
+    state: State, command: AccountWrite, session_id: int, step_limit: int = 0, rules_version: int = chat.RULES_V7
 ) -> tuple[State, Reply]:
     """Apply a write that passed the session checks. ``session_id`` is 0 outside a session."""
     if isinstance(command, NEED_ACTOR) and not chat.user_exists(state.chat, command.actor):
@@ -264,11 +277,11 @@ def write(
         case ResetPassword():
             return reset_password(state, command)
         case IssueResetCode():
-            return issue_reset_code(state, command)
+            return issue_reset_code(state, command, rules_version)
         case RedeemResetCode():
             return redeem_reset_code(state, command)
         case SetAdministrator():
-            return set_administrator(state, command)
+            return set_administrator(state, command, rules_version)
         case SetRegistration():
             return set_registration(state, command)
         case AskForSessions():
@@ -278,7 +291,7 @@ def write(
         case ClaimAdministration():
             return claim_administration(state, command)
         case CloseAccount():
-            return close_account(state, command, step_limit)
+            return close_account(state, command, step_limit, rules_version)
         case DeleteChat():
             return delete_chat(state, command, step_limit, rules_version)
         case ForgetTexts():
@@ -374,7 +387,9 @@ def may_operate(state: State, command: MayOperate) -> Done | Rejected:
     return Done() if may_administer(state, command.actor) else Rejected("not-an-administrator", 0)
 
 
-def set_administrator(state: State, command: SetAdministrator) -> tuple[State, Reply]:
+def set_administrator(
+    state: State, command: SetAdministrator, rules_version: int = chat.RULES_V7
+) -> tuple[State, Reply]:
     """Grant or revoke the administrator role. Only a user with a password, who can log in, may receive it."""
     if not may_administer(state, command.actor):
         return state, Rejected("not-an-administrator", 0)
@@ -384,4 +399,4 @@ def set_administrator(state: State, command: SetAdministrator) -> tuple[State, R
         return state._replace(administrators=state.administrators | {command.user_id}), Done()
     if state.administrators == {command.user_id}:
         return state, Rejected("last-administrator", 0)
-    return state._replace(administrators=state.administrators - {command.user_id}), Done()
+    return demote(state, command.user_id, rules_version), Done()

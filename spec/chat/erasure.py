@@ -12,7 +12,7 @@ from typing import TypeVar
 from spec import chat
 from spec.chat import Message, Rejected, user_views
 from spec.chat.account_types import CloseAccount, DeleteChat, Done, DoneInPart, ForgetTexts, Reply, State
-from spec.chat.sessions import may_administer, password_of, remove_other_sessions
+from spec.chat.sessions import demote, may_administer, password_of, remove_other_sessions
 
 DELETE_LIMIT = 1000
 """Maximum number of messages that one ``DeleteChat`` without a step limit deletes."""
@@ -22,6 +22,9 @@ ERASE_SCAN_LIMIT = 10_000
 
 LEAVE_UNITS = 5
 """The work of leaving one chat. Deleting a small row is one unit."""
+
+WITHDRAWAL_UNITS = 3
+"""The work of withdrawing one invitation."""
 
 BYTES_PER_UNIT = 512
 """The length of text whose erasure counts as one more unit."""
@@ -51,7 +54,9 @@ def first_step(messages: Iterable[Message], limit: int) -> list[Message]:
     return taken
 
 
-def close_account(state: State, command: CloseAccount, limit: int) -> tuple[State, Reply]:
+def close_account(
+    state: State, command: CloseAccount, limit: int, rules_version: int = chat.RULES_V7
+) -> tuple[State, Reply]:
     """Remove a user from its chats and delete its data. The account stays open until the last step."""
     user_id = command.user_id
     if command.actor != user_id and not may_administer(state, command.actor):
@@ -67,7 +72,7 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
         state, is_finished = phase(state, command, limit)
         if not is_finished:
             return state, DoneInPart(0)
-    return without_user(state, user_id), Done()
+    return without_user(demote(state, user_id, rules_version), user_id), Done()
 
 
 def leave_chats(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
@@ -126,7 +131,6 @@ def without_user(state: State, user_id: int) -> State:
     state = state._replace(
         chat=state.chat._replace(users=users, closed_names=closed_names),
         passwords=tuple(password for password in state.passwords if password.user_id != user_id),
-        administrators=state.administrators - {user_id},
         personal=user_views.remove_user(state.personal, user_id),
     )
     return remove_other_sessions(state, user_id, 0)
@@ -144,7 +148,7 @@ def leave_commands(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
 
 
 def delete_chat(
-    state: State, command: DeleteChat, limit: int, rules_version: int = chat.RULES_V6
+    state: State, command: DeleteChat, limit: int, rules_version: int = chat.RULES_V7
 ) -> tuple[State, Reply]:
     """Remove a chat's members, guests, invitations and bans, then its read markers, then its messages from the newest,
     then the chat."""
@@ -174,6 +178,7 @@ def remove_people(state: State, subject: chat.Chat, limit: int) -> tuple[State, 
         moderators=subject.moderators.intersection(rest),
         banned=subject.banned.intersection(rest),
         invitations=frozenset((user, inviter) for user, inviter in subject.invitations if user in rest),
+        replaced=frozenset((user, inviter) for user, inviter in subject.replaced if user in rest),
     )
     return with_chat(state, subject), not rest
 
@@ -193,7 +198,7 @@ def delete_messages(state: State, subject: chat.Chat, limit: int) -> tuple[State
 
 
 def forget_texts(
-    state: State, command: ForgetTexts, limit: int, rules_version: int = chat.RULES_V6
+    state: State, command: ForgetTexts, limit: int, rules_version: int = chat.RULES_V7
 ) -> tuple[State, Reply]:
     """Erase the user's reactions, then the oldest texts after the id ``command.after``. They keep their positions."""
     if command.actor != command.user_id and command.actor not in state.administrators:
@@ -249,6 +254,13 @@ def excess_edits(state: State, command: chat.SendAbout, limit: int) -> list[Mess
     ]
     step = first_step(edits, limit)
     return [] if step == edits else step
+
+
+def excess_invitees(state: State, command: chat.Manage, limit: int) -> list[int]:
+    """Return the users whose invitations one step of a ban withdraws; none if the step can complete the ban."""
+    invitees = chat.invitees_of(chat.chat_of(state.chat, command.chat_id), command.user_id)
+    step, rest = split_step(invitees, max(limit // WITHDRAWAL_UNITS, 1) if limit else 0)
+    return step if rest else []
 
 
 def without_texts(state: State, messages: Iterable[Message]) -> State:

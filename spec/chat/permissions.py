@@ -15,12 +15,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, lru_cache
-from itertools import product
+from itertools import permutations, product
 from typing import NamedTuple
 
 from spec import chat
-from spec.chat import RULES_V6, accounts, user_views
-from spec.chat.account_types import CloseAccount, Command, Reply
+from spec.chat import RULES_V7, accounts, user_views
+from spec.chat.account_types import NARROW_SCOPES, CloseAccount, Command, InSession, Reply, Session
 from spec.chat.account_types import State as Service
 from spec.language import Always, Disabled, EachStep, Property, Sometimes, Terminal
 
@@ -30,7 +30,7 @@ CACHED_STEPS = 4096
 # What a user who is not a member was last told. For anything else, a user's entry in ``State.told`` is empty.
 INVITED = "invited"
 LEFT = "left"  # a private chat, which members may rejoin
-REMOVED = "removed"  # also after an invitation was revoked or declined, or a ban lifted
+REMOVED = "removed"  # also after an invitation was revoked, declined or withdrawn, or a ban lifted
 BANNED = "banned"
 
 OWN_ACTIONS: dict[str, Callable[[int, int, str], chat.WriteOnChat]] = {
@@ -65,7 +65,13 @@ class State(NamedTuple):
     owner: int = 1
     moderators: frozenset[int] = frozenset()
     banned: frozenset[int] = frozenset()
-    invited: frozenset[int] = frozenset()
+    invitations: frozenset[tuple[int, int]] = frozenset()
+    replaced: frozenset[tuple[int, int]] = frozenset()
+    told_by: frozenset[tuple[int, int]] = frozenset()  # (invited user, inviter); the user too, if admitted anyway
+
+    @property
+    def invited(self) -> frozenset[int]:
+        return frozenset(user for user, _ in self.invitations)
 
 
 class Action(NamedTuple):
@@ -99,7 +105,7 @@ def step(c: Constants, state: State, action: Action) -> State:
     if action.name == "Upgrade":
         if not c.upgrade or state.rules_version:
             raise Disabled("the cluster is upgraded at most once")
-        return state._replace(rules_version=RULES_V6)
+        return state._replace(rules_version=RULES_V7)
     if action.name in NEW_IN_V6 and not state.rules_version:
         raise Disabled("earlier releases lack this command")
     if action.actor not in state.accounts:
@@ -111,7 +117,32 @@ def step(c: Constants, state: State, action: Action) -> State:
         return after  # it has stored the successor
     if not _is_checked(c, state):
         return after
-    return after._replace(told=tuple(_told(state, action, reply, after, user) for user in _users(c)))
+
+    after = after._replace(told_by=_told_by(state, action))
+    told = tuple(_told(state, action, reply, after, user) for user in _users(c))
+    return after._replace(told=told, told_by=frozenset(pair for pair in after.told_by if told[pair[0] - 1] == INVITED))
+
+
+def _told_by(before: State, action: Action) -> frozenset[tuple[int, int]]:
+    """Return who has invited whom and was not banned since, once a command has been accepted."""
+    name, actor, user = action
+    if name == "Ban":
+        return frozenset(pair for pair in before.told_by if pair[1] != user)
+    if name != "Invite":
+        return before.told_by
+    if before.told[user - 1] != INVITED and before.guests is not None and _can_read(before, user):
+        return before.told_by | {(user, actor), (user, user)}
+    return before.told_by | {(user, actor)}
+
+
+def _told_after_ban(after: State, invitee: int) -> str:
+    """Return what an invited user may rely on after the ban of another user."""
+    inviters = {inviter for user, inviter in after.told_by if user == invitee}
+    if inviters - {invitee}:
+        return INVITED
+    if inviters:
+        return LEFT
+    return "" if invitee == after.owner else REMOVED
 
 
 def _told(before: State, action: Action, reply: Reply, after: State, user: int) -> str:
@@ -121,7 +152,7 @@ def _told(before: State, action: Action, reply: Reply, after: State, user: int) 
     if user not in after.accounts:
         return ""
     if user != (action.user or action.actor):
-        return told
+        return _told_after_ban(after, user) if name == "Ban" and told == INVITED else told
     if name == "Ban" or told == BANNED:
         return REMOVED if name == "Unban" else BANNED
     if name == "Invite" and user not in before.members:
@@ -137,7 +168,7 @@ def _told(before: State, action: Action, reply: Reply, after: State, user: int) 
 
 @lru_cache(CACHED_STEPS)
 def _execute(state: State, action: Action) -> tuple[State, Reply]:
-    """Apply an action's command with the specification. The result keeps ``told`` as it is."""
+    """Apply an action's command with the specification. The result keeps what users were told."""
     service = _service(state)
     command = command_of(action)
     reply: Reply
@@ -150,8 +181,11 @@ def _execute(state: State, action: Action) -> tuple[State, Reply]:
         return state, reply
     (one,) = after.chats
     users = frozenset(user.user_id for user in after.users)
-    fields = one.members, one.guests, one.owner, one.moderators, one.banned, one.invited
-    return State(state.rules_version, users, state.told, *fields), reply
+    fields = one.members, one.guests, one.owner, one.moderators, one.banned
+    # A closed account cannot join, so who invited it would only multiply the states.
+    invitations = frozenset((user, inviter if user in users else user) for user, inviter in one.invitations)
+    replaced = frozenset(pair for pair in one.replaced if pair[0] in users)
+    return State(state.rules_version, users, state.told, *fields, invitations, replaced, state.told_by), reply
 
 
 def command_of(action: Action, chat_id: int = CHAT_ID, txn_id: str = "") -> chat.WriteOnChat | CloseAccount:
@@ -170,10 +204,10 @@ def command_of(action: Action, chat_id: int = CHAT_ID, txn_id: str = "") -> chat
 def _service(state: State) -> Service:
     """Return a state of the whole service that has this chat, with only its first message."""
     log = (chat.Message(1, CHAT_ID, "create", 1, "", ""),)
-    invitations = frozenset((user, 1) for user in state.invited)
     one = chat.Chat(CHAT_ID, "", log, state.members, state.guests, state.owner, state.moderators, "", state.banned)
     users = tuple(chat.User(user, f"user{user}") for user in sorted(state.accounts))
-    return Service(chat.State(users, (one._replace(invitations=invitations),), last_id=CHAT_ID))
+    one = one._replace(invitations=state.invitations, replaced=state.replaced)
+    return Service(chat.State(users, (one,), last_id=CHAT_ID))
 
 
 def within(c: Constants, state: State) -> str | None:
@@ -214,6 +248,13 @@ def _joined(state: State, user: int) -> State:
 def _can_read(state: State, user: int) -> bool:
     """Return whether the user can read the chat, after joining it if that is necessary."""
     return isinstance(_ask(_joined(state, user), chat.ReadMessages(user, CHAT_ID, 0, 1)), chat.Messages)
+
+
+def _can_delete(state: State, actor: int, author: int) -> bool:
+    """Return whether the actor can delete a message that a member sends now."""
+    service, sent = chat.apply(_service(state).chat, chat.Send(author, CHAT_ID, "", "hello"), state.rules_version)
+    deletion = chat.SendAbout(actor, CHAT_ID, "", "delete", sent.as_of, "")
+    return isinstance(chat.apply(service, deletion, state.rules_version)[1], chat.Posted)
 
 
 def _shown_owner(state: State) -> int:
@@ -262,6 +303,25 @@ def chat_can_be_administered(c: Constants, state: State) -> bool:
     return all(_succeeds(present, action) for action in (Action("MakePrivate", owner), *orders))
 
 
+def deletion_follows_roles(c: Constants, state: State) -> bool:
+    if not _is_checked(c, state):
+        return True
+    pairs = permutations(sorted(state.members), 2)
+    return all(_can_delete(state, *pair) == _succeeds(state, Action("Remove", *pair)) for pair in pairs)
+
+
+def narrow_tokens_change_no_rights(c: Constants, state: State) -> bool:
+    if len(state.members) < c.users:  # these states have every role; a scope depends on nothing else
+        return True
+    for scope, action in product(NARROW_SCOPES, _possible(c)):
+        if action.name != "Upgrade":
+            token = Session(1, action.actor, "", "", opened_ms=0, used_ms=0, scope=scope, only_chat=CHAT_ID)
+            service = _service(state)._replace(sessions=(token,))
+            if accounts.apply(service, InSession(token.session_id, command_of(action)))[0] != service:
+                return False
+    return True
+
+
 def only_the_owner_gives_up_the_chat(c: Constants, before: State, action: Action, after: State) -> bool:
     if not _is_checked(c, before) or (
         action.name in ("Transfer", "CloseAccount") and action.actor == _shown_owner(before)
@@ -282,6 +342,8 @@ def properties(c: Constants) -> Sequence[Property]:
         Always("InvitationIsListed", "users see exactly their pending invitations", invitations_are_listed),
         Always("FormerMemberCanReturn", "a user who left a private chat may rejoin", former_members_can_return),
         Always("ChatCanBeAdministered", "a chat with members has an owner who can act", chat_can_be_administered),
+        Always("DeletionFollowsRoles", "only who can remove a member deletes its messages", deletion_follows_roles),
+        Always("NarrowTokenOnlyPosts", "a post or webhook token changes no rights", narrow_tokens_change_no_rights),
         EachStep("OwnerIsStable", "only the owner's own command changes the owner", only_the_owner_gives_up_the_chat),
         EachStep("JoiningIsVoluntary", "nobody is made a member by someone else", only_joining_makes_a_member),
         Terminal("NoDeadlock", "somebody can act until all accounts are closed", lambda c, state: not state.accounts),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from spec import chat
 from spec.chat import Rejected, user_views
 from spec.chat.account_types import (
+    UNKNOWN_ISSUER,
     AccountQuery,
     AccountWrite,
     Done,
@@ -71,13 +72,24 @@ def scope_allows(session: Session, request: Request) -> bool:
     """Return whether the session has the rights for this request. Only API tokens have restricted rights."""
     if not session.scope:
         return True
+    if session.scope == "webhook":
+        return isinstance(request, chat.Send) and request.chat_id == session.only_chat
     if isinstance(request, AccountWrite | AccountQuery | chat.CreateUser | user_views.SetProfile):
         return False
-    if isinstance(request, chat.Write | PersonalWrite) and session.scope != "write":
+    if isinstance(request, chat.Write | PersonalWrite) and not allows_write(session.scope, request):
         return False
     if isinstance(request, chat.LookUpUsers | chat.FindUser):  # needed to identify the authors in a chat
         return True
     return session.only_chat in (0, getattr(request, "chat_id", 0))
+
+
+def allows_write(scope: str, request: chat.Write | PersonalWrite) -> bool:
+    """Return whether a scope includes a write. "post" only adds messages, and records how far it has read."""
+    if scope != "post":
+        return scope == "write"
+    if isinstance(request, chat.SendAbout):
+        return request.kind in ("reply", "react")
+    return isinstance(request, chat.Send | user_views.MoveMarker)
 
 
 def record_use(state: State, session: Session) -> State:
@@ -116,7 +128,7 @@ def make_token(state: State, command: MakeToken) -> tuple[State, Reply]:
     if sum(1 for s in state.sessions if s.user_id == command.actor and s.scope) >= MAX_TOKENS:
         return state, Rejected("too-many-tokens", 0)
     now_ms = state.chat.time_ms
-    scope = "write" if command.may_write else "read"
+    scope = command.scope or ("write" if command.may_write else "read")
     ends_ms = min(now_ms + command.lasts_ms, chat.ID_MAX) if command.lasts_ms else 0
     only_chat = command.only_chat if abs(command.only_chat) <= chat.ID_MAX else NO_CHAT
     new = Session(0, command.actor, command.secret, command.label, now_ms, now_ms, scope, only_chat, ends_ms)
@@ -210,22 +222,32 @@ def reset_password(state: State, command: ResetPassword) -> tuple[State, Reply]:
     return remove_other_sessions(state, command.user_id, 0), Done()
 
 
-def issue_reset_code(state: State, command: IssueResetCode) -> tuple[State, Reply]:
+def issue_reset_code(state: State, command: IssueResetCode, rules_version: int = chat.RULES_V7) -> tuple[State, Reply]:
     """Store a user's reset code. A retry neither extends it nor revives it after its use."""
     if command.actor not in state.administrators:
         return state, Rejected("not-an-administrator", 0)
     if not chat.user_exists(state.chat, command.user_id):
         return state, Rejected("no-such-user", 0)
-    return with_reset_code(state, command.user_id, command.secret), Done()
+    issuer = command.actor if rules_version >= chat.RULES_V7 else UNKNOWN_ISSUER
+    return with_reset_code(state, command.user_id, command.secret, issuer), Done()
 
 
-def with_reset_code(state: State, user_id: int, secret: str) -> State:
+def with_reset_code(state: State, user_id: int, secret: str, issuer: int = UNKNOWN_ISSUER) -> State:
     """Replace a user's reset code, unless it has this secret."""
     if any(code[:2] == (user_id, secret) for code in state.reset_codes):
         return state
     others = tuple(code for code in state.reset_codes if code.user_id != user_id)
-    issued = ResetCode(user_id, secret, state.chat.time_ms + RESET_CODE_MS)
+    issued = ResetCode(user_id, secret, state.chat.time_ms + RESET_CODE_MS, issuer)
     return state._replace(reset_codes=(*others, issued))
+
+
+def demote(state: State, user_id: int, rules_version: int) -> State:
+    """End a user's administrator role, and the reset codes that the user issued or may have issued."""
+    if user_id not in state.administrators:
+        return state
+    issuers = {user_id, UNKNOWN_ISSUER} if rules_version >= chat.RULES_V7 else {user_id}
+    codes = tuple(code._replace(ends_ms=0) if code.issuer in issuers else code for code in state.reset_codes)
+    return state._replace(administrators=state.administrators - {user_id}, reset_codes=codes)
 
 
 def without_claims(state: State) -> State:

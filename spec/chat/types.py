@@ -34,6 +34,7 @@ class Chat(NamedTuple):
     topic: str = ""
     banned: frozenset[int] = frozenset()
     invitations: frozenset[tuple[int, int]] = frozenset()  # the pending ones, as (user, invited by)
+    replaced: frozenset[tuple[int, int]] = frozenset()  # what the pending ones replaced, in the same form
 
     @property
     def invited(self) -> frozenset[int]:

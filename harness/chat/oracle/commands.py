@@ -163,6 +163,17 @@ def is_ban(command: spec.Command) -> TypeGuard[spec.Manage]:
     return isinstance(command, spec.Manage) and command.kind == "ban"
 
 
+def rules_versions(command: spec.Command) -> tuple[int, ...]:
+    """Return the versions of the rules that may have applied to a command, the most permissive one last.
+
+    A history does not name the release, and before ``RULES_V7`` a moderator could delete any message. The log of a run
+    has the version of each entry, which ``harness.chat.replay`` applies.
+    """
+    if isinstance(command, spec.SendAbout) and command.kind == "delete":
+        return spec.RULES_V7, spec.RULES_V6
+    return (spec.RULES_V7,)
+
+
 def is_removal_by_ban(entry: spec.Message) -> bool:
     return entry.kind == "remove" and not entry.txn_id
 

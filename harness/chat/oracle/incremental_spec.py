@@ -61,7 +61,7 @@ class IncrementalSpec:
         self._last_id = 0
         self._time = (0, 0)  # log time, and the highest timestamp seen
 
-    def apply(self, command: spec.Command, proposed_id: int = 0) -> spec.Reply:
+    def apply(self, command: spec.Command, proposed_id: int = 0, rules_version: int = spec.RULES_V7) -> spec.Reply:
         """Apply a command with the id that the leader proposed, and return its reply."""
         state = spec.State(self._users_seen_by(command), self._chats_seen_by(command), (), self._last_id, *self._time)
         if isinstance(command, spec.Query):
@@ -69,12 +69,12 @@ class IncrementalSpec:
         if self._transactions is not None and command.txn_id not in self._transactions:
             # Its response is never needed again, so only log time and the id remain of ``spec.apply``.
             self._advance(proposed_id)
-            after, reply = spec.write(state, command, max(self._last_id + 1, proposed_id))
+            after, reply = spec.write(state, command, max(self._last_id + 1, proposed_id), rules_version)
         else:
             first = self._responses.get(spec.scope_of(command))
             if first is not None:
                 state = state._replace(responses=(first,))
-            after, reply = spec.apply(state, command._replace(proposed_id=proposed_id))
+            after, reply = spec.apply(state, command._replace(proposed_id=proposed_id), rules_version)
             self._responses.update({answer.scope: answer for answer in after.responses})
             self._time = after.time_ms, after.stamp_ms
         if after.users is not state.users:

@@ -20,6 +20,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Any
 
 from harness.chat.oracle.claims import Claim
@@ -30,6 +31,7 @@ from harness.chat.oracle.commands import (
     entry_of,
     is_ban,
     is_reuse,
+    rules_versions,
     users_moved_by,
 )
 from harness.chat.oracle.evidence import RETENTION, ObservedLog
@@ -142,10 +144,10 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
             if not request.call.is_query:
                 users.update(chat.owner for chat in before.chats if chat.owner)
             before = before._replace(users=tuple(spec.User(user, "") for user in sorted(users)) if exists else ())
-        for start, own_id in _starting_points(request, before):
+        for (start, own_id), rules_version in product(_starting_points(request, before), rules_versions(command)):
             proposed_id = _id_of_removal(observed, position - 1, own_id) if removals else own_id
             stamped = command._replace(proposed_id=proposed_id) if isinstance(command, spec.Write) else command
-            after, reply = spec.apply(start, stamped)
+            after, reply = spec.apply(start, stamped, rules_version)
             if output is not UNKNOWN and (type(reply) is not type(output) or reply != output):
                 continue
             if after is before:

@@ -30,7 +30,16 @@ from itertools import accumulate, islice
 from typing import Any
 
 from harness.chat.oracle.claims import NO_CLAIM
-from harness.chat.oracle.commands import MEMBERSHIP, Scope, Target, changes_member, is_rejected, is_reuse, log_of
+from harness.chat.oracle.commands import (
+    MEMBERSHIP,
+    Scope,
+    Target,
+    changes_member,
+    is_rejected,
+    is_reuse,
+    log_of,
+    rules_versions,
+)
 from harness.chat.oracle.directory_size import ANY_SIZE
 from harness.chat.oracle.evidence import READ, Evidence
 from harness.chat.oracle.global_log import GlobalLog
@@ -330,7 +339,9 @@ def _replay_call(log: GlobalLog, service: IncrementalSpec, call: Call) -> bool:
     """Apply a decoded operation. Return whether it gets its recorded reply, if it has one."""
     location = log.authors.get(call)
     entry = None if location is None else log.evidence.logs[location[0]].known.get(location[1])
-    reply = service.apply(call.command, 0 if entry is None else entry.message_id)
+    versions = rules_versions(call.command)
+    rules_version = versions[0] if location is None else versions[-1]
+    reply = service.apply(call.command, 0 if entry is None else entry.message_id, rules_version)
     if isinstance(call.reply, spec.Chats) and call.reply.as_of == ANY_SIZE:
         reply = reply._replace(as_of=ANY_SIZE)
     return call.reply is None or (type(reply) is type(call.reply) and reply == call.reply)

@@ -42,6 +42,18 @@ PRIVATE_CHAT: Final = ((1, "create_chat"), (1, "make_private"), (2, "join"))
 END_OF_CHAT: Final = ((1, "delete"), (1, "leave"), (0, "give_role"), (0, "remove"), (0, "delete_chat"))
 """Visitors' numbers and their calls. With random arguments, the latter calls seldom succeed."""
 
+BANNED_INVITER: Final = (
+    (0, "create_private"),
+    (0, "invite"),
+    (2, "join"),
+    (2, "invite", 1),
+    (0, "ban"),
+    (1, "invitations"),
+    (1, "join"),
+)
+DEMOTED_ISSUER: Final = ((0, "reset_after_demotion", 0),)
+"""Grants that end with the grantor's rights. A third item is the number of the visitor whom the call is about."""
+
 BURST: Final = {"send": 2, "send_many": 4, "read": 4, "leave": 2, "join": 2, "delete": 1, "create_chat": 2}
 """The weights of the calls in a burst."""
 
@@ -131,13 +143,13 @@ class Visitors:
                 await (await caller.client.log_in(ADMINISTRATOR, PASSWORD)).set_administrator(self._visitors[0].user_id)
             await self._follow(FIRST_CHAT + PRIVATE_CHAT)
 
-    async def _follow(self, script: Sequence[tuple[int, str]]) -> None:
-        """Make these calls in order, each about the newest chat, its last message and the last visitor."""
-        for number, name in script:
+    async def _follow(self, script: Sequence[tuple[int, str] | tuple[int, str, int]]) -> None:
+        """Make calls in order, each about the newest chat, its last message and, by default, the last visitor."""
+        for number, name, *subject in script:
             visitor, chat = self._visitors[number], next(reversed(self._lengths), 1)
             client = await self._own_client(visitor, self._service.client(0))
             arguments = replace(self._arguments(visitor), chat=chat, seq=self._lengths.get(chat, 1), txn={})
-            arguments = replace(arguments, user=self._visitors[-1].user_id, role="moderator")
+            arguments = replace(arguments, user=self._visitors[subject[0] if subject else -1].user_id, role="moderator")
             await self._call(name, visitor, client, arguments)
 
     async def run(self) -> None:
@@ -238,6 +250,10 @@ class Visitors:
                 await self._follow(FIRST_CHAT + END_OF_CHAT)
         for name in [*self._unanswered]:
             await self._visit(name)
+        for name, script in (("ban", BANNED_INVITER), ("reset_after_demotion", DEMOTED_ISSUER)):
+            if name in self._weights:
+                with suppress(*CLIENT_ERRORS):
+                    await self._follow(script)
         if self._needs_login:
             with suppress(*CLIENT_ERRORS):
                 client, visitor = await self._service.client(0).log_in(ADMINISTRATOR, PASSWORD), self._visitors[-1]
@@ -291,8 +307,10 @@ class Visitors:
         rng = self._rng
         if rng.random() < 0.3:
             return await self._log_in(visitor, client)
-        scope, lasts_s = rng.choice(("read", "write", "write")), rng.choice((None, None, 1))
-        token = await client.make_token("a program", scope=scope, chat_id=rng.choice((None, chat)), lasts_s=lasts_s)
+        scope = rng.choice(("read", "write", "write", "post", "post", "webhook"))
+        lasts_s = rng.choice((None, None, 1))
+        only_chat = chat if scope == "webhook" else rng.choice((None, chat))
+        token = await client.make_token("a program", scope=scope, chat_id=only_chat, lasts_s=lasts_s)
         visitor.tokens.append(token)
         return token
 

@@ -65,7 +65,7 @@ POLL_S = 0.1
 _MULTI_STEP = {"create_chat", "search", *api_model.EXPORTS, *api_model.CHECKED_PASSWORDS, *api_model.NEW_PASSWORDS}
 """The endpoints that take several steps, each with its own timeout."""
 
-_DELETIONS = {"delete", "delete_chat", "forget_own_messages", "forget_messages", "close_account"}
+_DELETIONS = {"delete", "delete_chat", "forget_own_messages", "forget_messages", "close_account", "ban"}
 """The endpoints that do so if a run has a small step limit."""
 
 

@@ -68,7 +68,9 @@ class AccountEndpoints(EndpointGroup):
 
     @Operation("POST", "/v1/tokens", status=201, problems=(problems.TOO_MANY_TOKENS, problems.UNKNOWN_CHAT))
     async def make_token(self, actor: Caller, body: schemas.NewToken) -> schemas.SessionOpened:
-        """Create an API token with a subset of the caller's permissions."""
+        """Create an API token with a subset of the caller's permissions, or the token of an incoming webhook."""
+        if body.scope == "webhook" and body.chat_id is None:
+            raise problems.invalid([("chat_id", "a webhook needs the id of the chat to which it posts")])
         only_chat = 0 if body.chat_id is None else schemas.parse_id(body.chat_id)
         if only_chat is None:
             raise problems.unknown_chat(str(body.chat_id))
@@ -80,6 +82,7 @@ class AccountEndpoints(EndpointGroup):
             may_write=body.scope == "write",
             only_chat=only_chat,
             lasts_ms=(body.lasts_s or 0) * 1000,
+            scope=body.scope if body.scope in commands.NARROW_SCOPES else "",
         )
         opened = await self._execute(command, commands.SessionOpened)
         return _token_response(opened, secret, actor)

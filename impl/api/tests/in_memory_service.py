@@ -5,7 +5,7 @@ from contextlib import closing
 import msgspec
 
 from impl.api.tests.fake_service import STATUS
-from impl.chat.commands import RULES_V6, Write, encode_command, stamped, with_step_limit
+from impl.chat.commands import RULES_V7, Write, encode_command, stamped, with_step_limit
 from impl.chat.search_index import SearchIndex
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
@@ -29,7 +29,7 @@ class InMemoryService:
             self.consistencies.append(consistency)
             return self.machine.query(command)
         payload = encode_command(
-            stamped(with_step_limit(command, self.step_limit, RULES_V6), self.now_ms << TIME_SHIFT)
+            stamped(with_step_limit(command, self.step_limit, RULES_V7), self.now_ms << TIME_SHIFT)
         )
         (reply,) = self.machine.apply([Entry(self.machine.applied_index + 1, 1, payload)])
         return reply

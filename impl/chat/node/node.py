@@ -12,7 +12,6 @@ import structlog
 import trio
 
 from impl.chat.commands import (
-    RULES_V6,
     SCHEMA_VERSION,
     STEPS_SINCE,
     AskForSessions,
@@ -290,8 +289,7 @@ class ChatNode:
         proposed_id = self._stamper.stamp(command)
         if not isinstance(command, BatchEntry):
             if type(command) is not Send and self._versions.supports(STEPS_SINCE):
-                rules_version = RULES_V6 if self._versions.supports(RULES_V6) else 0
-                command = with_step_limit(command, self.raft.limits.step_units, rules_version)
+                command = with_step_limit(command, self.raft.limits.step_units, self._versions.rules_version())
             return encode_command(stamped(command, proposed_id))
         payload = encode_batch(BatchEntry(command.commands, proposed_id))
         if len(payload) > MAX_ENTRY_BYTES:

@@ -6,7 +6,7 @@ A node stops at a committed entry that its release does not know, and at a plug-
 
 from __future__ import annotations
 
-from impl.chat.commands import SCHEMA_VERSION, CustomCommand, Send, Write, in_session, schema_of
+from impl.chat.commands import RULES_V6, RULES_V7, SCHEMA_VERSION, CustomCommand, Send, Write, in_session, schema_of
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry
 from impl.node.member_versions import MemberVersions
 from impl.node.service import EARLIER_RELEASE, NotDone
@@ -44,6 +44,13 @@ class VersionGate:
     def supports(self, schema: int) -> bool:
         """Return whether every member supports the schema version."""
         return self._member_without(schema) is None
+
+    def rules_version(self) -> int:
+        """Return the newest version of the rules that every member can apply."""
+        for version in (RULES_V7, RULES_V6):
+            if self.supports(version):
+                return version
+        return 0
 
     def check_schema(self, schema: int) -> None:
         """Raise ``NotDone`` if some member, or this release, does not support the schema version."""

@@ -11,6 +11,7 @@ from typing import Final, get_args
 
 from impl.chat import commands
 from impl.chat.commands import Done, Rejected, Reply, Session, SessionOpened, Transaction
+from impl.chat.rules import reset_codes
 from impl.chat.rules.context import Handlers, State, user_exists
 from impl.chat.snowflake import ID_MAX, TIME_MAX_MS
 from impl.chat.store.cache import AuthMode
@@ -61,15 +62,15 @@ DENIED_TO_TOKENS: Final = frozenset(
 """Commands and queries that no API token permits."""
 
 NEED_WRITE_SCOPE: Final = frozenset(get_args(Transaction | commands.PersonalWrite))
-"""Commands that an API token permits only with the scope ``write``."""
+"""Commands that an API token permits only with the scope ``write``, or in part with ``post``."""
 
 NO_CHAT: Final = -1
 """What a token is limited to if the requested chat id is out of range. ``storable`` would give it all chats."""
 
 SELECT_SESSION: Final = """
     SELECT session_id, user_id, secret, label, opened_ms, used_ms,
-           coalesce(scope, ''), coalesce(only_chat, 0), coalesce(ends_ms, 0)
-    FROM sessions LEFT JOIN programs USING (session_id)
+           coalesce(narrow_scope, scope, ''), coalesce(only_chat, 0), coalesce(ends_ms, 0)
+    FROM sessions LEFT JOIN programs USING (session_id) LEFT JOIN narrow_scopes USING (session_id)
 """
 
 # --- callers ----------------------------------------------------------------------------------------------------
@@ -104,14 +105,25 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
     """Return whether the session's scope covers the request. Only API tokens have a limited scope."""
     if not session.scope:
         return True
+    if session.scope == "webhook":
+        return type(request) is commands.Send and request.chat_id == session.only_chat
     if type(request) in DENIED_TO_TOKENS:
         return False
-    if type(request) in NEED_WRITE_SCOPE and session.scope != "write":
+    if type(request) in NEED_WRITE_SCOPE and not _permits_write(session.scope, request):
         return False
     if isinstance(request, commands.LookUpUsers | commands.FindUser):
         return True  # needed to display the authors of a chat's messages
     chat_id = request.only_chat if isinstance(request, commands.CatchUp) else getattr(request, "chat_id", 0)
     return session.only_chat in (0, chat_id)
+
+
+def _permits_write(scope: str, request: object) -> bool:
+    """``post`` has an allow list, so that it does not gain the commands and kinds of later releases."""
+    if scope != "post":
+        return scope == "write"
+    if type(request) is commands.SendAbout:
+        return request.kind in ("reply", "react")
+    return type(request) in (commands.Send, commands.MoveMarker)
 
 
 def record_use(state: State, now_ms: int, session_id: int) -> None:
@@ -167,7 +179,7 @@ def save_password(state: State, user_id: int, password: str) -> None:
     state.database.conn.execute(
         "INSERT OR REPLACE INTO passwords (user_id, password) VALUES (?, ?)", (user_id, password)
     )
-    state.database.conn.execute("UPDATE reset_codes SET ends_ms = 0 WHERE user_id = ?", (user_id,))
+    reset_codes.end_for_user(state, user_id)
     mark_format_2(state.database.conn)
 
 
@@ -199,6 +211,8 @@ def make_token(state: State, progress: Progress, command: commands.MakeToken, _s
         "INSERT INTO programs (session_id, scope, only_chat, ends_ms) VALUES (?, ?, ?, ?)",
         (opened.session_id, "write" if command.may_write else "read", only_chat, ends_ms),
     )
+    if command.scope:
+        state.database.conn.execute("INSERT INTO narrow_scopes VALUES (?, ?)", (opened.session_id, command.scope))
     mark_format_2(state.database.conn)
     return opened
 
@@ -271,19 +285,9 @@ def issue_reset_code(state: State, progress: Progress, command: commands.IssueRe
         return Rejected("not-an-administrator", 0)
     if not user_exists(state, command.user_id):
         return Rejected("no-such-user", 0)
-    _save_reset_code(state, progress, command.user_id, command.secret)
+    issuer = command.actor if state.rules_version >= commands.RULES_V7 else reset_codes.UNKNOWN_ISSUER
+    reset_codes.save(state, command.user_id, command.secret, progress.time_ms + RESET_CODE_MS, issuer)
     return Done()
-
-
-def _save_reset_code(state: State, progress: Progress, user_id: int, secret: str) -> None:
-    state.database.conn.execute(  # a retry neither extends the code nor revives it after its use
-        """
-        INSERT INTO reset_codes (user_id, secret, ends_ms) VALUES (:user, :secret, :ends_ms)
-        ON CONFLICT DO UPDATE SET secret = :secret, ends_ms = :ends_ms WHERE secret != :secret
-        """,
-        {"user": user_id, "secret": secret, "ends_ms": progress.time_ms + RESET_CODE_MS},
-    )
-    mark_format_2(state.database.conn)
 
 
 def redeem_reset_code(state: State, progress: Progress, command: commands.RedeemResetCode, _session_id: int) -> Reply:
@@ -291,10 +295,9 @@ def redeem_reset_code(state: State, progress: Progress, command: commands.Redeem
         account = find_account(state, commands.FindAccount(command.username))
         if isinstance(account, commands.Account) and account.user_id in load_administrators(state):
             _end_claims(state)
-            _save_reset_code(state, progress, account.user_id, command.secret)
+            reset_codes.save(state, account.user_id, command.secret, progress.time_ms + RESET_CODE_MS)
 
-    select = "SELECT user_id, ends_ms FROM users JOIN reset_codes USING (user_id) WHERE username = ? AND secret = ?"
-    user_id, ends_ms = state.database.conn.execute(select, (command.username, command.secret)).fetchone() or (0, 0)
+    user_id, ends_ms = reset_codes.find(state, command.username, command.secret)
     if user_id and password_hash(state, user_id) == command.password:  # a retry
         return Done()
     if progress.time_ms >= ends_ms:
@@ -332,14 +335,20 @@ def set_administrator(state: State, _progress: Progress, command: commands.SetAd
     if command.is_one:
         if not password_hash(state, command.user_id):
             return Rejected("no-password", 0)
-        statement = "INSERT OR IGNORE INTO administrators (user_id) VALUES (?)"
-    elif load_administrators(state) == {command.user_id}:
+        state.database.conn.execute("INSERT OR IGNORE INTO administrators (user_id) VALUES (?)", (command.user_id,))
+        state.cache.auth = None
+        return Done()
+    if load_administrators(state) == {command.user_id}:
         return Rejected("last-administrator", 0)
-    else:
-        statement = "DELETE FROM administrators WHERE user_id = ?"
-    state.database.conn.execute(statement, (storable(command.user_id),))
-    state.cache.auth = None
+    demote(state, command.user_id)
     return Done()
+
+
+def demote(state: State, user_id: int) -> None:
+    """End the administrator role, if the user has it, and the reset codes that depend on it."""
+    if state.database.conn.execute("DELETE FROM administrators WHERE user_id = ?", (storable(user_id),)).rowcount:
+        state.cache.auth = None
+        reset_codes.end_for_issuer(state, user_id)
 
 
 def set_registration(state: State, _progress: Progress, command: commands.SetRegistration, _session_id: int) -> Reply:

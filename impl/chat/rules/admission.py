@@ -10,6 +10,12 @@ from impl.chat.rules.context import Handlers, Membership, State
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import bounds_of
 
+OWN_RIGHT: Final = 0
+"""Stands for the inviter in ``replaced_invitations`` if the user was a guest before being invited."""
+
+MAX_REPLACED: Final = 8
+"""The most rows of ``replaced_invitations`` for one invitation. A trigger deletes them with it."""
+
 
 def is_admitted(state: State, chat_id: int, user_id: int) -> bool:
     """Return whether a non-member is a guest of the chat or has a pending invitation to it."""
@@ -32,10 +38,63 @@ def add_guest(state: State, chat_id: int, user_id: int) -> None:
 
 
 def add_invitation(state: State, chat_id: int, user_id: int, invited_by: int) -> None:
-    insert = "INSERT OR REPLACE INTO invitations (chat_id, user_id, invited_by) VALUES (?, ?, ?)"
-    state.database.conn.execute(insert, (chat_id, user_id, invited_by))
+    """Make this the user's pending invitation."""
+    upsert = """
+        INSERT INTO invitations (chat_id, user_id, invited_by) VALUES (?, ?, ?)
+        ON CONFLICT DO UPDATE SET invited_by = excluded.invited_by
+    """
+    state.database.conn.execute(upsert, (chat_id, user_id, invited_by))
+    _forget_replaced(state, chat_id, user_id, invited_by)
     mark_format_2(state.database.conn)
     announce(state, [user_id])
+
+
+def remember_admission(state: State, chat_id: int, user_id: int) -> None:
+    """Record why a non-member may join, before a new invitation replaces that reason. A ban may undo the new one."""
+    if not is_admitted(state, chat_id, user_id) or len(_replaced_inviters(state, chat_id, user_id)) >= MAX_REPLACED:
+        return
+    connection = state.database.conn
+    select = "SELECT invited_by FROM invitations WHERE chat_id = ? AND user_id = ?"
+    (inviter,) = connection.execute(select, (chat_id, user_id)).fetchone() or (OWN_RIGHT,)
+    connection.execute("INSERT INTO replaced_invitations VALUES (?, ?, ?)", (chat_id, user_id, inviter))
+
+
+def _replaced_inviters(state: State, chat_id: int, user_id: int) -> set[int]:
+    select = "SELECT invited_by FROM replaced_invitations WHERE chat_id = ? AND user_id = ?"
+    return {inviter for (inviter,) in state.database.conn.execute(select, (chat_id, user_id))}
+
+
+def _forget_replaced(state: State, chat_id: int, user_id: int, inviter: int) -> None:
+    delete = "DELETE FROM replaced_invitations WHERE chat_id = ? AND user_id = ? AND invited_by = ?"
+    state.database.conn.execute(delete, (chat_id, user_id, inviter))
+
+
+def invitees_of(state: State, chat_id: int, inviter: int, limit: int) -> list[int]:
+    """Return the first users, by id, who have a pending or replaced invitation from this inviter."""
+    rows = state.database.conn.execute(
+        """
+        SELECT user_id FROM invitations INDEXED BY invitations_by_inviter
+        WHERE chat_id = :chat AND invited_by = :inviter
+        UNION ALL SELECT user_id FROM replaced_invitations INDEXED BY replaced_by_inviter
+        WHERE chat_id = :chat AND invited_by = :inviter
+        ORDER BY user_id LIMIT :limit
+        """,
+        {"chat": chat_id, "inviter": inviter, "limit": limit},
+    )
+    return [user_id for (user_id,) in rows]
+
+
+def withdraw_invitation(state: State, chat_id: int, user_id: int, inviter: int, *, is_owner: bool) -> None:
+    """Undo one inviter's invitation. The user keeps any other reason to be admitted."""
+    earlier = _replaced_inviters(state, chat_id, user_id)
+    if inviter in earlier:
+        _forget_replaced(state, chat_id, user_id, inviter)
+    elif others := earlier - {OWN_RIGHT}:
+        add_invitation(state, chat_id, user_id, min(others))
+    elif OWN_RIGHT in earlier or is_owner:
+        end_invitation(state, chat_id, user_id)
+    else:
+        revoke(state, chat_id, user_id)
 
 
 def end_invitation(state: State, chat_id: int, user_id: int) -> bool:
@@ -55,7 +114,7 @@ def revoke(state: State, chat_id: int, user_id: int) -> None:
 
 def ban(state: State, chat_id: int, user_id: int) -> None:
     revoke(state, chat_id, user_id)
-    state.database.conn.execute("INSERT INTO bans (chat_id, user_id) VALUES (?, ?)", (chat_id, user_id))
+    state.database.conn.execute("INSERT OR IGNORE INTO bans (chat_id, user_id) VALUES (?, ?)", (chat_id, user_id))
     mark_format_2(state.database.conn)
 
 

@@ -103,7 +103,7 @@ def send_about(
         return Rejected("not-the-author", membership.as_of)
     if command.kind == "edit" and is_deleted:
         return Rejected("no-such-message", membership.as_of)
-    if command.kind == "delete" and not is_own and not _rank_of(state, command.chat_id, command.actor):
+    if command.kind == "delete" and not is_own and not _may_moderate(state, command.chat_id, command.actor, author):
         return Rejected("not-allowed", membership.as_of)
     if command.kind == "delete":
         key = command.chat_id, command.seq
@@ -115,6 +115,12 @@ def send_about(
             return commands.DoneInPart(0)
         state.cache.erase_texts("WHERE chat_id = ? AND seq = ?", *key)
     return _post(state, progress, command, membership, new_id, command.kind, command.text)
+
+
+def _may_moderate(state: State, chat_id: int, actor: int, author: int) -> bool:
+    """Return whether the actor may delete another user's message."""
+    author_rank = _rank_of(state, chat_id, author) if state.rules_version >= commands.RULES_V7 else 0
+    return _rank_of(state, chat_id, actor) > author_rank
 
 
 def describe(
@@ -218,10 +224,12 @@ def invite(state: State, progress: Progress, command: commands.Invite, new_id: i
     chat_id, user_id = command.chat_id, storable(command.user_id)
     if admission.is_banned(state, chat_id, user_id):
         return Rejected("banned", membership.as_of)
+    if state.rules_version >= commands.RULES_V6 and user_id > 0 and not _is_member(state, chat_id, user_id):
+        if state.rules_version >= commands.RULES_V7:
+            admission.remember_admission(state, chat_id, user_id)
+        admission.add_invitation(state, chat_id, user_id, command.actor)
     if user_id == command.user_id:  # any other id cannot belong to a user
         admission.add_guest(state, chat_id, user_id)
-    if state.rules_version >= commands.RULES_V6 and user_id > 0 and not _is_member(state, chat_id, user_id):
-        admission.add_invitation(state, chat_id, user_id, command.actor)
     return _post(state, progress, command, membership, new_id, "invite", str(command.user_id))
 
 
@@ -237,17 +245,14 @@ def manage(state: State, progress: Progress, command: commands.Manage, new_id: i
         return Unchanged(membership.as_of)
     if kind == "remove" and not is_member and state.rules_version >= commands.RULES_V6:
         kind = "uninvite"
-    if kind == "ban" and is_member:
-        manage(state, progress, msgspec.structs.replace(command, kind="remove", txn_id=""), new_id, membership)
-        new_id, membership = progress.next_id(new_id), Membership(True, membership.as_of + 1, True)
+    if kind == "ban":
+        return _ban(state, progress, command, new_id, membership)
 
     if kind == "remove" and is_member:
         _end_membership(state, *row)
         admission.revoke(state, *row)
     elif kind == "uninvite" and not is_member and admission.is_admitted(state, *row):
         admission.revoke(state, *row)
-    elif kind == "ban" and row[1] > 0 and not admission.is_banned(state, *row):
-        admission.ban(state, *row)
     elif kind == "unban" and admission.is_banned(state, *row):
         admission.unban(state, *row)
     elif kind == "owner" or (kind in commands.ROLES and other != (kind == "moderator")):
@@ -255,6 +260,31 @@ def manage(state: State, progress: Progress, command: commands.Manage, new_id: i
     else:
         return Unchanged(membership.as_of)
     return _post(state, progress, command, membership, new_id, kind, str(command.user_id))
+
+
+def _ban(state: State, progress: Progress, command: commands.Manage, new_id: int, membership: Membership) -> Reply:
+    """Exclude a user at once, withdraw the user's invitations in steps, and post the ban with the last step."""
+    chat_id = command.chat_id
+    user_id = command.user_id
+    count = max(state.step_limit // steps.WITHDRAWAL_UNITS, 1) if state.step_limit else ID_MAX - 1
+    invitees = []
+    if state.rules_version >= commands.RULES_V7:
+        invitees = admission.invitees_of(state, chat_id, user_id, count + 1)
+    if user_id <= 0 or (admission.is_banned(state, chat_id, user_id) and not invitees):
+        return Unchanged(membership.as_of)
+
+    if _is_member(state, chat_id, user_id):
+        manage(state, progress, msgspec.structs.replace(command, kind="remove", txn_id=""), new_id, membership)
+        new_id = progress.next_id(new_id)
+        membership = Membership(True, membership.as_of + 1, True)
+    admission.ban(state, chat_id, user_id)
+
+    owner = owner_of(state, chat_id)
+    for invitee in invitees[:count]:
+        admission.withdraw_invitation(state, chat_id, invitee, user_id, is_owner=invitee == owner)
+    if len(invitees) > count:
+        return commands.DoneInPart(0)
+    return _post(state, progress, command, membership, new_id, "ban", str(user_id))
 
 
 def _is_member(state: State, chat_id: int, user_id: int) -> bool:

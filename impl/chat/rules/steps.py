@@ -20,6 +20,9 @@ from impl.chat.store.mentions import MAX_MENTIONS
 LEAVE_UNITS: Final = 5
 """The work of leaving one chat, which may post two messages."""
 
+WITHDRAWAL_UNITS: Final = 3
+"""The work of withdrawing one invitation."""
+
 BYTES_PER_UNIT: Final = 512
 """The length of text whose erasure counts as one more unit."""
 

@@ -69,7 +69,7 @@ def run(machine: ChatStateMachine, command, limit: int = LIMIT) -> list[int]:
     machine.database.conn.set_progress_handler(count, 1)
     while isinstance(reply, DoneInPart):
         counts.append(0)
-        payload = encode_command(with_step_limit(command, limit, commands.RULES_V6))
+        payload = encode_command(with_step_limit(command, limit, commands.RULES_V7))
         entry = Entry(machine.applied_index + 1, machine.applied_term, payload)
         (reply,) = machine.apply([entry])
     machine.database.conn.set_progress_handler(None, 1)
@@ -120,6 +120,17 @@ def test_deleting_a_chat_with_many_invitations_and_bans_takes_steps():
                 run(machine, commands.Invite(QUIET, EMPTY, f"i{user}", 2 * user))
                 run(machine, commands.Manage(QUIET, EMPTY, f"b{user}", "ban", 2 * user + 1))
             work.append(max(run(machine, commands.DeleteChat(QUIET, EMPTY))))
+    assert work[1] <= 1.1 * work[0]
+
+
+def test_banning_the_sender_of_many_invitations_takes_steps():
+    work = []
+    for size in (SMALL, LARGE):
+        with closing(loaded(SMALL)) as machine:
+            for user in range(1000, 1000 + size):
+                for inviter in ([ANN], [BOB], [ANN, BOB], [BOB, ANN])[user % 4]:
+                    run(machine, commands.Invite(inviter, TEA, f"i{user}", user))
+            work.append(max(run(machine, commands.Manage(ANN, TEA, "ban", "ban", BOB))))
     assert work[1] <= 1.1 * work[0]
 
 

@@ -98,6 +98,11 @@ def test_a_program_gets_a_token_of_its_own(auth, monkeypatch):
     assert auth("end", session.split()[0]) == ""
     assert auth.stderr.startswith("you have no open session")
     assert "ended" not in auth.stderr
+    for scope in ("post", "webhook"):
+        auth("token", "narrow", f"--{scope}", "--chat", "12")
+        narrow = auth("sessions").splitlines()[-1]
+        assert f"{scope} in chat 12" in narrow
+        auth("end", narrow.split()[0])
     assert auth("sessions") == mine
 
 

@@ -27,7 +27,7 @@ class Driver:
     def __init__(self, coverage: BranchCoverage, counts: Counter[str]) -> None:
         self.trace: list[Step] = []
         self.step_limit = 0
-        self.rules_version = chat.RULES_V6
+        self.rules_version = chat.RULES_V7
         self._coverage = coverage
         self._counts = counts
         self._names = 0
@@ -117,8 +117,11 @@ class Driver:
     def log_in(self, user: int) -> int:
         return int(self.do(LogIn(user, PASSWORD, self.unique(), "phone")).session_id)
 
-    def make_token(self, user: int, *, may_write: bool = True, only_chat: int = 0, lasts_ms: int = 0) -> int:
-        return int(self.do(MakeToken(user, self.unique(), "bot", may_write, only_chat, lasts_ms)).session_id)
+    def make_token(
+        self, user: int, *, may_write: bool = True, only_chat: int = 0, lasts_ms: int = 0, scope: str = ""
+    ) -> int:
+        command = MakeToken(user, self.unique(), "bot", may_write, only_chat, lasts_ms, scope=scope)
+        return int(self.do(command).session_id)
 
     def create_chat(self, owner: int, *members: int) -> int:
         chat_id: int = self.do(chat.CreateChat(owner, self.unique(), "tea")).chat_id

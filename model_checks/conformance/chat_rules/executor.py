@@ -223,8 +223,9 @@ def _compare_constants() -> None:
     expect("the kinds of SendAbout", chat.ABOUT, impl.ABOUT)
     expect("the kinds of Manage", chat.MANAGE, impl.MANAGE)
     expect("the kinds of Describe", chat.DESCRIBE, impl.DESCRIBE)
+    expect("the narrow scopes", account_types.NARROW_SCOPES, impl.NARROW_SCOPES)
     expect("the roles", chat.ROLES, impl.ROLES)
-    expect("the current rules version", chat.RULES_V6, impl.RULES_V6)
+    expect("the current rules version", chat.RULES_V7, impl.RULES_V7)
 
 
 def _is_from_implementation(error: Exception) -> bool:

@@ -95,7 +95,7 @@ def model_states(*, every_state: bool) -> Iterator[tuple[permissions.State, tupl
         yield state, paths[state]
 
         for action in permissions.actions(constants, state):
-            following = permissions.step(constants, state, action)._replace(told=state.told)
+            following = permissions.step(constants, state, action)._replace(told=state.told, told_by=state.told_by)
             if following not in paths:
                 paths[following] = (*paths[state], action)
                 queue.append(following)
@@ -134,7 +134,7 @@ def _try_pairs(driver: Driver, path: Sequence[Action], pairs: Sequence[Pair]) ->
     written = {USERS[0]: _write_and_react(driver, USERS[0], chat_id)}
     for action in path:
         if action.name == "Upgrade":
-            driver.rules_version = chat.RULES_V6
+            driver.rules_version = chat.RULES_V7
             continue
         reply = driver.do(permissions.command_of(action, chat_id, driver.unique()))
         if action.name == "Join" and isinstance(reply, chat.Posted):

@@ -40,6 +40,8 @@ def batches(driver: Driver) -> None:
     coffee = driver.create_chat(ann)
     senders = [(0, ann, tea), (0, bob, tea), (0, ann, coffee), (0, bob, coffee)]
     senders += [(driver.log_in(ann), ann, tea), (driver.make_token(ann, may_write=False), ann, tea)]
+    webhook = driver.make_token(ann, only_chat=tea, scope="webhook")
+    senders += [(webhook, ann, tea), (webhook, ann, coffee), (driver.make_token(ann, scope="post"), ann, tea)]
     for pair in product(senders, repeat=2):
         writes: list[account.Command] = []
         for session, actor, chat_id in pair:
@@ -107,7 +109,7 @@ def succession(driver: Driver) -> None:
     driver.do(account.CloseAccount(owner, owner, ""))
 
     values = {"actor": [ann, bob], "chat_id": chats, "seq": [seq]}
-    for rules_version, step_limit in product((0, chat.RULES_V6), (0, 1)):
+    for rules_version, step_limit in product((0, chat.RULES_V6, chat.RULES_V7), (0, 1)):
         driver.rules_version = rules_version
         driver.step_limit = step_limit
         driver.try_each(all_requests(driver, values, [user_views.ListRoles, chat.SendAbout, account.DeleteChat]))

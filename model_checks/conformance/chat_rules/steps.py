@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import NamedTuple, TypeAlias
 
-from spec.chat import RULES_V6
+from spec.chat import RULES_V7
 from spec.chat.account_types import Command
 
 
@@ -14,7 +14,7 @@ class Write(NamedTuple):
 
     commands: tuple[Command, ...]
     step_limit: int = 0
-    rules_version: int = RULES_V6
+    rules_version: int = RULES_V7
 
 
 class Batch(NamedTuple):
@@ -125,7 +125,7 @@ def describe(step: Step) -> str:
             parts = [str(command) for command in step.commands]
             if step.step_limit:
                 parts.append(f"with step limit {step.step_limit}")
-            if step.rules_version != RULES_V6:
+            if step.rules_version != RULES_V7:
                 parts.append(f"under rules version {step.rules_version}")
             return ", ".join(parts)
         case _:

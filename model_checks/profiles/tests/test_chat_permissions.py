@@ -11,7 +11,7 @@ from model_checks.counterexamples.notation import action_text
 from model_checks.explorer.explore import explore
 from model_checks.explorer.result import Verdict
 from spec import chat
-from spec.chat import permissions
+from spec.chat import permissions, sessions
 from spec.chat.permissions import Action, Constants
 from spec.language import Always, EachStep
 
@@ -88,3 +88,34 @@ def test_an_injected_bug_violates(name, monkeypatch, request):
     permissions._execute.cache_clear()
     request.addfinalizer(permissions._execute.cache_clear)
     assert counterexample(Constants(users=2), name)
+
+
+def test_old_rules_let_a_moderator_delete_the_owners_message():
+    steps = ("Join", 2), ("Promote", 1, 2)
+    assert not holds_after(OLD, "DeletionFollowsRoles", *steps)
+    assert holds_after(CURRENT, "DeletionFollowsRoles", *steps, ("Upgrade",))
+
+
+PRIVATE_WITH_TWO = ("Join", 2), ("MakePrivate", 1)
+INVITER_BANNED = ("Invite", 2, 3), ("Ban", 1, 2)
+KEEPS_INVITATIONS = chat, "invitees_of", lambda *_: []
+FORGETS_REPLACED = chat, "remember_admission", lambda subject, _: subject
+ALLOWS_ALL_WRITES = sessions, "allows_write", lambda *_: True
+
+
+@pytest.mark.parametrize(
+    ("name", "bug", "steps"),
+    [
+        ("RemovedStaysOut", KEEPS_INVITATIONS, (*PRIVATE_WITH_TWO, *INVITER_BANNED)),
+        ("InvitationIsListed", KEEPS_INVITATIONS, (("Join", 2), *INVITER_BANNED)),
+        ("InvitationCanBeAccepted", FORGETS_REPLACED, (*PRIVATE_WITH_TWO, ("Invite", 1, 3), *INVITER_BANNED)),
+        ("FormerMemberCanReturn", FORGETS_REPLACED, (("Join", 3), *PRIVATE_WITH_TWO, ("Leave", 3), *INVITER_BANNED)),
+        ("NarrowTokenOnlyPosts", ALLOWS_ALL_WRITES, (("Join", 2), ("Join", 3))),
+    ],
+)
+def test_wrong_end_of_a_grant_violates_a_property(name, bug, steps, monkeypatch, request):
+    assert holds_after(CURRENT, name, ("Upgrade",), *steps)
+    monkeypatch.setattr(*bug)
+    permissions._execute.cache_clear()
+    request.addfinalizer(permissions._execute.cache_clear)
+    assert not holds_after(CURRENT, name, ("Upgrade",), *steps)

@@ -8,8 +8,10 @@ never happen.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import product
 from typing import Any
 
+from harness.chat.oracle.commands import rules_versions
 from harness.chat.oracle.history_records import command_of, reply_record
 from linearizability import Operation
 from spec import chat as spec
@@ -37,11 +39,11 @@ def is_linearizable(operations: Sequence[Operation]) -> bool:
             stamps = _stamps(op, ids)
             if op.input[1].get("kind") == "ban":  # the removal of a member takes the proposed id
                 stamps += tuple(stamp - 1 for stamp in stamps if stamp)
-            for stamp in stamps:
+            for stamp, rules_version in product(stamps, rules_versions(commands[i])):
                 command = commands[i]
                 if isinstance(command, spec.Write):
                     command = command._replace(proposed_id=stamp)
-                after, reply = spec.apply(state, command)
+                after, reply = spec.apply(state, command, rules_version)
                 if op.ret is None or reply_record(reply) == op.output:
                     stack.append((done | 1 << i, after))
     return False

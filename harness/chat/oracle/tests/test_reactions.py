@@ -1,4 +1,4 @@
-"""Histories in which a reaction is deleted, or in which an earlier release refuses that."""
+"""Histories in which a reaction or the owner's message is deleted, which not every release allows."""
 
 from dataclasses import replace
 
@@ -37,3 +37,17 @@ def test_an_edit_whose_retry_is_rejected_does_not_become_a_reaction():
     )
     operations[4] = replace(operations[4], ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
     assert judged(operations).verdict.value == "valid"
+
+
+@pytest.mark.parametrize(
+    ("is_moderator", "reply", "verdict"),
+    [(True, DELETED, "valid"), (True, spec.Rejected("not-allowed", 4), "valid"), (False, DELETED, "invalid")],
+)
+def test_only_a_moderator_may_have_deleted_the_owners_message(is_moderator, reply, verdict):
+    second = spec.Manage(ANN, TEA, "m", "moderator", BEN) if is_moderator else spec.Send(ANN, TEA, "m", "again")
+    operations = sequential_history(
+        (spec.Send(ANN, TEA, "s", "hello"), spec.Posted(3, TEA + 2, 3)),
+        (second, spec.Posted(4, TEA + 3, 4)),
+        (spec.SendAbout(BEN, TEA, "d", "delete", 3, ""), reply),
+    )
+    assert judged(operations).verdict.value == verdict

@@ -1,4 +1,4 @@
-"""The membership rules through the API of a cluster, during and after an upgrade from schema version 5."""
+"""The membership rules through the API of a cluster, during and after an upgrade from schema version 5 or 6."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
-from impl.chat.commands import RULES_V6, STEPS_SINCE, CreateUser
+from impl.chat.commands import RULES_V6, RULES_V7, SCHEMA_VERSION, STEPS_SINCE, CreateUser
 from impl.chat.node.tests.test_steps import entries_after
 from impl.node.node import Node
 from impl.node.tests.chatting import chatting
@@ -24,8 +24,8 @@ class Upgrading:
         self._old, other = chat.followers
         self._app = create_app(chat.cluster.nodes[other])
 
-    async def restart(self, *, upgraded):
-        self._earlier[:] = [] if upgraded else [self._old]
+    async def restart(self, *, upgraded, schema=STEPS_SINCE):
+        self._earlier[self._old] = SCHEMA_VERSION if upgraded else schema
         await self.chat.cluster.stop(self._old)
         await self.chat.cluster.start(self._old)
         await self.chat.cluster.settled()
@@ -40,14 +40,15 @@ class Upgrading:
 
 @pytest.fixture
 def earlier(monkeypatch):
-    introduce, node_ids = Node.introduce, []
+    introduce = Node.introduce
+    schemas = {}
 
     def as_before(node, peer):
         hello = introduce(node, peer)
-        return msgspec.structs.replace(hello, schema=STEPS_SINCE) if node.config.node_id in node_ids else hello
+        return msgspec.structs.replace(hello, schema=schemas.get(node.config.node_id, hello.schema))
 
     monkeypatch.setattr(Node, "introduce", as_before)
-    return node_ids
+    return schemas
 
 
 async def test_private_chat_is_created_in_one_entry_or_not_at_all(tmp_path, virtual_clock, earlier):
@@ -96,9 +97,32 @@ async def test_the_new_rules_begin_when_all_members_know_them(tmp_path, virtual_
         assert len(set(chat.cluster.digests().values())) == 1
 
 
+async def test_withdrawal_and_narrow_scopes_wait_for_the_last_member(tmp_path, virtual_clock, earlier):
+    async with chatting(tmp_path) as chat:
+        cluster = Upgrading(chat, earlier)
+        ann = chat.user
+        bob, cat = [(await ask(chat.leader, CreateUser("t", name))).user_id for name in ("second", "third")]
+        await cluster.restart(upgraded=False, schema=RULES_V6)
+        _, created, _ = await cluster.request(ann, "POST", "/chats", {"name": "tea", "private": True})
+        path = f"/chats/{created['chat_id']}"
+        await cluster.request(ann, "PUT", f"{path}/invitations/{bob}")
+        await cluster.request(bob, "PUT", f"{path}/members/me")
+        await cluster.request(bob, "PUT", f"{path}/invitations/{cat}")
+        ban = ann, "PUT", f"{path}/bans/{bob}"
+        token = ann, "POST", "/tokens", {"label": "bot", "scope": "post"}
+        assert (await cluster.request(*ban))[::2] == (200, [RULES_V6])
+        assert (await cluster.request(ann, "GET", f"{path}/invitations"))[1]["items"] == [str(cat)]
+        assert (await cluster.request(*token))[::2] == (503, [])
+
+        await cluster.restart(upgraded=True)
+        assert (await cluster.request(*token))[::2] == (201, [RULES_V7])
+        assert [(await cluster.request(*ban))[1]["changed"] for _ in range(2)] == [True, False]
+        assert (await cluster.request(cat, "PUT", f"{path}/members/me"))[1]["reason"] == "not-invited"
+
+
 async def test_invitations_and_bans(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
-        request, ann = Upgrading(chat, []).request, chat.user
+        request, ann = Upgrading(chat, {}).request, chat.user
         bob = (await ask(chat.leader, CreateUser("t", "another"))).user_id
         wanted = []
         for private in (False, True):

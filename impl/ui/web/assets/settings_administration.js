@@ -85,7 +85,7 @@ function accountRow({ cluster, me, reload }, { user_id, username, name }, isAdmi
 
   async function changeRole() {
     const [question, note, action, method, notice] = isAdministrator
-      ? [`Take the administrator role from ${username}?`, "Only an administrator can give it back.", "Remove role", "DELETE", "is no longer an administrator"]
+      ? [`Take the administrator role from ${username}?`, "Their unused reset codes stop working. Only an administrator can give the role back.", "Remove role", "DELETE", "is no longer an administrator"]
       : [`Make ${username} an administrator?`, "Administrators can reset any password, close any account and delete any chat.", "Make administrator", "PUT", "is an administrator"];
     const submit = () => cluster.request(method, `/v1/administrators/${user_id}`);
     if (await confirmAction(question, { note, action, submit })) await reload(`${username} ${notice}.`);
@@ -98,7 +98,7 @@ function accountRow({ cluster, me, reload }, { user_id, username, name }, isAdmi
       const note = `Pass it to ${username} privately, to enter under “Forgot your password?” on the login page. It works once. Expires: ${formatDay(expiry)}, ${formatTime(expiry)}.`;
       showSecret(`Reset code for ${username}`, { name: "Reset code", secret: code, note });
     };
-    const note = h("p", { className: "note" }, "You get a one-time code. Whoever has it can choose a new password, which ends the account's sessions and revokes its bot tokens.");
+    const note = h("p", { className: "note" }, "You get a one-time code. Whoever has it can choose a new password, which ends the account's sessions and revokes its bot tokens and webhooks.");
     return formDialog(`Reset the password of ${username}?`, { action: "Create code", submit }, note);
   }
 

@@ -1,4 +1,4 @@
-// The settings pages for sessions and bot tokens. The API lists both together; a session has the scope "all".
+// The settings pages for sessions, bot tokens and webhooks. The API lists them together; a session has the scope "all".
 
 import { confirmAction, field, formDialog } from "./forms.js";
 import { copyable, showSecret } from "./credentials.js";
@@ -7,7 +7,11 @@ import { listRow } from "./paged_list.js";
 
 const HOUR_S = 3600;
 const DAY_S = 24 * HOUR_S;
-const SCOPES = { write: "Read and post", read: "Read only" };
+const SCOPES = {
+  post: { name: "Read and post", rights: "It can read, mark as read, post, reply and react. It cannot edit, delete, join or manage anything." },
+  read: { name: "Read only", rights: "It can read messages, and changes nothing." },
+  write: { name: "Read, post and manage", rights: "It can also edit and delete messages, join and leave, and use your roles: invite, ban, and give a chat away." },
+};
 const LIFETIMES_S = { "In a day": DAY_S, "In 30 days": 30 * DAY_S, "In 90 days": 90 * DAY_S, "In a year": 365 * DAY_S, Never: "" };
 
 function formatDuration(seconds) {
@@ -39,7 +43,7 @@ export async function sessionsPage({ cluster, reload }) {
     const onclick = () => end("End this session?", `${isolate(label)} is logged out at once.`, "End session", `/v1/sessions/${session.session_id}`, "The session has ended.");
     return row(label, [lastUse(session)], h("button", { className: "plain danger", onclick }, "End"));
   });
-  const consequence = "You are logged out everywhere else, and all your bot tokens are revoked.";
+  const consequence = "You are logged out everywhere else, and all your bot tokens and webhooks are revoked.";
   const endOthers = () => end("End all other sessions?", consequence, "End sessions", "/v1/sessions", "Your other sessions have ended.");
   return [
     h("h3", null, "Sessions"),
@@ -53,22 +57,31 @@ export async function tokensPage({ chats, cluster, reload }) {
   const { items } = await cluster.request("GET", "/v1/sessions");
   const chatName = (id) => isolate(chats.chats.get(id)?.name ?? "A chat that you are not in");
 
-  async function revoke({ label, session_id }) {
+  async function revoke({ label, session_id, scope }) {
     const options = { note: "Programs that use it stop working at once.", action: "Revoke", submit: () => cluster.request("DELETE", `/v1/sessions/${session_id}`) };
-    if (await confirmAction(`Revoke ${isolate(label)}?`, options)) await reload("The token is revoked.");
+    if (await confirmAction(`Revoke ${isolate(label)}?`, options)) await reload(`The ${scope === "webhook" ? "webhook" : "token"} is revoked.`);
   }
 
-  const rows = items.filter(({ scope }) => scope !== "all").map((token) => {
+  function tokenRow(token) {
     const expiry = token.ends_in_s === null ? "Never expires" : `Expires in ${formatDuration(token.ends_in_s)}`;
-    const details = [SCOPES[token.scope], token.chat_id ? chatName(token.chat_id) : "All your chats", expiry];
+    const access = token.scope === "webhook" ? "Post only" : (SCOPES[token.scope]?.name ?? token.scope);
+    const details = [access, token.chat_id ? chatName(token.chat_id) : "All your chats", expiry];
     if (token.idle_s > HOUR_S) details.push(`Unused for ${formatDuration(token.idle_s)}`);
     return row(token.label, details, h("button", { className: "plain danger", onclick: () => revoke(token) }, "Revoke"));
-  });
+  }
+
+  const list = (listed, empty) => (listed.length ? h("ul", { className: "rows" }, listed.map(tokenRow)) : h("p", { className: "empty" }, empty));
+  const tokens = items.filter(({ scope }) => scope !== "all" && scope !== "webhook");
+  const webhooks = items.filter(({ scope }) => scope === "webhook");
   return [
     h("h3", null, "Bot tokens"),
-    h("p", { className: "note" }, "A token lets a program, such as an incoming webhook, read or post in your name. It cannot change your account."),
-    rows.length ? h("ul", { className: "rows" }, rows) : h("p", { className: "empty" }, "You have no tokens."),
-    h("button", { onclick: () => createToken(cluster, [...chats.chats.values()], reload) }, "New token"),
+    h("p", { className: "note" }, "A token lets a program use your chats in your name. It cannot change your account."),
+    list(tokens, "You have no tokens."),
+    h("button", { onclick: () => createToken(cluster, chatOptions(chats), reload) }, "New token"),
+    h("h3", null, "Incoming webhooks"),
+    h("p", { className: "note" }, "A webhook is a URL that posts to one of your chats in your name, and reads nothing. It accepts Slack's format."),
+    list(webhooks, "You have no webhooks."),
+    h("button", { onclick: () => createWebhook(cluster, chatOptions(chats), reload) }, "New webhook"),
   ];
 }
 
@@ -76,23 +89,47 @@ function choice(options, chosen) {
   return h("select", null, options.map(([value, text]) => h("option", { value: String(value), selected: value === chosen }, text)));
 }
 
+function chatOptions(chats) {
+  return [...chats.chats.values()].map(({ id, name }) => [id, isolate(name)]).sort((a, b) => a[1].localeCompare(b[1]));
+}
+
+function labelInput(placeholder) {
+  return h("input", { required: true, dir: "auto", autocomplete: "off", placeholder });
+}
+
+function lifetimeChoice(chosen) {
+  return choice(Object.entries(LIFETIMES_S).map(([text, seconds]) => [seconds, text]), chosen);
+}
+
 async function createToken(cluster, chats, reload) {
-  const label = h("input", { required: true, dir: "auto", autocomplete: "off", placeholder: "Build server" });
-  const scope = choice(Object.entries(SCOPES));
-  const names = chats.map(({ id, name }) => [id, isolate(name)]).sort((a, b) => a[1].localeCompare(b[1]));
-  const chat = choice([["", "All your chats"], ...names], location.hash.slice(1));
-  const lifetime = choice(Object.entries(LIFETIMES_S).map(([text, seconds]) => [seconds, text]), 90 * DAY_S);
+  const label = labelInput("Build server");
+  const chat = choice([["", "All your chats"], ...chats], location.hash.slice(1));
+  const lifetime = lifetimeChoice(90 * DAY_S);
+  const scope = choice(Object.entries(SCOPES).map(([value, { name }]) => [value, name]), "post");
+  const rights = h("p", { className: "note", "aria-live": "polite" }, SCOPES[scope.value].rights);
+  scope.onchange = () => rights.replaceChildren(SCOPES[scope.value].rights);
 
-  async function submit() {
-    const body = { label: label.value, scope: scope.value, chat_id: chat.value || null, lasts_s: Number(lifetime.value) || null };
-    const known = (await cluster.request("GET", "/v1/sessions")).items.map((item) => item.session_id);
-    const { token, session_id } = await cluster.request("POST", "/v1/tokens", { body });
-    showToken(token, body);
-    await revokeTwins(cluster, [...known, session_id], body.label).catch(() => {}); // the list shows any that remain
-  }
-
-  const fields = [field("Label", label, 100), field("Access", scope), field("Chat", chat), field("Expires", lifetime)];
+  const submit = () => requestToken(cluster, { label: label.value, scope: scope.value, chat_id: chat.value || null, lasts_s: Number(lifetime.value) || null }, showToken);
+  const fields = [field("Label", label, 100), field("Access", scope), rights, field("Chat", chat), field("Expires", lifetime)];
   if (await formDialog("New bot token", { action: "Create token", submit }, ...fields)) await reload("");
+}
+
+async function createWebhook(cluster, chats, reload) {
+  const label = labelInput("Alerts");
+  const chat = choice([["", "Choose a chat"], ...chats], location.hash.slice(1));
+  chat.required = true;
+  const lifetime = lifetimeChoice(LIFETIMES_S.Never); // nobody would notice that alerts have stopped
+
+  const submit = () => requestToken(cluster, { label: label.value, scope: "webhook", chat_id: chat.value, lasts_s: Number(lifetime.value) || null }, showWebhook);
+  const fields = [field("Label", label, 100), field("Chat", chat), field("Expires", lifetime)];
+  if (await formDialog("New webhook", { action: "Create webhook", submit }, ...fields)) await reload("");
+}
+
+async function requestToken(cluster, body, show) {
+  const known = (await cluster.request("GET", "/v1/sessions")).items.map((item) => item.session_id);
+  const { token, session_id } = await cluster.request("POST", "/v1/tokens", { body });
+  show(token, body);
+  await revokeTwins(cluster, [...known, session_id], body.label).catch(() => {}); // the list shows any that remain
 }
 
 /** Revoke the tokens of attempts whose response was lost. Nobody has their secrets. */
@@ -106,10 +143,20 @@ function showToken(token, { scope, chat_id }) {
   const url = `${location.origin}/v1/chats/${chat_id ?? "CHAT_ID"}/messages`;
   const authorization = `-H 'Authorization: Bearer ${token}'`;
   const [purpose, lines] =
-    scope === "write"
-      ? ["To post from a webhook, give each event its own id, so that a retry posts nothing twice.", [`curl -X PUT '${url}/event-1'`, authorization, `-H 'Content-Type: application/json'`, `-d '{"text": "The build passed"}'`]]
+    scope !== "read"
+      ? ["To post, give each message its own id, so that a retry posts nothing twice.", [`curl -X PUT '${url}/event-1'`, authorization, `-H 'Content-Type: application/json'`, `-d '{"text": "The build passed"}'`]]
       : ["A program can read the messages like this.", [`curl '${url}?after=0'`, authorization]];
   const hint = chat_id ? "" : " CHAT_ID is the number at the end of a chat's link.";
-  const example = h("div", { className: "example" }, h("p", { className: "note" }, purpose + hint), copyable(lines.join(" \\\n  "), "Example"));
-  showSecret("Your new token", { name: "Token", secret: token, note: "Anyone who has it can act in your name." }, example);
+  showSecret("Your new token", { name: "Token", secret: token, note: "Anyone who has it can act in your name." }, example(purpose + hint, lines));
+}
+
+function showWebhook(token) {
+  const url = `${location.origin}/v1/webhooks/${token}`;
+  const lines = [`curl -X POST '${url}'`, `-H 'Content-Type: application/json'`, `-d '{"text": "The disk is full"}'`];
+  const usage = example("Enter it wherever a tool asks for a Slack webhook URL, or post like this.", lines);
+  showSecret("Your new webhook", { name: "URL", secret: url, note: "Anyone who has it can post to this chat in your name." }, usage);
+}
+
+function example(purpose, lines) {
+  return h("div", { className: "example" }, h("p", { className: "note" }, purpose), copyable(lines.join(" \\\n  "), "Example"));
 }
