@@ -28,13 +28,23 @@ class Session(msgspec.Struct, frozen=True):
     label: str
     is_this: bool  # the session of the request
     idle_s: int  # since its last recorded use
-    scope: str = "all"  # for an API token: "read", or "write", which includes reading
+    scope: str = "all"  # for an API token: "read", "post", "write" or "webhook"
     chat_id: int | None = None  # the only chat in which an API token is valid
     ends_in_s: int | None = None  # until an API token expires; None if it has no fixed lifetime
 
 
 class SessionList(msgspec.Struct, frozen=True):
     items: tuple[Session, ...]
+
+
+class Webhook(msgspec.Struct, frozen=True):
+    """A new incoming webhook. Its URL is a secret, and its path works on every node."""
+
+    session_id: int  # for ``Client.end_session``, which revokes it
+    url: str
+
+    def __repr__(self) -> str:
+        return f"Webhook(session_id={self.session_id}, url=...)"
 
 
 class ResetCode(msgspec.Struct, frozen=True):

@@ -197,6 +197,7 @@ class SyncClient:
     create_user = _blocking(Client.create_user)
     log_out = _blocking(Client.log_out)
     make_token = _blocking(Client.make_token)
+    make_webhook = _blocking(Client.make_webhook)
     sessions = _blocking(Client.sessions)
     end_session = _blocking(Client.end_session)
     end_other_sessions = _blocking(Client.end_other_sessions)

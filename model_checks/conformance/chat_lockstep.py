@@ -26,6 +26,7 @@ import msgspec
 from impl.chat import commands as impl
 from impl.chat.commands.batch_entry import BatchEntry, encode_batch
 from impl.chat.rules.accounts import EVERY_NAME, SELECT_SESSION
+from impl.chat.rules.reset_codes import SELECT_CODE
 from impl.chat.secrets import digest_of
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import RETENTION_MS
@@ -282,7 +283,11 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         invited = frozenset(
             connection.execute("SELECT user_id, invited_by FROM invitations WHERE chat_id = ?", (chat_id,))
         )
-        chats.append(spec.Chat(chat_id, name, log, members, guests, owner, moderators, topic, banned, invited))
+        replaced = frozenset(
+            connection.execute("SELECT user_id, invited_by FROM replaced_invitations WHERE chat_id = ?", (chat_id,))
+        )
+        chat = spec.Chat(chat_id, name, log, members, guests, owner, moderators, topic, banned)
+        chats.append(chat._replace(invitations=invited, replaced=replaced))
     ((last_id, time_ms, stamp_ms),) = connection.execute("SELECT last_id, time_ms, stamp_ms FROM progress").fetchall()
     if machine.uncommitted:  # the row is written with the commit
         last_id = machine.last_id
@@ -319,7 +324,7 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         frozenset(name for (name,) in connection.execute("SELECT name FROM closed_names")),
         tuple(user_views.Profile(*row) for row in profiles),
         frozenset(connection.execute("SELECT user_id, chat_id FROM mutes")),
-        frozenset(account_types.ResetCode(*row) for row in connection.execute("SELECT * FROM reset_codes")),
+        frozenset(account_types.ResetCode(*row) for row in connection.execute(SELECT_CODE)),
         frozenset(claim for (claim,) in connection.execute("SELECT claim FROM offered_claims")),
     )
 
@@ -347,7 +352,7 @@ class Lockstep:
         self.term = 1
         self.step_limit = 0
         """The step limit that the leader gives to the next entries; 0 as in earlier releases."""
-        self.rules_version = spec.RULES_V6
+        self.rules_version = spec.RULES_V7
         """The version of the rules that the leader selects for the next entries; 0 as in earlier releases."""
         self.agrees = True
         """Whether the last comparison succeeded; after a divergence neither side can be used any more."""

@@ -12,9 +12,9 @@ and checkers to locate each response in the log.
 and frozensets, so they are hashable, comparable and suitable for symbolic execution.
 
 *Roles.* A chat has one owner, initially its creator, and any number of moderators. They may remove members, revoke
-invitations, delete others' messages, change the name or topic, and make the chat private. ``Manage`` applies only to
-users with a lower role than the actor's, and only the owner assigns roles. A moderator who leaves loses the role. The
-owner keeps the role and may always rejoin. If the owner's account is closed, the chat passes to a ``successor``.
+invitations, delete others' messages, change the name or topic, and make the chat private. They can act only on users
+with a lower role, and on those users' messages. Only the owner assigns roles. A moderator who leaves loses the role.
+The owner keeps the role and may always rejoin. If the owner's account is closed, the chat passes to a ``successor``.
 
 *Admission.* Anyone may join an open chat. A private chat admits its *guests*, who are its current and former members
 and the users invited to it. An invitation is *pending* until it is accepted, declined or revoked, and stays valid if
@@ -22,9 +22,12 @@ the chat becomes private. Removing a user ends the membership, the invitation an
 user has. A *ban* does the same, and keeps the user from joining or being invited, even to an open chat.
 ``spec.chat.permissions`` states what users may rely on.
 
+*Withdrawal.* A ban also withdraws the pending invitations that the user sent. A user sees only the last invitation to a
+chat, so the chat remembers what that *replaced*: other members' invitations, or the right to rejoin. Those stay valid.
+
 *Rules versions.* Each log entry names the version of the rules that apply to it, so that old entries replay as they
 did. Before ``RULES_V6``, invitations were not kept pending, a removal affected only members, and a closed account could
-remain an owner.
+remain an owner. Before ``RULES_V7``, a ban withdrew no invitations, and a moderator could delete any message.
 
 *Deletion* erases the text of a message and its edits from the state, and so from everything derived from it afterward.
 A deleted message cannot be edited. Since ``RULES_V6``, reactions can be deleted too.
@@ -77,7 +80,14 @@ LOG_TIME_STEP_MS = 60 * 60 * 1000
 """Maximum advance of log time per command; far below the retention, and above a busy service's idle periods."""
 
 RULES_V6 = 6
-"""The current version of the rules. Entries of earlier releases have the version 0."""
+RULES_V7 = 7
+"""The versions of the rules; the last is the current one. Entries from before ``RULES_V6`` have the version 0."""
+
+OWN_RIGHT = 0
+"""Stands for the inviter in ``Chat.replaced`` if the user was a guest before being invited."""
+
+MAX_REPLACED = 8
+"""A chat remembers only the first so many replaced invitations of a user."""
 
 NO_RANK = 0
 MODERATOR_RANK = 1
@@ -95,7 +105,7 @@ def initial() -> State:
     return State()
 
 
-def apply(state: State, command: Command, rules_version: int = RULES_V6) -> tuple[State, Reply]:
+def apply(state: State, command: Command, rules_version: int = RULES_V7) -> tuple[State, Reply]:
     """Return the new state and the response for any command, without side effects. Queries leave the state as is."""
     if isinstance(command, Query):
         return state, query(state, command)
@@ -114,7 +124,7 @@ def apply(state: State, command: Command, rules_version: int = RULES_V6) -> tupl
     return state._replace(responses=(*state.responses, response)), reply
 
 
-def write(state: State, command: Write, new_id: int, rules_version: int = RULES_V6) -> tuple[State, Reply]:
+def write(state: State, command: Write, new_id: int, rules_version: int = RULES_V7) -> tuple[State, Reply]:
     """Execute a write that is not a retry of a stored transaction, and return the new state and the response."""
     match command:
         case CreateUser():
@@ -244,7 +254,7 @@ def send_about(state: State, chat: Chat, new_id: int, command: SendAbout, rules_
         case "edit":
             return edit_message(state, chat, new_id, command, target)
         case "delete":
-            return delete_message(state, chat, new_id, command, target)
+            return delete_message(state, chat, new_id, command, target, rules_version)
         case _:
             return post(state, chat, new_id, command.kind, command, command.text, chat.members)
 
@@ -258,9 +268,12 @@ def edit_message(state: State, chat: Chat, new_id: int, command: SendAbout, targ
     return post(state, chat, new_id, "edit", command, command.text, chat.members)
 
 
-def delete_message(state: State, chat: Chat, new_id: int, command: SendAbout, target: Message) -> tuple[State, Reply]:
-    """Erase a message. The owner and the moderators may erase those of others."""
-    if target.author != command.actor and rank_of(chat, command.actor) == NO_RANK:
+def delete_message(
+    state: State, chat: Chat, new_id: int, command: SendAbout, target: Message, rules_version: int
+) -> tuple[State, Reply]:
+    """Erase a message. The owner and the moderators may erase those of users with a lower rank."""
+    author_rank = rank_of(chat, target.author) if rules_version >= RULES_V7 else NO_RANK
+    if target.author != command.actor and rank_of(chat, command.actor) <= author_rank:
         return state, Rejected("not-allowed", chat.as_of)
 
     state, reply = post(state, chat, new_id, "delete", command, command.text, chat.members)
@@ -324,10 +337,12 @@ def invite(state: State, chat: Chat, new_id: int, command: Invite, rules_version
     if user in chat.banned:
         return state, Rejected("banned", chat.as_of)
 
+    if rules_version >= RULES_V6 and 0 < user <= ID_MAX and user not in chat.members:
+        if rules_version >= RULES_V7:
+            chat = remember_admission(chat, user)
+        chat = with_invitation(chat, user, command.actor)
     if abs(user) <= ID_MAX:
         chat = with_guest(chat, user)
-    if rules_version >= RULES_V6 and 0 < user <= ID_MAX and user not in chat.members:
-        chat = chat._replace(invitations=without_invitation(chat, user).invitations | {(user, command.actor)})
     return post(state, chat, new_id, "invite", command, command.text, chat.members)
 
 
@@ -346,7 +361,7 @@ def decline(state: State, chat: Chat, new_id: int, command: Decline) -> tuple[St
 
 
 def manage(
-    state: State, chat: Chat, new_id: int, command: Manage, rules_version: int = RULES_V6
+    state: State, chat: Chat, new_id: int, command: Manage, rules_version: int = RULES_V7
 ) -> tuple[State, Reply]:
     """Apply a command about a user whose rank is lower than the actor's.
 
@@ -362,7 +377,7 @@ def manage(
         case "uninvite":
             return uninvite(state, chat, new_id, command)
         case "ban":
-            return ban(state, chat, new_id, command)
+            return ban(state, chat, new_id, command, rules_version)
         case "unban":
             return unban(state, chat, new_id, command)
         case _:
@@ -389,18 +404,33 @@ def uninvite(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[St
     return post(state, chat, new_id, "uninvite", command, command.text, chat.members)
 
 
-def ban(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
-    """Remove a user, who then can neither join nor be invited."""
+def ban(state: State, chat: Chat, new_id: int, command: Manage, rules_version: int) -> tuple[State, Reply]:
+    """Remove a user, who then can neither join nor be invited, and withdraw the invitations that the user sent.
+
+    Repeating a ban has an effect if such invitations are left: by the earlier rules, or by an unfinished ban.
+    """
     user = command.user_id
+    invitees = invitees_of(chat, user) if rules_version >= RULES_V7 else []
+    if not 0 < user <= ID_MAX or (user in chat.banned and not invitees):
+        return state, Unchanged(chat.as_of)
+
+    state = exclude(state, new_id, command, invitees)
+    chat = chat_of(state, chat.chat_id)
+    return post(state, chat, max(new_id, state.last_id + 1), "ban", command, command.text, chat.members)
+
+
+def exclude(state: State, new_id: int, command: Manage, invitees: Iterable[int]) -> State:
+    """Return the state in which a ban is in force, but has no message yet, and these invitations are withdrawn."""
+    user = command.user_id
+    chat = chat_of(state, command.chat_id)
     if user in chat.members:
         state, _ = remove(state, chat, new_id, command._replace(kind="remove", txn_id=""), RULES_V6)
         chat = chat_of(state, chat.chat_id)
-        new_id += 1
-    if user in chat.banned or not 0 < user <= ID_MAX:
-        return state, Unchanged(chat.as_of)
 
     chat = without_admission(chat, user)._replace(banned=chat.banned | {user})
-    return post(state, chat, new_id, "ban", command, command.text, chat.members)
+    for invitee in invitees:
+        chat = withdraw_invitation(chat, invitee, user)
+    return state._replace(chats=tuple(chat if c.chat_id == chat.chat_id else c for c in state.chats))
 
 
 def unban(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
@@ -482,8 +512,48 @@ def with_guest(chat: Chat, user_id: int) -> Chat:
     return chat if chat.guests is None else chat._replace(guests=chat.guests | {user_id})
 
 
+def with_invitation(chat: Chat, user_id: int, inviter: int) -> Chat:
+    """Return the chat in which this is the user's pending invitation."""
+    invitation = (user_id, inviter)
+    others = without_invitation(chat, user_id).invitations
+    return chat._replace(invitations=others | {invitation}, replaced=chat.replaced - {invitation})
+
+
 def without_invitation(chat: Chat, user_id: int) -> Chat:
-    return chat._replace(invitations=frozenset(one for one in chat.invitations if one[0] != user_id))
+    return chat._replace(
+        invitations=frozenset(pair for pair in chat.invitations if pair[0] != user_id),
+        replaced=frozenset(pair for pair in chat.replaced if pair[0] != user_id),
+    )
+
+
+def replaced_inviters(chat: Chat, user_id: int) -> set[int]:
+    return {inviter for user, inviter in chat.replaced if user == user_id}
+
+
+def remember_admission(chat: Chat, user_id: int) -> Chat:
+    """Record why a non-member may join, before a new invitation replaces that reason."""
+    if not is_admitted(chat, user_id) or len(replaced_inviters(chat, user_id)) >= MAX_REPLACED:
+        return chat
+    inviter = dict(chat.invitations).get(user_id, OWN_RIGHT)
+    return chat._replace(replaced=chat.replaced | {(user_id, inviter)})
+
+
+def invitees_of(chat: Chat, user_id: int) -> list[int]:
+    """Return the users who have a pending or replaced invitation from this user, in ascending order."""
+    return sorted(invitee for invitee, inviter in chat.invitations | chat.replaced if inviter == user_id)
+
+
+def withdraw_invitation(chat: Chat, user_id: int, inviter: int) -> Chat:
+    """Undo one inviter's invitation. Of those that it replaced, the oldest account's becomes the pending one."""
+    if (user_id, inviter) in chat.replaced:
+        return chat._replace(replaced=chat.replaced - {(user_id, inviter)})
+
+    earlier = replaced_inviters(chat, user_id)
+    if others := earlier - {OWN_RIGHT}:
+        return with_invitation(chat, user_id, min(others))
+    if OWN_RIGHT in earlier or user_id == chat.owner:
+        return without_invitation(chat, user_id)
+    return without_admission(chat, user_id)
 
 
 def without_admission(chat: Chat, user_id: int) -> Chat:

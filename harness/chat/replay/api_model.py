@@ -170,7 +170,9 @@ def _is_private(q: Question) -> bool:
 
 def _make_token(q: Question) -> object:
     only_chat, lasts_s = int(q.body.get("chat_id") or 0), q.body.get("lasts_s") or 0
-    return account.MakeToken(q.actor, ANY, q.body["label"], q.body.get("scope") == "write", only_chat, lasts_s * 1000)
+    scope = q.body.get("scope")
+    command = account.MakeToken(q.actor, ANY, q.body["label"], scope == "write", only_chat, lasts_s * 1000)
+    return command._replace(scope=scope) if scope in account.NARROW_SCOPES else command
 
 
 WRITES: dict[str, Callable[[Question], Any]] = {

@@ -61,16 +61,27 @@ async def _reset_with_code(client: Client, a: Arguments) -> None:
         await client.redeem_reset_code(user.username if user else a.username, code, a.new_password)
 
 
+async def _reset_after_demotion(client: Client, a: Arguments) -> None:
+    """Issue a reset code, demote its user, who may also be its issuer, and try to use the code."""
+    issued = await client.issue_reset_code(a.user)
+    user = await client.user(a.user)
+    await client.set_administrator(a.user, False)
+    await client.redeem_reset_code(user.username if user else a.username, issued.code, a.new_password)
+
+
 CALLS: Final[dict[str, Call]] = {
     "register": Call("POST /v1/users", lambda c, a: c.create_user(a.word, password=a.new_password, **a.txn)),
     "log_in": Call("POST /v1/sessions", lambda c, a: c.log_in(a.username, a.password, label=a.word)),
     "make_token": Call("POST /v1/tokens", lambda c, a: c.make_token(a.word, scope="write", lasts_s=a.seq)),
+    "make_post_token": Call("POST /v1/tokens", lambda c, a: c.make_token(a.word, scope="post")),
+    "make_webhook": Call("POST /v1/tokens", lambda c, a: c.make_token(a.word, scope="webhook", chat_id=a.chat)),
     "sessions": Call("GET /v1/sessions", lambda c, a: c.sessions(after=a.page["after"], limit=a.page["limit"])),
     "end_session": Call("DELETE /v1/sessions/{session}", lambda c, a: c.end_session(a.session), REVOKED),
     "end_other_sessions": Call("DELETE /v1/sessions", lambda c, _: c.end_other_sessions(), REVOKED),
     "set_password": Call("PUT /v1/users/me/password", lambda c, a: c.set_password(a.password, a.new_password), REVOKED),
     "reset_password": Call("PUT /v1/users/{user}/password", lambda c, a: c.reset_password(a.user, a.new_password)),
     "reset_with_code": Call("POST /v1/users/{user}/password-reset", _reset_with_code),
+    "reset_after_demotion": Call("POST /v1/users/{user}/password-reset", _reset_after_demotion),
     "guess_code": Call("POST /v1/password-resets", lambda c, a: c.redeem_reset_code(a.username, a.word, a.password)),
     "close_account": Call("PUT /v1/users/me/closed", lambda c, a: c.close_account(a.password), REVOKED),
     "close_account_of": Call("PUT /v1/users/{user}/closed", lambda c, a: c.close_account_of(a.user), "users"),

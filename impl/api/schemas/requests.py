@@ -45,7 +45,11 @@ class NewToken(Body):
     """An API token for a program that acts on the caller's behalf."""
 
     label: TokenLabel = Field(description="A label for the token.")
-    scope: Literal["read", "write"] = Field("read", description="The access to chats; `write` includes `read`.")
+    scope: Literal["read", "post", "write", "webhook"] = Field(
+        "read",
+        description="`post` also sends, replies, reacts and marks as read. `write` also edits, deletes and manages "
+        "chats. `webhook` reads nothing, and only sends texts to `chat_id`, which it requires.",
+    )
     chat_id: Id | None = Field(None, description="Restricts the token to one chat; by default, all chats.")
     lasts_s: int | None = Field(
         None, ge=1, le=limits.TOKEN_LIFETIME_MAX_S, description="Lifetime in seconds; default: unlimited."

@@ -63,6 +63,13 @@ RULES_V6 = 6
 _CHANGED_IN_V6 = frozenset({Join, Leave, MakePrivate, Invite, Decline, Manage, Describe, DeleteChat, ForgetTexts})
 """The commands that depend on a chat's owner, change its members or erase reactions. So does a message's deletion."""
 
+RULES_V7 = 7
+"""The schema version since which a ban withdraws invitations, a demotion ends reset codes, and deleting another user's
+message takes a higher role."""
+
+_CHANGED_IN_V7 = frozenset({Invite, IssueResetCode, SetAdministrator, CloseAccount})
+"""The commands that record or end an invitation's sender or a reset code's issuer, besides a ban."""
+
 _WRITES = frozenset({*get_args(Write), WriteInSteps})  # a set lookup is ten times as fast as ``isinstance``
 
 
@@ -99,8 +106,11 @@ def with_step_limit(command: Write, step_limit: int, rules_version: int = 0) -> 
     the amount of data, or its rules on the version."""
     session_id, request = in_session(command)
     is_deletion = type(request) is SendAbout and request.kind == "delete"
-    if rules_version and (is_deletion or type(request) in _CHANGED_IN_V6):
-        return WriteInSteps(session_id, request, step_limit, rules_version)
+    is_ban = type(request) is Manage and request.kind == "ban"
+    if rules_version >= RULES_V7 and (is_deletion or is_ban or type(request) in _CHANGED_IN_V7):
+        return WriteInSteps(session_id, request, step_limit, RULES_V7)
+    if rules_version >= RULES_V6 and (is_deletion or type(request) in _CHANGED_IN_V6):
+        return WriteInSteps(session_id, request, step_limit, RULES_V6)
     is_unbounded = is_deletion or type(request) in (CloseAccount, DeleteChat, ForgetTexts, MakePrivate)
     return WriteInSteps(session_id, request, step_limit) if is_unbounded and step_limit else command
 

@@ -28,7 +28,8 @@ from impl.chat.commands import replies
 SCHEMA_VERSION: Final = 7
 """The newest version that this release knows. Version 2 added accounts, sessions, private chats and messages about
 other messages, version 3 batch entries, version 4 closed registration, version 5 step limits, version 6 bans,
-pending invitations, muting and password reset codes, and version 7 offered claims and clock corrections."""
+pending invitations, muting and password reset codes, and version 7 offered claims, clock corrections, narrow token
+scopes and the rules of ``RULES_V7``."""
 
 UNKNOWN: Final = SCHEMA_VERSION + 1
 """The version of anything that no release knows."""
@@ -344,8 +345,12 @@ class LogIn(msgspec.Struct, frozen=True, array_like=True, tag=12):
     proposed_id: int = 0
 
 
-@_declare(2, replies.SessionOpened, Route("POST /v1/tokens"))
-class MakeToken(msgspec.Struct, frozen=True, array_like=True, tag=30):
+NARROW_SCOPES = ("post", "webhook")
+"""The scopes of API tokens that allow only some writes."""
+
+
+@_declare(2, replies.SessionOpened, Route("POST /v1/tokens"), scope=Values({"": 2, "post": 7, "webhook": 7}))
+class MakeToken(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, tag=30):
     """Create an API token: a session with a limited scope, for a program."""
 
     actor: int
@@ -355,6 +360,7 @@ class MakeToken(msgspec.Struct, frozen=True, array_like=True, tag=30):
     only_chat: int  # 0: all chats of the actor
     lasts_ms: int  # 0: no expiry
     proposed_id: int = 0
+    scope: str = ""  # one of NARROW_SCOPES; empty: ``may_write`` decides
 
 
 @_declare(2, replies.Done, internal=True)

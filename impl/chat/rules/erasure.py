@@ -31,7 +31,7 @@ ERASE_SCAN_LIMIT: Final = 10_000
 MAX_FORGOTTEN_MEMBERSHIPS: Final = 1000
 """The most direct chats of a closed account that are dropped from the cache one by one."""
 
-USER_TABLES: Final = ("users", "passwords", "administrators", "profiles")
+USER_TABLES: Final = ("users", "passwords", "profiles")
 """Tables that hold more about a user than the id."""
 
 MEMBER_TABLES: Final = ("implicit_guests", "direct_chats")
@@ -101,7 +101,7 @@ def delete_user(state: State, progress: Progress, user_id: int) -> bool:
     accounts.end_sessions_except(state, user_id, 0)
     for table in USER_TABLES:
         connection.execute(f"DELETE FROM {table} WHERE user_id = ?", (user_id,))
-    state.cache.auth = None
+    accounts.demote(state, user_id)
     select = f"SELECT chat_id FROM members WHERE user_id = ? ORDER BY chat_id LIMIT {MAX_FORGOTTEN_MEMBERSHIPS}"
     direct_chats = connection.execute(select, (user_id,)).fetchall()
     for (chat_id,) in direct_chats:

@@ -71,7 +71,7 @@ FORMAT_5_VERSION: Final = 7
 """The ``user_version`` of a file with bans, pending invitations, muted chats or reset codes."""
 
 LATEST_VERSION: Final = 8
-"""The ``user_version`` of a file with offered claims or clock corrections (format 6)."""
+"""The ``user_version`` of a file with rows in a replicated table of format 6."""
 
 VERSION_BY_TABLE: Final = {
     "implicit_guests": FORMAT_3_VERSION,
@@ -79,6 +79,7 @@ VERSION_BY_TABLE: Final = {
     **dict.fromkeys(("bans", "invitations", "mutes", "reset_codes"), FORMAT_5_VERSION),
     "offered_claims": LATEST_VERSION,
     "clock_corrections": LATEST_VERSION,
+    **dict.fromkeys(("narrow_scopes", "replaced_invitations", "reset_code_issuers", "tenures"), LATEST_VERSION),
 }
 """The ``user_version`` that a row in each of these tables requires."""
 

@@ -109,6 +109,10 @@ FORMAT_2_TABLES: Final = (
     _table("reset_codes", user_id=int, secret=str, ends_ms=int),
     _table("offered_claims", claim=str),
     _table("clock_corrections", after_id=int, ahead_ms=int, stamp_ms=int),
+    _table("narrow_scopes", session_id=int, narrow_scope=str),
+    _table("replaced_invitations", 3, chat_id=int, user_id=int, invited_by=int),
+    _table("reset_code_issuers", user_id=int, issuer=int, tenure=int),
+    _table("tenures", issuer=int, tenure=int),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""

@@ -133,6 +133,46 @@ FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     # ``impl.chat.store.derived`` fills these two.
     "change_runs": (change_runs.SCHEMA,),
     "reaction_entries": reactions.SCHEMA,
+    # Overrides the scope in ``programs``. Earlier releases would let a token with any scope in that table read.
+    "narrow_scopes": (
+        "CREATE TABLE narrow_scopes (session_id INTEGER PRIMARY KEY, narrow_scope TEXT NOT NULL) STRICT",
+        """
+        CREATE TRIGGER narrow_token_ended AFTER DELETE ON sessions
+        BEGIN DELETE FROM narrow_scopes WHERE session_id = old.session_id; END
+        """,
+    ),
+    "invitations_by_inviter": ("CREATE INDEX invitations_by_inviter ON invitations (chat_id, invited_by, user_id)",),
+    # What each pending invitation replaced; see ``impl.chat.rules.admission``.
+    "replaced_invitations": (
+        """
+        CREATE TABLE replaced_invitations (
+            chat_id    INTEGER NOT NULL,
+            user_id    INTEGER NOT NULL,
+            invited_by INTEGER NOT NULL,
+            PRIMARY KEY (chat_id, user_id, invited_by)
+        ) STRICT, WITHOUT ROWID
+        """,
+        "CREATE INDEX replaced_by_inviter ON replaced_invitations (chat_id, invited_by, user_id)",
+        """
+        CREATE TRIGGER invitation_ended AFTER DELETE ON invitations
+        BEGIN DELETE FROM replaced_invitations WHERE chat_id = old.chat_id AND user_id = old.user_id; END
+        """,
+    ),
+    # These two end a reset code with its issuer's role; see ``impl.chat.rules.reset_codes``.
+    "reset_code_issuers": (
+        """
+        CREATE TABLE reset_code_issuers (
+            user_id INTEGER PRIMARY KEY,
+            issuer  INTEGER NOT NULL,
+            tenure  INTEGER NOT NULL
+        ) STRICT
+        """,
+        """
+        CREATE TRIGGER reset_code_deleted AFTER DELETE ON reset_codes
+        BEGIN DELETE FROM reset_code_issuers WHERE user_id = old.user_id; END
+        """,
+    ),
+    "tenures": ("CREATE TABLE tenures (issuer INTEGER PRIMARY KEY, tenure INTEGER NOT NULL) STRICT",),
 }
 
 ADDITIONS: Final = {3: FORMAT_3_SCHEMA, 5: FORMAT_5_SCHEMA, 6: FORMAT_6_SCHEMA}

@@ -90,6 +90,7 @@ EARLIEST_FORMATS: Final = {
     **dict.fromkeys(("bans", "invitations", "mutes", "reset_codes"), 6),
     "offered_claims": LATEST_FORMAT,
     "clock_corrections": LATEST_FORMAT,
+    **dict.fromkeys(("narrow_scopes", "replaced_invitations", "reset_code_issuers", "tenures"), LATEST_FORMAT),
 }
 """The earliest format that fits a state, by the state's last table; 3 for any other."""
 

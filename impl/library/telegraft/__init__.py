@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from impl.chat.markdown import MarkdownNode
     from impl.chat.subscriptions.subscriber import ChatPresence
     from impl.client.client import Client
-    from impl.client.credentials import ResetCode, Session
+    from impl.client.credentials import ResetCode, Session, Webhook
     from impl.client.errors import (
         ClientClosed,
         NotDone,
@@ -119,6 +119,7 @@ __all__ = [
     "User",
     "UserCreated",
     "Users",
+    "Webhook",
     "assert_valid_under_faults",
 ]
 
@@ -127,7 +128,7 @@ _NAMES_BY_MODULE = {
     "impl.chat.markdown": ("MarkdownNode",),
     "impl.chat.subscriptions.subscriber": ("ChatPresence",),
     "impl.client.client": ("Client",),
-    "impl.client.credentials": ("ResetCode", "Session"),
+    "impl.client.credentials": ("ResetCode", "Session", "Webhook"),
     "impl.client.errors": (
         "ClientClosed",
         "NotDone",

@@ -48,6 +48,7 @@ TYPICAL: Values = {
     "is_requested": [False, True],
     "label": ["laptop"],
     "may_write": [True],
+    "scope": [""],
     "only_chat": [0],
     "lasts_ms": [0],
     "ahead_ms": [1000],

@@ -16,7 +16,16 @@ from types import ModuleType
 from typing import Literal, NamedTuple
 
 from model_checks.conformance.chat_lockstep import Divergence
-from model_checks.conformance.chat_rules import boundaries, counterexample, roles, sequences, texts, timelines, walks
+from model_checks.conformance.chat_rules import (
+    boundaries,
+    counterexample,
+    grants,
+    roles,
+    sequences,
+    texts,
+    timelines,
+    walks,
+)
 from model_checks.conformance.chat_rules.arguments import REQUESTS
 from model_checks.conformance.chat_rules.branches import BranchCoverage
 from model_checks.conformance.chat_rules.counterexample import Counterexample
@@ -55,6 +64,7 @@ def parts_of(size: Size, seed: int = 0) -> dict[str, Iterable[Scenario]]:
         "first walks": all_walks[:FIRST_WALKS],
         "sequences": sequences.SCENARIOS,
         "timelines": timelines.SCENARIOS,
+        "grants": grants.scenarios(),
         "callers": roles.caller_scenarios(),
         "limits and deadlines": boundaries.scenarios(),
         "walks": all_walks[FIRST_WALKS:],

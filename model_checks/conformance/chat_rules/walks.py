@@ -81,9 +81,10 @@ class _Walk:
             lambda: driver.take(self._random.choice(EVENTS)): 6,
             lambda: driver.take(Event.SNAPSHOT): 0.2,
         }
-        upgrade_at = self._random.choice((0, 0, LENGTH // 2))
+        current = chat.RULES_V7
+        versions = self._random.choice(([current], [current], [0, current], [0, chat.RULES_V6, current]))
         for number, move in enumerate(self._random.choices(list(moves), list(moves.values()), k=LENGTH)):
-            driver.rules_version = chat.RULES_V6 if number >= upgrade_at else 0
+            driver.rules_version = versions[number * len(versions) // LENGTH]
             driver.step_limit = self._random.choice((0, 1, 2, 3, 10))
             move()
 
@@ -202,6 +203,7 @@ class _Walk:
             "password": [PASSWORD, "other hash", sessions.password_of(state, actor)],
             "secret": ["secret", "secret", self._driver.unique()],
             "may_write": [False, True],
+            "scope": ["", "", *account_types.NARROW_SCOPES],
             "lasts_ms": [0, 1, chat.LOG_TIME_STEP_MS],
             "page": [chat.Page(choice((0, 0, 0, actor, subject.chat_id, message_id)), choice(limits))],
             "after": [0, message_id],

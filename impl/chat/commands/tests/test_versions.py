@@ -53,6 +53,10 @@ def known():
         for field in msgspec.structs.fields(command):
             values = DECLARATIONS[command].values.get(field.name)
             is_later = values is not None and not field.required
+            if is_later and values.others == UNKNOWN:  # it has a fixed set of values
+                for value in values.since.keys() - {field.default}:
+                    yield f"{command.__name__}.{field.name} {value}", schema_of(sample(command, **{field.name: value}))
+                continue
             version = values.others if is_later else schema_of(sample(command, **given))
             yield f"{command.__name__}.{field.name}", version
         for kind in kinds:
