@@ -1,12 +1,14 @@
 """The message pane in Chromium: what depends on layout, on the keyboard or on touch."""
 
+import os
 import secrets
 
 import httpx2
 import pytest
 
-from harness.tests.deployment.nginx import Nodes
+from harness.tests.deployment.nginx import Nodes, wait_until
 from harness.tests.deployment.programs import program
+from harness.tools.browser_user import SIZES
 
 pytestmark = pytest.mark.deploy
 
@@ -20,12 +22,46 @@ LEFT_OF_CHARACTER = """([selector, character]) => {
   range.setEnd(node, node.data.indexOf(character) + 1);
   return range.getBoundingClientRect().left;
 }"""
+SAVE_MS = 1000  # longer than the page waits before it saves the read marker
+ON_SCREEN = """() => {
+  const { top, bottom } = document.querySelector(".messages").getBoundingClientRect();
+  const isInside = (box) => top <= box.top + 8 && box.bottom - 8 <= bottom;
+  const shown = [...document.querySelectorAll("article[id]")].filter((one) => isInside(one.getBoundingClientRect()));
+  return shown.map((one) => Number(one.id.slice(1)));
+}"""
+SCROLL_BY = """async (px) => {
+  const list = document.querySelector(".messages");
+  do await new Promise(requestAnimationFrame); while (list.ariaBusy === "true");
+  await new Promise(requestAnimationFrame);
+  const before = list.scrollTop;
+  list.scrollTop += px;
+  return list.scrollTop !== before;
+}"""
+SHIFT_BY_OLDER_PAGE = """async () => {
+  const list = document.querySelector(".messages");
+  list.scrollTop = 0;
+  const { seq } = list.firstChild.dataset;
+  const top = () => list.querySelector(`#m${seq} .text`).getBoundingClientRect().top;
+  const before = top();
+  while (list.firstChild.dataset.seq === seq) await new Promise(requestAnimationFrame);
+  return top() - before;
+}"""
+COUNT_ROWS = """() => {
+  document.createElement = (tag) => {
+    if (tag === "article") window.built += 1;
+    return Document.prototype.createElement.call(document, tag);
+  };
+}"""
+WAIT_FOR_TEXT = """async ([id, text]) => {
+  while (!document.getElementById(id).textContent.includes(text)) await new Promise(requestAnimationFrame);
+}"""
 
 
 class Team:
     """Ann, who has a browser, and Bob and Bobby, who use the API."""
 
-    def __init__(self, url, browser):
+    def __init__(self, url, http, browser):
+        self.http = http
         self.url, self.browser, self.sessions, self.errors = url, browser, {}, []
         for name in ("ann", "bob", "bobby"):
             login = {"username": name, "password": PASSWORD}
@@ -34,7 +70,7 @@ class Team:
 
     def call(self, name, method, path, body=None):
         headers = {"Authorization": f"Bearer {self.sessions[name]['token']}"} if name else {}
-        response = httpx2.request(method, f"{self.url}/v1{path}", json=body, headers=headers, trust_env=False)
+        response = self.http.request(method, f"{self.url}/v1{path}", json=body, headers=headers)
         return response.raise_for_status().json()
 
     def start_chat(self, **options):
@@ -58,6 +94,22 @@ class Team:
         path = f"/chats/{self.chat}/messages/{secrets.token_hex(8)}"
         return self.call(name, "PUT", path, {"text": text, **fields})["seq"]
 
+    def say_many(self, texts, name="bob"):
+        messages = [{"chat_id": self.chat, "txn_id": secrets.token_hex(8), "text": text} for text in texts]
+        for start in range(0, len(messages), 250):
+            outcomes = self.call(name, "POST", "/messages", {"messages": messages[start : start + 250]})["outcomes"]
+            assert {outcome["status"] for outcome in outcomes} == {201}
+
+    def summary(self):
+        return self.call("ann", "GET", f"/chats/{self.chat}")
+
+    def mark_read(self, seq):
+        self.call("ann", "PUT", f"/chats/{self.chat}/marker", {"read": seq})
+
+    def wait_for_marker(self, seq):
+        wait_until(lambda: self.summary()["read"] >= seq)
+        assert self.summary()["read"] == seq
+
 
 @pytest.fixture(scope="module")
 def shared_team(tmp_path_factory):
@@ -65,8 +117,9 @@ def shared_team(tmp_path_factory):
     with (
         pytest.importorskip("playwright.sync_api").sync_playwright() as playwright,
         Nodes(tmp_path_factory.mktemp("nodes")).run() as nodes,
+        httpx2.Client(trust_env=False, timeout=30) as http,
     ):
-        yield Team(nodes.urls[0], playwright.chromium.launch(executable_path=executable))
+        yield Team(nodes.urls[0], http, playwright.chromium.launch(executable_path=executable))
 
 
 @pytest.fixture
@@ -185,7 +238,7 @@ def test_a_search_result_shows_its_later_reactions_and_then_its_erasure(team):
         if number == 100:
             team.say("\u2764", "ann", kind="react", about=old)
             team.say("\u2764\ufe0f", kind="react", about=old)
-    team.call("ann", "PUT", f"/chats/{team.chat}/marker", {"read": newest})
+    team.mark_read(newest)
     team.open_chat()
     page.fill("[aria-label='Search messages']", "zebra")
     page.keyboard.press("Enter")
@@ -194,3 +247,206 @@ def test_a_search_result_shows_its_later_reactions_and_then_its_erasure(team):
     page.wait_for_selector(f"#m{old} .reactions [aria-pressed=false]:has-text('1')")
     team.call("bobby", "DELETE", "/users/me/messages")
     page.wait_for_selector(f"#m{old} .deleted")
+
+
+# --- reading -----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("size", SIZES)
+def test_the_marker_stops_at_the_last_message_on_screen_also_after_sending(team, size):
+    page = team.start_chat(viewport=SIZES[size])
+    team.mark_read(team.say("read"))
+    team.say_many([*40 * ["unread"], "@ann in the middle", *40 * ["unread"]])
+    team.open_chat()
+    last = page.evaluate(ON_SCREEN)[-1]
+    team.wait_for_marker(last)
+
+    page.fill("textarea", "back again")
+    page.keyboard.press("Enter")
+    page.wait_for_selector("article[id]:has-text('back again')")
+    page.wait_for_timeout(SAVE_MS)
+    assert (team.summary()["read"], team.summary()["mentions"]) == (last, 1)
+    page.click(".to-unread")
+    while page.evaluate(SCROLL_BY, 400):
+        pass
+    team.wait_for_marker(team.summary()["as_of"])
+
+
+@pytest.mark.parametrize("cover", ["dialog", "suggestions", "list of chats"])
+def test_a_message_that_arrives_while_covered_is_read_only_afterward(team, cover):
+    page = team.start_chat(viewport=SIZES["phone"])
+    team.open_chat()
+    if cover == "suggestions":
+        page.type("textarea", "@")
+        page.wait_for_selector("#suggestions li")
+    else:
+        page.click("text=Members" if cover == "dialog" else "a.back")
+    seq = team.say("@ann hello")
+    page.wait_for_selector(f"#chat-{team.chat} .unread", state="attached")
+    page.wait_for_timeout(SAVE_MS)
+    assert team.summary()["mentions"] == 1
+
+    if cover == "list of chats":
+        page.click(f"#chat-{team.chat}")
+    else:
+        page.keyboard.press("Escape")
+    team.wait_for_marker(seq)
+
+
+def test_a_message_taller_than_the_screen_is_read_once_both_ends_were_shown(team):
+    page = team.start_chat()
+    team.open_chat()
+    seq = team.say("@ann" + "\nline" * 60)
+    page.wait_for_selector(".to-unread")
+    page.wait_for_timeout(SAVE_MS)
+    assert team.summary()["mentions"] == 1
+    page.click(".to-unread")
+    team.wait_for_marker(seq)
+
+
+def test_typing_several_lines_keeps_the_view_at_the_end(team):
+    page = team.start_chat()
+    team.say_many(40 * ["hello"], "ann")
+    team.open_chat()
+    for key in 6 * ["a", "Shift+Enter"]:
+        page.keyboard.press(key)
+    team.wait_for_marker(team.say("still following"))
+
+
+# --- cost --------------------------------------------------------------------------------------------------------
+
+
+def measure(page, action):
+    """Return the rows that ``action`` builds, and the CPU time of the page's main thread in milliseconds."""
+    session = page.context.new_cdp_session(page)
+    session.send("Performance.enable", {"timeDomain": "threadTicks"})
+    page.evaluate("window.built = 0")
+    action()
+    metrics = {metric["name"]: metric["value"] for metric in session.send("Performance.getMetrics")["metrics"]}
+    session.detach()
+    return page.evaluate("built"), 1000 * metrics["TaskDuration"]
+
+
+def test_typing_and_edits_build_the_same_rows_after_scrolling_far_back(team):
+    """With ``-s``, this prints CPU times. ``MESSAGES`` in the environment sets the distance."""
+    page = team.start_chat(viewport=SIZES["desk"])
+    team.say_many([f"build {number}" for number in range(int(os.environ.get("MESSAGES", "1000")))])
+    team.mark_read(team.summary()["as_of"])
+    team.open_chat()
+    page.evaluate(COUNT_ROWS)
+
+    def edit(seq):
+        for number in range(20):
+            team.say(f"version {number}", kind="edit", about=seq)
+            page.evaluate(WAIT_FOR_TEXT, [f"m{seq}", f"version {number}"])
+
+    def count_rows():
+        seq = page.evaluate(ON_SCREEN)[-1]
+        typed, typing_ms = measure(page, lambda: page.keyboard.type(40 * "a", delay=30))
+        edited, editing_ms = measure(page, lambda: edit(seq))
+        page.fill("textarea", "")
+        drawn = page.locator(".messages > [data-seq]").count()
+        print(f"{drawn} rows: {typing_ms / 40:.1f} ms per key, {editing_ms / 20:.1f} ms per edit")
+        return drawn, typed, edited
+
+    assert count_rows() == (60, 0, 20)
+    while page.get_attribute(".messages", "data-has-older") == "true":
+        assert page.evaluate(SHIFT_BY_OLDER_PAGE) == pytest.approx(0, abs=1.5)
+    assert count_rows() == (180, 0, 20)
+
+
+# --- keyboard and accessibility ----------------------------------------------------------------------------------
+
+
+def press(page, *keys):
+    """Press the keys, and return the id or the name of what has the focus then."""
+    for key in keys:
+        page.keyboard.press(key)
+    return page.evaluate("(({ id, ariaLabel, textContent }) => id || ariaLabel || textContent)(document.activeElement)")
+
+
+def test_the_list_is_one_tab_stop_and_arrow_keys_reach_every_control(team):
+    page = team.start_chat()
+    first = team.say(f"https://example.org\n```\n{'wide ' * 60}\n```")
+    reply = team.say("yes", kind="reply", about=first)
+    team.say("+1", kind="react", about=reply)
+    team.open_chat()
+    page.wait_for_selector("pre")
+    page.focus("[aria-label=More]")
+    assert [press(page, "Tab"), press(page, "Tab"), press(page, "Shift+Tab")] == ["Messages", "Message", "Messages"]
+    assert [press(page, "ArrowUp"), press(page, "ArrowUp")] == [f"m{reply}", f"m{first}"]
+    assert press(page, "Tab") == "https://example.org"
+    assert press(page, *5 * ["Tab"]) == "Add a reaction"
+
+    page.keyboard.press("Enter")
+    team.say("changed", kind="edit", about=first)
+    page.wait_for_selector(".edited")
+    page.keyboard.press("Escape")
+    page.wait_for_selector(f"#m{first} [title='Add a reaction']:focus")
+    assert [press(page, "Tab"), press(page, "Home"), press(page, "Escape")] == ["Reply", "m1", "Message"]
+
+
+@pytest.mark.parametrize("field", ["edit", "search", "new chat", "emoji"])
+def test_the_keys_of_an_input_method_neither_submit_nor_cancel(team, field):
+    page = team.start_chat()
+    team.say("mine", "ann")
+    team.open_chat()
+    page.hover("article")
+    titles = {"edit": "Edit", "search": "Search messages", "new chat": "New chat", "emoji": "Add a reaction"}
+    page.click(f"[aria-label='{titles[field]}']")
+    page.fill(":focus", "tea")
+    page.evaluate("addEventListener('submit', () => (window.submitted = true))")
+
+    session = page.context.new_cdp_session(page)
+    safari_enter = {"type": "keyDown", "key": "Enter", "windowsVirtualKeyCode": 229}
+    session.send("Input.dispatchKeyEvent", safari_enter | {"text": "" if field == "edit" else "\r"})
+    session.send("Input.imeSetComposition", {"text": "ちゃ", "selectionStart": 2, "selectionEnd": 2})
+    press(page, "Escape", "Alt+ArrowDown")
+    assert page.evaluate("[document.activeElement.value, window.submitted]") == ["teaちゃ", None]
+
+
+@pytest.mark.parametrize("size", SIZES)
+def test_axe_finds_no_violation_in_the_chat_view(team, size):
+    axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="pip install '.[deploy]'").Axe()
+    page = team.start_chat(viewport=SIZES[size])
+    violations = []
+
+    def check(view):
+        for scheme in ("light", "dark"):
+            page.emulate_media(color_scheme=scheme)
+            if folder := os.environ.get("SCREENSHOTS"):
+                page.screenshot(path=f"{folder}/{view}-{SIZES[size]['width']}-{scheme}.png")
+            for rule in axe.run(page).response["violations"]:
+                violations.extend(
+                    (view, scheme, rule["id"], node["html"], node["failureSummary"]) for node in rule["nodes"]
+                )
+
+    first = team.say("an unread\n" * 20)
+    team.say("regretted")
+    team.call("bob", "DELETE", f"/chats/{team.chat}/messages/{first + 1}")
+    for name, mention in (("bob", "@bobby"), ("bob", "@ann @bobby"), ("ann", "@bob")):
+        seq = team.say("draft", name, kind="reply", about=first)
+        team.say(f"{mention} https://example.org\n> `quoted`\n```sh\nmake\n```", name, kind="edit", about=seq)
+        team.say("+1", name, kind="react", about=seq)
+    team.open_chat()
+    page.wait_for_selector(".mine pre")
+    page.focus(f"#m{seq}")
+    check("messages")
+
+    page.click(f"#m{seq} [title='Show reactions']")
+    page.wait_for_selector("dialog li")
+    check("reactions")
+    page.keyboard.press("Escape")
+    page.click(f"#m{seq} [title=Reply]")
+    page.evaluate(SCROLL_BY, -100)
+    team.say("@ann below")
+    page.wait_for_selector(".to-end:has-text('@')")
+    page.route("**/timeline?*", lambda route: route.abort())
+    team.say("+2", kind="react", about=seq)
+    page.wait_for_selector(".load-status:not(:empty)")
+    check("failure")
+
+    page.type("textarea", "@")
+    page.wait_for_selector("#suggestions li")
+    check("suggestions")
+    assert not violations, "\n".join(map(str, violations))

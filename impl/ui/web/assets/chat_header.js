@@ -12,7 +12,7 @@ export class ChatHeader {
       "header",
       null,
       h("a", { href: "#", className: "back", "aria-label": "All chats" }, "‹"),
-      (this.title = h("h2")),
+      (this.title = h("h2", { "aria-level": 1 })), // a narrow screen hides the sidebar's heading
       (this.present = h("small", { className: "present" })),
       chat.other ? null : h("button", { className: "plain", onclick: () => showMembers(chat) }, "Members"),
       (this.mute = h("button", { className: "plain tool", onclick: () => this.toggleMuted() })),
@@ -38,6 +38,7 @@ export class ChatHeader {
     const { chat } = this;
     await chat.request(chat.item.muted ? "DELETE" : "PUT", "/muted");
     await chat.chats.stream.refresh();
+    chat.chats.refresher.tellOtherTabs(`${chat.id} muted ${chat.item.muted}`);
   }
 }
 
@@ -49,8 +50,12 @@ export function badge(label, text) {
   return h("span", { className: "unread", role: "img", "aria-label": label }, text);
 }
 
+export function formatCount(count) {
+  return count > 99 ? "99+" : String(count); // the node counts only up to 100
+}
+
 export function countBadge(count) {
-  const text = count > 99 ? "99+" : count; // the node counts only up to 100
+  const text = formatCount(count);
   return count > 0 && badge(`${text} new`, text);
 }
 
@@ -62,7 +67,7 @@ export function entryOf(chat) {
     { href: `#${chat.id}`, id: `chat-${chat.id}`, className: muted ? "is-muted" : null, "aria-current": chat.chats.open === chat ? "page" : null },
     h("span", { className: "name" }, nameOf(chat), chat.other && chat.othersWho("here").length > 0 && h("span", { className: "online", role: "img", "aria-label": "online" })),
     muted && icon("muted", "muted"),
-    chat.mentions > 0 && badge("mentions you", "@"),
-    countBadge(chat.unread),
+    chat.marker.mentions > 0 && badge("mentions you", "@"),
+    countBadge(chat.marker.unread),
   );
 }

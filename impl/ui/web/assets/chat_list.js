@@ -9,7 +9,7 @@ import { Notifications, titleOf } from "./notifications.js";
 import { Outbox } from "./outbox.js";
 import { PAGES, outsiderPage, pageOf, startPage } from "./pages.js";
 import { UserNames } from "./user_names.js";
-import { isChatLost } from "./cluster.js";
+import { NoResponse, isChatLost } from "./cluster.js";
 import { h, isolate, reuseIfEqual, setChildren, showToast } from "./dom.js";
 import { icon } from "./icons.js";
 import { namesIn } from "./mentions.js";
@@ -17,22 +17,28 @@ import { searchResults } from "./found_messages.js";
 import { showAccount } from "./account_dialog.js";
 import { showNewChat } from "./new_chat_dialog.js";
 
+const MAX_RECENT = 8; // chats that keep their messages, so that they open at once and also offline
+
 export class ChatList {
   constructor(cluster, session, { logOut, restored }) {
     this.cluster = cluster;
     this.me = session;
     this.chats = new Map(); // by id
+    this.recent = []; // the chats opened last, newest first
+    this.isDisconnected = false;
     this.presence = new Map(); // present and typing users, by chat id
     this.stream = new EventStream(cluster, {
       chats: (items) => this.updateList(items),
       message: (item) => this.onMessage(item),
       people: (presence) => {
         this.presence.set(presence.chat_id, presence);
-        this.chats.get(presence.chat_id)?.drawPresence();
+        const chat = this.chats.get(presence.chat_id);
+        chat?.drawPresence();
+        if (chat?.other) this.draw();
         if (!presence.here.length) this.stream.refresh(); // not even this user: the chat may be deleted
       },
       invitations: () => this.invitations.refresh(),
-      connected: (isConnected) => (this.state.textContent = isConnected ? "" : "Connecting …"),
+      connected: (isConnected) => this.setConnected(isConnected),
       restored,
     });
     const { signal } = this.stream.ended;
@@ -42,13 +48,18 @@ export class ChatList {
     this.notifications = new Notifications(this, signal);
     this.build(logOut);
     const changed = (chatId, refusal) => {
-      this.chats.get(chatId)?.drawPending();
+      const chat = this.chats.get(chatId);
+      chat?.list.draw();
       if (isChatLost(refusal)) this.stream.refresh();
+      else if (refusal && !chat?.isShown) showToast(refusal.message); // its row is off screen
     };
     this.outbox = new Outbox(cluster, session.user_id, changed, this.stream);
     addEventListener("keydown", (event) => this.key(event), { signal });
     addEventListener("focus", () => this.draw(), { signal });
-    document.addEventListener("visibilitychange", () => this.open?.isShown && this.open.markRead(), { signal });
+    const viewChanged = () => this.open?.list.viewChanged();
+    document.addEventListener("visibilitychange", viewChanged, { signal });
+    document.addEventListener("close", viewChanged, { signal, capture: true }); // of a dialog
+    for (const name of ["resize", "scroll"]) visualViewport.addEventListener(name, viewChanged, { signal });
     this.polling = setInterval(() => document.visibilityState === "visible" && this.open?.poll(), POLL_MS);
     this.stream.start();
   }
@@ -94,12 +105,20 @@ export class ChatList {
 
   stop() {
     for (const part of [this.stream, this.outbox, this.refresher, this.notifications, this.results, this.pageList]) part?.stop();
+    this.recent[0]?.close();
     clearInterval(this.polling);
     document.title = titleOf([], 0);
   }
 
   get open() {
     return this.chats.get(location.hash.slice(1));
+  }
+
+  setConnected(isConnected) {
+    if (this.isDisconnected === !isConnected) return;
+    this.isDisconnected = !isConnected;
+    this.state.textContent = isConnected ? "" : "Connecting …";
+    this.open?.list.drawStatus(); // a narrow screen hides the sidebar
   }
 
   /** Update the list of the user's chats. */
@@ -109,7 +128,7 @@ export class ChatList {
       const chat = this.chats.get(item.chat_id);
       if (chat) chat.update(item);
       else this.chats.set(item.chat_id, new Chat(this, item));
-      if (chat?.unread && item.as_of < chat.length) this.refresher.soon(); // its counts were too old to use
+      if (chat?.marker.needsNewerThan(item)) this.refresher.soon();
     }
     for (const chat of this.chats.values()) if (!ids.has(chat.id)) this.removeIfLost(chat);
     this.draw();
@@ -118,7 +137,8 @@ export class ChatList {
 
   /** Handle a chat missing from the list: it was deleted, or the user is no longer a member. */
   async removeIfLost(chat) {
-    const why = await this.cluster.request("GET", `/v1/chats/${chat.id}/roles`).then(() => null, (error) => error);
+    const options = { timeout_ms: Infinity, signal: this.stream.ended.signal };
+    const why = await this.cluster.request("GET", `/v1/chats/${chat.id}/roles`, options).then(() => null, (error) => error);
     if (!isChatLost(why) || !this.chats.delete(chat.id)) return; // or the list is stale
     this.outbox.of(chat.id).forEach((one) => this.outbox.drop(one));
     showToast(why.kind === "unknown-chat" ? `${isolate(chat.name)} was deleted.` : `You are no longer a member of ${isolate(chat.name)}.`);
@@ -139,9 +159,9 @@ export class ChatList {
 
   onMessage(item) {
     const chat = this.chats.get(item.chat_id);
-    chat?.receive([item]);
+    chat?.receive(item);
     this.notifications.receive(item);
-    if (item.kind === "delete" && chat?.unread) this.refresher.soon();
+    if (item.kind === "delete" && chat?.marker.unread) this.refresher.soon();
     if (this.shown === "mentions" && (item.kind === "delete" || namesIn(item.text).includes(this.me.username))) this.pageList.reload();
     // This may have changed the members or the name of a chat.
     if (!chat || !["text", "reply", "edit", "delete", "react"].includes(item.kind)) this.stream.refresh();
@@ -152,14 +172,11 @@ export class ChatList {
     const chats = [...this.chats.values()].sort((a, b) => (b.newestId > a.newestId ? 1 : -1));
     const entries = chats.length ? chats.map((chat) => reuseIfEqual(this.lines, chat, chat.entry())) : [this.noChats];
     setChildren(this.list, this.results ? [this.results.element] : entries);
-    const counts = { mentions: chats.reduce((sum, chat) => sum + chat.mentions, 0) };
+    const counts = { mentions: chats.reduce((sum, chat) => sum + chat.marker.mentions, 0) };
     setChildren(this.shortcuts, Object.entries(PAGES).map(([name, page]) => reuseIfEqual(this.lines, page, this.shortcut(name, counts[name]))));
     document.title = titleOf(chats, this.invitations.items.length);
-    if (chats.some((chat) => chat.unread || chat.mentions)) this.refresher.poll();
-    const { open } = this;
-    if (!open?.isShown) return;
-    this.notifications.withdraw(open);
-    this.refresher.tellOtherTabs(`${open.id} ${open.read} ${open.item.muted}`);
+    if (chats.some((chat) => chat.marker.unread || chat.marker.mentions)) this.refresher.poll();
+    if (this.open?.isShown) this.notifications.withdraw(this.open);
   }
 
   shortcut(name, count) {
@@ -175,9 +192,12 @@ export class ChatList {
     if (this.shown === (chat ?? name)) return;
     this.shown = chat ?? name;
     this.pageList?.stop();
+    this.recent[0]?.close();
     if (chat) {
+      this.recent = [chat, ...this.recent.filter((other) => other !== chat)];
+      for (const other of this.recent.splice(MAX_RECENT)) other.discard();
       this.setPane(chat.element);
-      await chat.show();
+      chat.open();
     } else if (Object.hasOwn(PAGES, name)) {
       const { title, intro, list } = PAGES[name];
       this.pageList = list(this);
@@ -185,7 +205,7 @@ export class ChatList {
       await this.pageList.reload();
     } else if (/^\d+$/.test(name)) {
       this.setPane(pageOf("Opening the chat …"));
-      await this.enter(name).catch((error) => this.shown === name && this.setPane(outsiderPage(this, name, error)));
+      await this.followLink(name);
     } else this.setPane(startPage(this), { isOpen: false });
   }
 
@@ -194,6 +214,18 @@ export class ChatList {
     this.element.classList.toggle("is-open", isOpen);
     this.pane.replaceWith((this.pane = pane));
     this.draw();
+  }
+
+  /** Join the chat that the URL names. Keep trying while no node responds and the user waits. */
+  async followLink(id) {
+    while (this.shown === id && !this.stream.ended.signal.aborted) {
+      try {
+        return await this.enter(id);
+      } catch (error) {
+        if (this.shown === id) this.setPane(outsiderPage(this, id, error));
+        if (!(error instanceof NoResponse)) return;
+      }
+    }
   }
 
   async enter(id) {
@@ -225,10 +257,11 @@ export class ChatList {
   /** Switch to the previous or next chat on Alt+arrow. */
   key(event) {
     const step = { ArrowUp: -1, ArrowDown: 1 }[event.key];
-    if (!event.altKey || !step) return;
+    if (!event.altKey || !step || document.querySelector("dialog[open]")) return;
     event.preventDefault();
     const links = [...this.list.querySelectorAll("a")];
     const at = links.findIndex((link) => link.getAttribute("aria-current"));
-    links[(at + step + links.length) % links.length]?.click();
+    const from = step < 0 ? Math.max(at, 0) : at; // with no chat open, Up leads to the last one
+    links.at((from + step) % links.length)?.click();
   }
 }

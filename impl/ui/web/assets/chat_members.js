@@ -9,7 +9,10 @@ export class ChatMembers {
   constructor(chat, changed) {
     this.chat = chat;
     this.changed = changed;
-    this.users = new Map(); // by id, including former members
+    this.clear();
+  }
+
+  clear() {
     this.members = new Map(); // by username
     this.isStale = true;
   }
@@ -45,15 +48,16 @@ export class ChatMembers {
 
   async load() {
     const { cluster } = this.chat.chats;
+    const users = new Map([...this.members.values()].map((user) => [user.user_id, user]));
     const ids = [];
     for (let page = 0, after = "0"; after && page < MAX_PAGES; page++) {
       const { items, next } = await this.chat.request("GET", `/members?limit=${PAGE}${page ? `&after=${after}` : ""}`);
-      const unknown = items.filter((id) => !this.users.has(id));
+      const unknown = items.filter((id) => !users.has(id));
       const found = unknown.length ? (await cluster.request("GET", `/v1/users?ids=${unknown.join(",")}`)).items : [];
-      for (const user of found) this.users.set(user.user_id, user);
+      for (const user of found) users.set(user.user_id, user);
       ids.push(...items);
       after = next;
     }
-    return ids.flatMap((id) => this.users.get(id) ?? []);
+    return ids.flatMap((id) => users.get(id) ?? []);
   }
 }

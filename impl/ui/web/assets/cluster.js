@@ -25,6 +25,10 @@ export function isChatLost(error) {
 /** No node responded in time. */
 export class NoResponse extends Error {}
 
+export function retryDelayMs(attempt) {
+  return RETRY_DELAY_MS[Math.min(attempt, RETRY_DELAY_MS.length - 1)];
+}
+
 export function sleep(ms) {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
@@ -109,9 +113,10 @@ export class Cluster {
 
   /**
    * Return the response to a request. A write is retried under the same transaction id until a node reports its outcome,
-   * so it takes effect only once. ``onRetry`` receives each problem that leads to a retry.
+   * so it takes effect only once. ``onRetry`` receives each problem that leads to a retry. With ``isNewRoute``, a node
+   * that lacks the route counts as unavailable, because another one may be upgraded already.
    */
-  async request(method, path, { body, transaction, timeout_ms = 20_000, signal, onRetry } = {}) {
+  async request(method, path, { body, transaction, timeout_ms = 20_000, signal, onRetry, isNewRoute = false } = {}) {
     const writes = method !== "GET";
     const cancels = [this.session.signal, ...(signal ? [signal] : [])];
     const headers = this.headers({
@@ -122,8 +127,9 @@ export class Cluster {
     let reason = null; // of the last problem that led to a retry
     for (let attempt = 0; ; attempt++) {
       const limits = [AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...cancels];
+      const { url } = this;
       try {
-        const response = await fetch(this.url + path, {
+        const response = await fetch(url + path, {
           method,
           headers,
           body: body && JSON.stringify(body),
@@ -132,18 +138,18 @@ export class Cluster {
         });
         const content = await response.json();
         if (response.ok) return content;
-        if (response.status < 500 && response.status !== 429) throw new RequestRejected(response.status, content);
+        const lacksRoute = isNewRoute && kindOf(content) === "not-found";
+        if (response.status < 500 && response.status !== 429 && !lacksRoute) throw new RequestRejected(response.status, content);
         if (response.status === 429 && timeout_ms < 60_000) throw new RequestRejected(response.status, content);
-        reason = content.reason;
+        reason = lacksRoute ? "earlier-release" : content.reason;
         onRetry?.(content);
-        this.next(); // this node may be partitioned
       } catch (error) {
         if (error instanceof RequestRejected) error.isAfterRetry = attempt > 0; // an earlier attempt may have taken effect
         if (error instanceof RequestRejected || cancels.some((one) => one.aborted)) throw error;
-        this.next();
       }
+      if (this.url === url) this.next(); // requests that fail together must not rotate back to the same node
       if (Date.now() > deadline) throw new NoResponse(describeOutage(reason));
-      await sleep(RETRY_DELAY_MS[Math.min(attempt, RETRY_DELAY_MS.length - 1)]);
+      await sleep(retryDelayMs(attempt));
     }
   }
 }

@@ -29,7 +29,8 @@ export function setChildren(element, children) {
 }
 
 function refocus(lost) {
-  if (lost.isConnected) return lost.focus({ preventScroll: true }); // it has only moved
+  lost.focus({ preventScroll: true });
+  if (document.activeElement === lost) return; // it has only moved
   const old = lost.closest("[id]");
   const successor = old && document.getElementById(old.id);
   if (!successor) return;
@@ -76,7 +77,12 @@ export function formatDay(date) {
 /** Open a modal dialog that removes itself when it is closed, and return it. */
 export function showModal(properties, ...children) {
   const dialog = h("dialog", properties, ...children);
-  dialog.addEventListener("close", () => dialog.remove());
+  const opener = document.activeElement;
+  dialog.addEventListener("close", () => {
+    dialog.remove();
+    // The browser cannot return the focus to a message's button, which is now hidden or replaced.
+    if (document.activeElement === document.body && opener.closest("article")) refocus(opener);
+  });
   document.body.append(dialog);
   dialog.showModal();
   return dialog;

@@ -62,7 +62,7 @@ export function pickEmoji(picked) {
   }
 
   function onkeydown(event) {
-    if (event.target !== search || event.isComposing || !["Enter", "ArrowDown"].includes(event.key)) return;
+    if (event.target !== search || !["Enter", "ArrowDown"].includes(event.key)) return;
     event.preventDefault();
     const first = results.querySelector("button");
     if (event.key === "ArrowDown") first?.focus();

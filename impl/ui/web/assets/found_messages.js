@@ -50,7 +50,7 @@ function rowOf(chats, { item, excerpt }) {
     null,
     h(
       "a",
-      { href: `#${chat.id}`, className: item.seq > chat.read ? "found is-unread" : "found", onclick: () => chat.find(item.seq) },
+      { href: `#${chat.id}`, className: item.seq > chat.marker.read ? "found is-unread" : "found", onclick: () => chat.find(item.seq) },
       h("small", null, `${chats.nameOf(item.author)} in ${place}, ${formatDay(sent)}, ${formatTime(sent)}`),
       excerpt,
     ),

@@ -4,7 +4,6 @@
 // texts were erased, or that another tab or device has read or muted a chat.
 
 const SOON_MS = 400; // deletions within this time share one request
-const OTHER_TAB_MS = 1000; // longer than a tab waits before it moves the read marker
 export const POLL_MS = 15_000; // of the list while anything is unread, and of the open chat
 const TAB_SIGNAL = "telegraft.changed";
 
@@ -13,7 +12,7 @@ export class ListRefresher {
     this.stream = stream;
     this.due = Infinity;
     const { signal } = stream.ended;
-    addEventListener("storage", ({ key }) => key === TAB_SIGNAL && this.within(OTHER_TAB_MS), { signal });
+    addEventListener("storage", ({ key }) => key === TAB_SIGNAL && this.soon(), { signal });
     addEventListener("focus", () => this.soon(), { signal });
   }
 
@@ -38,6 +37,6 @@ export class ListRefresher {
 
   /** Make the browser's other tabs reread their lists, unless ``change`` is the same as last time. */
   tellOtherTabs(change) {
-    if (change !== this.change) localStorage.setItem(TAB_SIGNAL, (this.change = change));
+    localStorage.setItem(TAB_SIGNAL, change);
   }
 }

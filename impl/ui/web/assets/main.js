@@ -4,6 +4,7 @@ import { Cluster, NoResponse, RequestRejected, isChatLost, sleep } from "./clust
 import { ChatList } from "./chat_list.js";
 import { ClusterView } from "./cluster_view.js";
 import { discardDrafts } from "./drafts.js";
+import { ignoreInputMethodKeys } from "./input_method.js";
 import { loginPage } from "./login.js";
 import { showActionToast, showToast } from "./dom.js";
 
@@ -111,4 +112,5 @@ document.addEventListener("securitypolicyviolation", ({ blockedURI }) => {
   showActionToast("The cluster has a new node. Reload to use it.", "Reload", reload);
 });
 
+ignoreInputMethodKeys();
 start();

@@ -2,6 +2,7 @@
 
 import { sleep } from "./cluster.js";
 
+const MAX_TREES = 600; // more than the texts and quotes in a full window
 const MAX_TEXTS = 100; // per request
 const MAX_BYTES = 60_000; // of the texts in a request
 const RETRY_MS = 15_000; // the pause after a failure, such as the 404 of a node of an earlier release
@@ -12,17 +13,40 @@ export class MarkdownCache {
   constructor(cluster, changed) {
     this.cluster = cluster;
     this.changed = changed;
-    this.trees = new Map(); // by text; they live as long as the chat's messages
+    this.trees = new Map(); // by text, least recently used first
     this.wanted = new Set(); // texts that wait for their trees
   }
 
   /** Return a text's blocks. Until they arrive, or if it has no markup, it is one plain paragraph. */
   get(text) {
-    if (!this.trees.has(text) && MARKUP.test(text)) {
+    return this.treeOf(text) ?? [{ tag: "p", children: [text] }];
+  }
+
+  /** Return a text's blocks if they have arrived. Otherwise request them, if it has markup. */
+  treeOf(text) {
+    const tree = this.trees.get(text);
+    if (this.trees.delete(text)) this.trees.set(text, tree);
+    else if (MARKUP.test(text)) {
       if (!this.wanted.size) setTimeout(() => this.load(), 0);
       this.wanted.add(text);
     }
-    return this.trees.get(text) ?? [{ tag: "p", children: [text] }];
+    return tree;
+  }
+
+  clear() {
+    this.trees.clear();
+  }
+
+  /** Drop the least recently used trees, except those in use, which would be requested again at once. */
+  evictAround(use) {
+    const mark = Symbol("trees before this one were not used");
+    this.trees.set(mark, null);
+    use();
+    for (const text of this.trees.keys()) {
+      if (text === mark || this.trees.size <= MAX_TREES + 1) break;
+      this.trees.delete(text);
+    }
+    this.trees.delete(mark);
   }
 
   async load() {
@@ -35,7 +59,7 @@ export class MarkdownCache {
       this.wanted.clear();
     }
     if (this.wanted.size) setTimeout(() => this.load(), 0);
-    this.changed();
+    this.evictAround(this.changed);
   }
 
   /** Return the texts for one request, starting with the newest, which are most likely in view. */

@@ -14,7 +14,13 @@ function roleIn({ owner, moderators }, id) {
   return id === owner ? "owner" : moderators.includes(id) ? "moderator" : "member";
 }
 
-/** Whether a user may delete other users' messages. */
+/** Whether a user may delete a message or reaction of ``author``. ``roles`` is null until they are loaded. */
+export function canDelete(roles, id, author) {
+  if (id === author) return true;
+  return roles !== null && RANKS[roleIn(roles, id)] > RANKS[roleIn(roles, author)];
+}
+
+/** Whether a user is the owner or a moderator. */
 export function canModerate(roles, id) {
   return RANKS[roleIn(roles, id)] > 0;
 }
@@ -37,6 +43,7 @@ class MembersDialog {
     this.chats = chat.chats;
     this.name = isolate(chat.name);
     this.rows = new Map(); // an unchanged row keeps its focus, and its open list of roles
+    this.closed = new AbortController();
     this.reload = coalesced(() => this.read());
     this.members = this.listOf("/members", (id) => this.memberRow(id), "");
     this.invited = this.listOf("/invitations", (id) => this.invitedRow(id), "No invitations are pending.");
@@ -45,7 +52,7 @@ class MembersDialog {
     this.banSection = h("section", { "aria-label": "Banned", hidden: true }, h("header", null, h("h3", null, "Banned"), banSomeone), this.bans.element);
     this.dialog = showPanel(
       `Members of ${this.name}`,
-      {},
+      { onclose: () => this.closed.abort() },
       h("p", { className: "note" }, chat.item.private ? "This chat is private. Only people who are invited can join." : "This chat is open. Anyone can find and join it."),
       h("div", { className: "actions" }, actionButton("Invite", () => this.pickToInvite(), { className: null }), actionButton("Copy link", () => copyLink(chat))),
       this.members.element,
@@ -64,7 +71,9 @@ class MembersDialog {
   }
 
   async read() {
-    this.roles = this.chat.roles = await this.chat.request("GET", "/roles"); // an owner may be replaced without a message
+    if (!this.roles) this.members.show("Loading …");
+    this.roles = await this.chat.request("GET", "/roles", { timeout_ms: Infinity, signal: this.closed.signal });
+    this.chat.roles = this.roles; // an owner may be replaced without a message
     this.myRank = RANKS[roleIn(this.roles, this.chats.me.user_id)];
     this.banSection.hidden = !this.myRank;
     await Promise.all([this.members.refresh(), this.invited.refresh(), this.myRank && this.bans.refresh()]);

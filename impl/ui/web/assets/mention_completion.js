@@ -49,7 +49,7 @@ export class MentionCompletion {
   /** Handle a key if it is meant for the list, and return whether it was. */
   key(event) {
     const user = this.users[this.at];
-    if (!user || event.isComposing || event.shiftKey || event.altKey) return false;
+    if (!user || event.shiftKey || event.altKey) return false;
     const step = { ArrowUp: -1, ArrowDown: 1 }[event.key];
     if (step) this.at = (this.at + step + this.users.length) % this.users.length;
     else if (event.key === "Escape") this.isDismissed = true;

@@ -1,7 +1,8 @@
 // Renders one message and its actions.
 
-import { isText } from "./message_log.js";
-import { canModerate } from "./members_dialog.js";
+import { isText } from "./message_kinds.js";
+import { setTabStops } from "./message_keys.js";
+import { canDelete } from "./members_dialog.js";
 import { pickEmoji } from "./emoji_picker.js";
 import { confirmAction } from "./forms.js";
 import { namesIn } from "./mentions.js";
@@ -32,40 +33,78 @@ const EVENTS = {
   topic: (text) => (text ? `set the topic to ${isolate(text)}` : "cleared the topic"),
 };
 
-/** Return the element for a message; ``before`` is the preceding message. */
+function describeEvent(chat, { kind, text }) {
+  return EVENTS[kind]?.(text, (id) => chat.chats.nameOf(id)) ?? "changed this chat";
+}
+
+/** Return all that ``rowOf`` depends on. A row is current while these values are identical. */
+export function inputsOf(chat, message, before) {
+  const { me } = chat.chats;
+  const today = new Date().getDate();
+  const common = [message, before?.seq, today, chat.chats.nameOf(message.author)];
+  if (!isText(message)) return [...common, describeEvent(chat, message)];
+
+  const { text, quote, reactions } = message;
+  const mentioned = text.includes("@") ? namesIn(text) : [];
+  return [
+    ...common,
+    chat.isReadOnly,
+    canDelete(chat.roles, me.user_id, message.author),
+    chat.markdown.treeOf(text),
+    quote && chat.markdown.treeOf(quote.text),
+    quote && chat.chats.nameOf(quote.author),
+    ...mentioned.map((name) => name === me.username || chat.members.has(name)),
+    ...reactions.flatMap(({ users }) => users.map((id) => chat.chats.nameOf(id))),
+  ];
+}
+
+/** Return the element for an item of the timeline; ``before`` is the preceding one. The message is its last child. */
 export function rowOf(chat, message, before) {
   const sent = new Date(message.sent_at);
   const isNewDay = !before || new Date(before.sent_at).toDateString() !== sent.toDateString();
   const day = isNewDay && h("p", { className: "day" }, formatDay(sent));
-  const author = chat.chats.nameOf(message.author);
-  if (!isText(message)) {
-    const description = EVENTS[message.kind]?.(message.text, (id) => chat.chats.nameOf(id)) ?? "changed this chat";
-    return h("div", null, day, h("p", { className: "event" }, `${author} ${description}`));
-  }
-  const isMine = message.author === chat.chats.me.user_id;
-  const mentionsMe = !isMine && !message.isDeleted && namesIn(message.text).includes(chat.chats.me.username);
   const follows = !isNewDay && before.author === message.author && isText(before) && Math.abs(sent - new Date(before.sent_at)) < GROUPING_MS;
+  const row = h("div", { "data-seq": message.seq }, day, isText(message) ? articleOf(chat, message, follows) : eventOf(chat, message));
+  setTabStops(row, false);
+  return row;
+}
+
+/** Return the element for a message in the outbox. */
+export function unsentRowOf(chat, unsent) {
+  const { message, refusal } = unsent;
+  if (!refusal) return h("article", { className: "message mine" }, textOf(chat, message.text), h("small", null, "sending …"));
   return h(
-    "div",
-    null,
-    day,
-    h(
-      "article",
-      { className: `message${isMine ? " mine" : ""}${follows ? " follows" : ""}${mentionsMe ? " mentions-me" : ""}`, tabIndex: 0, id: `m${message.seq}` },
-      !follows && h("p", { className: "by" }, !isMine && h("b", null, author, " "), h("time", { dateTime: message.sent_at }, formatTime(sent))),
-      message.kind === "reply" && quote(chat, message.about),
-      message.isDeleted ? h("p", { className: "text deleted" }, "This message was deleted.") : textOf(chat, message.text),
-      message.isEdited && !message.isDeleted && h("small", null, "(edited)"),
-      message.reactions.size > 0 && !message.isDeleted && reactionsOf(chat, message),
-      !message.isDeleted && actions(chat, message, isMine),
-    ),
+    "article",
+    { className: "message mine" },
+    h("p", { className: "text", dir: "auto" }, message.text ?? "a deletion"),
+    h("p", { className: "problem" }, refusal, " ", h("button", { className: "plain", onclick: () => chat.chats.outbox.drop(unsent) }, "Discard")),
   );
 }
 
-function quote(chat, seq) {
-  const about = chat.shownLog.message(seq);
-  const preview = !about ? "an earlier message" : about.isDeleted ? "a deleted message" : previewOf(chat, about);
-  return h("button", { className: "quote preview", onclick: () => chat.find(seq) }, preview);
+function eventOf(chat, message) {
+  return h("p", { className: "event", tabIndex: -1, id: `m${message.seq}` }, `${chat.chats.nameOf(message.author)} ${describeEvent(chat, message)}`);
+}
+
+function articleOf(chat, message, follows) {
+  const isMine = message.author === chat.chats.me.user_id;
+  const mentionsMe = !isMine && chat.marker.isMention(message);
+  const className = ["message", isMine && "mine", follows && "follows", mentionsMe && "mentions-me"].filter(Boolean).join(" ");
+  const author = !isMine && h("b", null, chat.chats.nameOf(message.author), " ");
+  return h(
+    "article",
+    { className, tabIndex: -1, id: `m${message.seq}` },
+    !follows && h("p", { className: "by" }, author, h("time", { dateTime: message.sent_at }, formatTime(new Date(message.sent_at)))),
+    message.quote && quoteOf(chat, message.quote),
+    message.deleted ? h("p", { className: "text deleted" }, "This message was deleted.") : textOf(chat, message.text),
+    message.edited && h("small", { className: "edited" }, "(edited)"),
+    message.reactions.length > 0 && reactionsOf(chat, message),
+    !message.deleted && actions(chat, message, isMine),
+  );
+}
+
+function quoteOf(chat, quote) {
+  const preview = quote.deleted ? "a deleted message" : previewOf(chat, quote);
+  return h("button", { className: "quote preview", onclick: () => chat.find(quote.seq) }, preview);
 }
 
 function actions(chat, message, isMine) {
@@ -76,10 +115,10 @@ function actions(chat, message, isMine) {
     { className: "actions" },
     mayWrite && REACTIONS.map((text) => button(`React with ${text}`, text, () => toggleReaction(chat, message, text))),
     mayWrite && button("Add a reaction", "+", () => pickEmoji((emoji) => toggleReaction(chat, message, emoji))),
-    message.reactions.size > 0 && button("Show reactions", "☰", () => showReactions(chat, message.seq)),
-    mayWrite && button("Reply", "↩", () => chat.compose("reply", message)),
-    mayWrite && isMine && button("Edit", "✎", () => chat.compose("edit", message)),
-    (isMine || canModerate(chat.roles, chat.chats.me.user_id)) && button("Delete", "🗑", () => remove(chat, message)),
+    message.reactions.length > 0 && button("Show reactions", "☰", () => showReactions(chat, message.seq)),
+    mayWrite && button("Reply", "↩", () => chat.composer.compose("reply", message)),
+    mayWrite && isMine && button("Edit", "✎", () => chat.composer.compose("edit", message)),
+    canDelete(chat.roles, chat.chats.me.user_id, message.author) && button("Delete", "🗑", () => remove(chat, message)),
   );
 }
 

@@ -5,7 +5,7 @@
 
 import { h, isolate, setChildren } from "./dom.js";
 import { namesIn } from "./mentions.js";
-import { isText } from "./message_log.js";
+import { isText } from "./message_kinds.js";
 import { startOf } from "./message_text.js";
 
 const DELAY_MS = 1500; // lets a device on which the user is reading move the read marker first
@@ -21,7 +21,7 @@ const STATES = {
 
 /** Return the number of a chat's unread messages that are addressed to the user. */
 function addressedCount(chat) {
-  return chat.other ? chat.unread : chat.mentions;
+  return chat.other ? chat.marker.unread : chat.marker.mentions;
 }
 
 /** Return the page's title: a count of mentions, direct messages and invitations, or a dot for other unread messages. */
@@ -29,7 +29,7 @@ export function titleOf(chats, invitationCount) {
   const heard = chats.filter((chat) => !chat.item.muted);
   const count = heard.reduce((sum, chat) => sum + addressedCount(chat), invitationCount);
   if (count) return `(${count > 99 ? "99+" : count}) Telegraft`;
-  return heard.some((chat) => chat.unread) ? "• Telegraft" : "Telegraft";
+  return heard.some((chat) => chat.marker.unread) ? "• Telegraft" : "Telegraft";
 }
 
 const isAvailable = () => Boolean(globalThis.Notification && globalThis.navigator?.locks);
@@ -106,7 +106,7 @@ export class Notifications {
       const chat = this.chats.chats.get(item.chat_id);
       if (!chat || chat.item.muted || !this.isAddressed(chat, item)) continue;
       // A window behind others also marks its chat as read.
-      if (chat.isShown ? !document.hasFocus() : item.seq > chat.read) newest.set(chat, item);
+      if (chat.isShown ? !document.hasFocus() : item.seq > chat.marker.read) newest.set(chat, item);
     }
     for (const [chat, item] of newest) this.show(chat, item);
   }

@@ -2,10 +2,12 @@
 //
 // A page may be short or empty although more follow, so the list is empty only once ``next`` is null.
 
+import { NoResponse } from "./cluster.js";
 import { h, setChildren } from "./dom.js";
 
 const MIN_ROWS = 20; // loading continues until this many rows were added
 const MAX_PAGES = 40; // or this many pages were read; the user can then ask for more
+const RETRY_MS = 5000; // after no node has responded
 const PAUSE_MS = 200; // in typing, before a filter is applied
 
 export class PagedList {
@@ -14,7 +16,7 @@ export class PagedList {
     this.read = read;
     this.texts = { empty, loading };
     this.list = h("ul", { className: "rows" });
-    this.status = h("p", { className: "empty", role: "status" });
+    this.status = h("p", { className: "empty", role: "status", tabIndex: -1 });
     this.more = h("button", { type: "button", className: "plain", hidden: true, onclick: () => this.load() });
     this.element = h("div", { className: "paged" }, this.list, this.status, this.more);
   }
@@ -33,13 +35,14 @@ export class PagedList {
 
   stop() {
     this.loading?.abort();
+    clearTimeout(this.retry);
   }
 
-  async load(minShown = 0) {
+  async load(minShown = 0, { isRetry = false } = {}) {
     this.stop();
     const { signal } = (this.loading = new AbortController());
     const wanted = Math.max(this.rows.length + MIN_ROWS, minShown);
-    if (!minShown) this.show(this.texts.loading);
+    if (!minShown && !isRetry) this.show(this.texts.loading);
     try {
       for (let pages = 0; pages < MAX_PAGES && this.rows.length < wanted; pages++) {
         const { rows, next } = await this.read(this.cursor, signal);
@@ -54,6 +57,7 @@ export class PagedList {
       if (signal.aborted) return;
       setChildren(this.list, this.rows);
       this.show(error.message, error.status === 422 ? "" : "Try again"); // invalid input would fail again
+      if (error instanceof NoResponse) this.retry = setTimeout(() => this.element.isConnected && this.load(0, { isRetry: true }), RETRY_MS);
       if (error.kind === "unauthenticated") throw error; // leads to the login form
     }
   }
@@ -61,6 +65,7 @@ export class PagedList {
   show(status, button = "") {
     this.status.textContent = status;
     this.more.textContent = button;
+    if (!button && document.activeElement === this.more) this.status.focus({ preventScroll: true }); // a hidden button loses the focus
     this.more.hidden = !button;
   }
 }

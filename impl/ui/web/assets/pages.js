@@ -22,7 +22,7 @@ const REFUSALS = {
 };
 
 export function pageOf(title, ...children) {
-  const header = h("header", null, h("a", { href: "#", className: "back", "aria-label": "All chats" }, "‹"), h("h2", null, title));
+  const header = h("header", null, h("a", { href: "#", className: "back", "aria-label": "All chats" }, "‹"), h("h2", { "aria-level": 1 }, title));
   return h("section", { className: "pane", "aria-label": title }, header, h("div", { className: "page" }, ...children));
 }
 

@@ -68,6 +68,12 @@ export function describeProblem(problem) {
   return SENTENCES[kindOf(problem)] ?? UNEXPECTED;
 }
 
+/** Return what to tell the user while a request for messages is being retried. */
+export function describeFailedLoad(error) {
+  const cause = error.message === NOT_UPGRADED ? " until this node is upgraded" : "";
+  return `Messages cannot be loaded${cause}. Trying again …`;
+}
+
 /** Return what to tell the user when retries did not help. ``reason`` is the last one that a node gave, if any. */
 export function describeOutage(reason) {
   return reason === "earlier-release" ? NOT_UPGRADED : "The server is not responding. Check your connection and try again.";

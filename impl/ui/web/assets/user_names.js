@@ -5,6 +5,7 @@ import { isolate } from "./dom.js";
 
 const BATCH_DELAY_MS = 20; // collects the ids of one redraw
 const MAX_BATCH_IDS = 250;
+const MAX_KEPT = 2000; // beyond this many names, expired ones are dropped
 const MAX_AGE_MS = 5 * 60_000;
 
 export const CLOSED_ACCOUNT = "a closed account";
@@ -65,5 +66,8 @@ export class UserNames {
       for (const user of items) this.remember(user);
       for (const id of ids) this.pending.delete(id);
     }
+
+    if (this.known.size <= MAX_KEPT) return;
+    for (const id of this.known.keys()) if (!this.isFresh(id)) this.known.delete(id);
   }
 }

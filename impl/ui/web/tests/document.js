@@ -1,4 +1,7 @@
 // A document for the modules that need one: a tree of elements with attributes and a focus. Nothing of it is drawn.
+// Only the list of messages has a layout: it shows ten rows of one height.
+
+const ROW_PX = 50;
 
 class Piece {
   parentNode = null;
@@ -119,9 +122,36 @@ class Element extends Piece {
     return null;
   }
 
-  /** The only selector is "[id]". */
-  closest() {
-    return this.id === undefined ? (this.parentNode?.closest() ?? null) : this;
+  /** ``selector`` is "[id]" or a tag. */
+  closest(selector) {
+    const matches = selector === "[id]" ? this.id !== undefined : this.tag === selector;
+    return matches ? this : (this.parentNode?.closest(selector) ?? null);
+  }
+
+  get clientHeight() {
+    return 10 * ROW_PX;
+  }
+
+  /** The list's last child holds the unsent messages, and has no height. */
+  get scrollHeight() {
+    return Math.max((this.childNodes.length - 1) * ROW_PX, this.clientHeight);
+  }
+
+  get scrollTop() {
+    return Math.min(this.scrolled_px ?? 0, this.scrollHeight - this.clientHeight);
+  }
+
+  set scrollTop(px) {
+    this.scrolled_px = Math.max(Math.min(px, this.scrollHeight - this.clientHeight), 0);
+    requestAnimationFrame(() => this["on scroll"]?.());
+  }
+
+  /** Of the list, or of the message in one of its rows. */
+  getBoundingClientRect() {
+    if (this.attributes.role === "log") return { top: 0, bottom: this.clientHeight };
+    const list = this.parentNode.parentNode;
+    const top = list.childNodes.indexOf(this.parentNode) * ROW_PX - list.scrollTop;
+    return { top, bottom: top + ROW_PX, height: ROW_PX };
   }
 
   isEqualNode(other) {
@@ -169,6 +199,8 @@ globalThis.document = {
 };
 globalThis.addEventListener = () => {};
 globalThis.location = { hash: "", origin: "http://a" };
+globalThis.requestAnimationFrame = (call) => setTimeout(call, 16);
+globalThis.visualViewport = { offsetTop: 0, height: Infinity, addEventListener };
 globalThis.matchMedia = () => ({ matches: false });
 globalThis.ResizeObserver = class {
   observe() {}

@@ -1,5 +1,6 @@
 """The list of chats of the user ``ann``, in a tab whose requests a table of routes answers."""
 
+import json
 from urllib.parse import parse_qsl, urlsplit
 
 from impl.ui.web.tests.engine import Engine
@@ -25,7 +26,8 @@ def page_of(items):
 
 
 class FakeNode:
-    """A route maps a query to a response's content, or to the reason for rejecting it. Others get no response."""
+    """A route maps a request's query and body to a response's content, to the reason for rejecting it, or to None for
+    a lost connection. Other requests get no response."""
 
     def __init__(self, *chats, setup=""):
         self.chats, self.users, self.requests = list(chats), list(USERS), []
@@ -42,7 +44,9 @@ class FakeNode:
         self.requests.append(route)
         if route not in self.routes:
             return {}
-        content = self.routes[route](dict(parse_qsl(url.query)))
+        content = self.routes[route](dict(parse_qsl(url.query)) | json.loads(request["body"] or "{}"))
+        if content is None:
+            return {"isCut": True}
         if isinstance(content, str):
             return {"status": 403, "content": {"type": content, "detail": "Send PUT /v1/chats/5/invitations/7."}}
         return {"status": 200, "content": content}

@@ -3,6 +3,7 @@
 import pytest
 
 from impl.ui.web.tests.engine import Engine
+from impl.ui.web.tests.fake_node import FakeNode
 
 OPEN = """(item) => {
   globalThis.chats = {
@@ -16,8 +17,8 @@ OPEN = """(item) => {
   tea.roles = { owner: "7", moderators: [] };
   document.body.append(tea.element);
 }"""
-RECEIVE = "(item) => tea.receive([item])"
-COUNTS = "() => [tea.unread, tea.mentions]"
+RECEIVE = "(item) => tea.receive(item)"
+COUNTS = "() => [tea.marker.unread, tea.marker.mentions]"
 
 
 def listed(as_of, *, read=1, unread=0, mentions=0):
@@ -56,24 +57,10 @@ def test_the_name_of_another_user_that_begins_alike_is_no_mention(page):
     assert page.call(COUNTS) == [2, 1]
 
 
-SHOW = "(items) => { tea.log.add(items); tea.redraw(); }"
-FOCUS = """(id, value) => {
-  const message = document.getElementById(id);
-  globalThis.focused = value ? message.all.find((one) => one.value === value) : message;
-  focused.focus();
+SHOW = """(entries) => {
+  tea.list.timeline.items = entries.map((entry) => ({ ...entry, reactions: [] }));
+  tea.redraw();
 }"""
-FOCUSED = """() => {
-  const { activeElement } = document;
-  return [activeElement.closest("[id]")?.id, activeElement.value, activeElement === focused];
-}"""
-
-
-def test_a_new_message_leaves_the_focus_where_it_is(page):
-    page.call(SHOW, [entry(1), entry(2)])
-    page.call(FOCUS, "m1", None)
-    page.call(RECEIVE, entry(3))
-    assert page.call(FOCUSED) == ["m1", None, True]
-    assert page.call("() => tea.messages.children.length") == 4, "three messages, and the place of the unsent ones"
 
 
 def test_names_that_arrive_replace_only_the_messages_that_show_them(page):
@@ -81,21 +68,6 @@ def test_names_that_arrive_replace_only_the_messages_that_show_them(page):
     page.call("() => { globalThis.rows = [...tea.messages.children]; }")
     page.call("() => { chats.nameOf = (id) => (id === '9' ? 'bob' : `user ${id}`); tea.redraw(); }")
     assert page.call("() => tea.messages.children.map((row, at) => row === rows[at])") == [True, False, True]
-
-
-@pytest.mark.parametrize("value", ["Reply", "+", None])
-def test_a_message_that_changes_keeps_the_focus_on_the_same_button(page, value):
-    page.call(SHOW, [entry(1), entry(2, "+", kind="react", about=1)])
-    page.call(FOCUS, "m1", value)
-    page.call(RECEIVE, entry(3, "+", kind="react", author="9", about=1))
-    assert page.call(FOCUSED) == ["m1", value, False]
-
-
-def test_a_message_that_is_deleted_keeps_the_focus_without_its_buttons(page):
-    page.call(SHOW, [entry(1)])
-    page.call(FOCUS, "m1", "Reply")
-    page.call(RECEIVE, entry(2, "", kind="delete", about=1))
-    assert page.call(FOCUSED) == ["m1", None, False]
 
 
 def test_the_numbers_of_new_messages_have_a_name_for_screen_readers(page):
@@ -119,6 +91,15 @@ def test_a_chat_that_moves_up_in_the_list_keeps_the_focus():
     assert page.call(shown) == [["chat-6", False], ["chat-5", True]]
     page.call("(item) => all.onMessage(item)", {**entry(2), "message_id": "9"})
     assert page.call(shown) == [["chat-5", True], ["chat-6", False]]
+
+
+def test_chats_are_ordered_by_their_last_activity_which_an_edit_does_not_change():
+    activity = {"4": "100", "5": "99", "6": "20"}
+    node = FakeNode(
+        *(listed(1) | {"chat_id": id_, "last_activity": {"message_id": at}} for id_, at in activity.items())
+    )
+    node.receive(entry(2, kind="edit", about=1) | {"message_id": "101"})
+    assert node.page.call("() => all.list.children.map((line) => line.id)") == ["chat-4", "chat-5", "chat-6"]
 
 
 @pytest.mark.parametrize("departure", [entry(2, "", kind="leave"), entry(2, "8", kind="remove", author="7")])

@@ -132,7 +132,9 @@ def test_a_name_cannot_reorder_the_text_around_it(name, shown):
 def test_only_private_chats_are_marked():
     direct = {**listed(1), "chat_id": "7", "private": True, "user_id": "8"}
     node = FakeNode(listed(1), {**listed(1), "chat_id": "6", "private": True}, direct)
-    marks = "() => all.list.all.filter((e) => e.attributes['aria-label'] === 'private').map((e) => e.closest().id)"
+    marks = (
+        "() => all.list.all.filter((e) => e.attributes['aria-label'] === 'private').map((e) => e.closest(`[id]`).id)"
+    )
     assert node.page.call(marks) == ["chat-6"]
 
 

@@ -33,7 +33,7 @@ class Page:
 
     def counts_after(self, ms):
         self.engine.run(ms)
-        return self.engine.call("() => [all.chats.get('5').unread, all.chats.get('5').mentions]")
+        return self.engine.call("() => [all.chats.get('5').marker.unread, all.chats.get('5').marker.mentions]")
 
 
 @pytest.fixture

@@ -1,0 +1,79 @@
+"""The read marker passes only messages that were on screen. The screen has ten rows."""
+
+import pytest
+
+from impl.ui.web.tests.fake_chat import ANN, CHAT, MARKER, FakeChat
+
+ABOVE = ["↑ Unread", "Mark all read"]
+
+
+def test_a_chat_opens_at_its_first_unread_message_and_is_read_by_scrolling():
+    tab = FakeChat(150, read=40).open()
+    assert (tab.on_screen[:2], tab.read, tab.buttons) == ([40, 41], 48, ["↓ 99+ new"])
+    tab.scroll(8)
+    assert (tab.read, tab.buttons) == (56, ["↓ 94 new"])
+
+
+@pytest.mark.parametrize(
+    "jump",
+    ["list.showEnd()", "find(28)", "messages.scrollTop = 1e6", f"composer.text.value = 'hi'; {CHAT}.composer.send()"],
+)
+def test_messages_that_a_jump_skips_stay_unread_until_they_are_seen(jump):
+    tab = FakeChat(30, read=5).open()
+    tab.do(f"{CHAT}.{jump}")
+    assert (tab.on_screen[-1], tab.read, tab.buttons) == (30, 13, ABOVE)
+    tab.click("↑ Unread")
+    assert (tab.read, tab.buttons, tab.title) == (30, ["↓ Newest"], "Telegraft")
+
+
+def test_a_new_member_starts_at_the_end_and_can_mark_all_read():
+    tab = FakeChat(200, read=0).open()
+    assert (tab.on_screen[-1], tab.read, tab.buttons) == (200, 0, ABOVE)
+    tab.click("Mark all read")
+    assert (tab.read, tab.buttons) == (200, [])
+
+
+def test_a_mention_below_the_screen_is_announced_and_stays_unread():
+    tab = FakeChat(15).open()
+    tab.scroll(-1)
+    tab.post("@ann look")
+    tab.post()
+    tab.deliver()
+    assert (tab.read, tab.buttons, tab.title) == (15, ["↓ 2 new, 1 @"], "(1) Telegraft")
+    tab.scroll(2)
+    assert (tab.read, tab.buttons, tab.title) == (16, ["↓ 1 new"], "• Telegraft")
+
+
+def test_a_mention_that_a_burst_pushes_past_the_screen_stays_unread():
+    tab = FakeChat(1).open()
+    tab.post("@ann look")
+    tab.post_many(10)
+    tab.deliver()
+    assert (tab.read, tab.buttons[0]) == (1, "↑ Unread @")
+
+
+def test_a_hidden_tab_reads_nothing_until_it_is_shown():
+    tab = FakeChat(1).open()
+    tab.do("document.visibilityState = 'hidden'")
+    tab.post()
+    tab.deliver()
+    assert tab.read == 1
+    tab.do("document.visibilityState = 'visible'; document['on visibilitychange']()")
+    assert tab.read == 2
+
+
+def test_own_messages_outside_the_window_do_not_hold_the_marker_back():
+    tab = FakeChat(0)
+    tab.post_many(100, author=ANN)
+    tab.post()
+    assert (tab.open().read, tab.buttons) == (101, [])
+
+
+def test_the_marker_is_saved_after_a_long_outage():
+    tab = FakeChat(2, read=0)
+    working = tab.routes[MARKER]
+    tab.routes[MARKER] = lambda _: None
+    tab.open().page.run(60_000)
+    tab.routes[MARKER] = working
+    tab.page.run(4000)
+    assert tab.read == 2
