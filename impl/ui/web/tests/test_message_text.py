@@ -154,10 +154,10 @@ def test_a_message_is_sent_whole_or_stays_in_the_field(excess):
         """(text) => {
       const sent = [];
       chats.outbox.add = (_, message) => sent.push(message.text);
-      tea.text.value = text;
-      tea.inputChanged();
-      tea.send();
-      return [sent, tea.text.value, tea.counter.textContent];
+      tea.composer.text.value = text;
+      tea.composer.inputChanged();
+      tea.composer.send();
+      return [sent, tea.composer.text.value, tea.composer.counter.textContent];
     }""",
         text,
     )
