@@ -6,7 +6,7 @@ global:
 rule_files:
   - alerts.yml
 
-# To be notified, run an Alertmanager:
+# To be notified, run an Alertmanager, for example with alertmanager.yml:
 # alerting:
 #   alertmanagers:
 #     - static_configs:

@@ -80,6 +80,7 @@ class ExistingIds(NamedTuple):
     deletable: list[str]  # the id of one that may be deleted
     session: list[str]  # the id of a session of the caller
     message: list[str]  # the sequence number of a message of the caller
+    webhook: list[str]  # the token of a webhook
 
     def bindings(self) -> dict[str, Any]:
         """Return the Schemathesis configuration that makes most requests use these existing names and ids."""
@@ -98,6 +99,11 @@ class ExistingIds(NamedTuple):
                     "include-operation-id": "delete",
                     "parameters": {"path.txn_id": {"dictionary": "message"}, "path.chat": {"dictionary": "chat"}},
                 },
+                {
+                    "include-operation-id": "delete_message",
+                    "parameters": {"path.seq": int(self.message[0]), "path.chat": {"dictionary": "chat"}},
+                },
+                {"include-operation-id": "post_to_webhook", "parameters": {"path.token": {"dictionary": "webhook"}}},
                 {"include-operation-id": "send", "parameters": {"path.chat": {"dictionary": "chat"}}},
                 {"include-operation-id": "close_account", "parameters": {"path.user": {"dictionary": "closed"}}},
                 {"include-operation-id": "delete_chat", "parameters": {"path.chat": {"dictionary": "deletable"}}},
@@ -194,8 +200,17 @@ def create_fixtures(url: str, name: str, caller: dict[str, str]) -> ExistingIds:
     )
     sent = request_json(url, "PUT", f"/v1/chats/{chat}/messages/first", caller, {"text": "hello"})
     session = request_json(url, "GET", "/v1/sessions", caller)["items"][0]
+    webhook = request_json(url, "POST", "/v1/tokens", caller, {"label": "alerts", "scope": "webhook", "chat_id": chat})
     return ExistingIds(
-        [name], friends[:3], friends[3:], [chat], [left], [deletable], [session["session_id"]], [str(sent["seq"])]
+        [name],
+        friends[:3],
+        friends[3:],
+        [chat],
+        [left],
+        [deletable],
+        [session["session_id"]],
+        message=[str(sent["seq"])],
+        webhook=[webhook["token"]],
     )
 
 

@@ -167,7 +167,8 @@ class FastPath:
             caller = self._authenticator.cached(headers.authorization)
             if caller is None:
                 return None  # the application looks up the token
-            actor, service, _ = caller
+            actor = caller.user_id
+            service = caller.service
         if actor is None:
             return None
         request_id = headers.request_id or self._make_id().encode("ascii")

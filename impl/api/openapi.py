@@ -27,6 +27,7 @@ from impl.api.endpoints.plugin import PluginEndpoints
 from impl.api.endpoints.subscriptions import SubscriptionEndpoints
 from impl.api.endpoints.timeline import TimelineEndpoints
 from impl.api.endpoints.user_views import UserViewEndpoints
+from impl.api.endpoints.webhooks import WebhookEndpoints
 from impl.api.routing import Operation, operations_of
 from impl.http import header_formats
 from impl.http.problems import HEADERS, METHOD_NOT_ALLOWED, Kind
@@ -54,6 +55,7 @@ ENDPOINT_GROUPS: tuple[type[EndpointGroup], ...] = (
     DirectoryEndpoints,
     ExportEndpoints,
     MarkdownEndpoints,
+    WebhookEndpoints,
     SubscriptionEndpoints,
     PluginEndpoints,
     ClusterEndpoints,
@@ -81,9 +83,6 @@ _REF = "#/components/schemas/{model}"
 @functools.cache
 def document() -> bytes:
     """Return the OpenAPI document as JSON."""
-    models = {m for o in OPERATIONS for m in (*o.responses, *([o.request] if o.request else []))}
-    ordered = sorted(models | {bodies.ProblemDetails}, key=lambda model: model.__name__)
-    _, schemas = models_json_schema([(model, "serialization") for model in ordered], ref_template=_REF)
     paths: dict[str, dict[str, Any]] = {}
     for one in OPERATIONS:
         paths.setdefault(template(one.path), {})[one.method.lower()] = _describe(one)
@@ -99,9 +98,9 @@ def document() -> bytes:
                     f"response. An unsupported method gets 405 with an Allow header ({METHOD_NOT_ALLOWED.type})."
                 ),
             },
-            "paths": paths,
+            "paths": _with_integer_formats(paths),
             "components": {
-                "schemas": schemas["$defs"],
+                "schemas": _with_integer_formats(_schemas()),
                 "securitySchemes": {"token": {"type": "http", "scheme": "bearer", "description": _LOGIN_HELP}},
             },
             "security": [{}, {"token": []}],
@@ -115,6 +114,32 @@ def template(path: str) -> str:
     return _CONVERTOR.sub("}", path)
 
 
+def _schemas() -> dict[str, Any]:
+    """Return the schemas of all bodies, by name."""
+    requests = _definitions({operation.request for operation in OPERATIONS if operation.request})
+    responses = _definitions({bodies.ProblemDetails, *(model for one in OPERATIONS for model in one.responses)})
+    for schema in responses.values():
+        schema.pop("additionalProperties", None)  # or a generated client would reject the fields of later releases
+    return dict(sorted((responses | requests).items()))
+
+
+def _definitions(models: set[type[BaseModel]]) -> dict[str, Any]:
+    ordered = sorted(models, key=lambda model: model.__name__)
+    _, schemas = models_json_schema([(model, "serialization") for model in ordered], ref_template=_REF)
+    return dict(schemas["$defs"])
+
+
+def _with_integer_formats(part: Any) -> Any:
+    """Declare all integers in a part of the document as 64 bits wide. Generators assume 32."""
+    if isinstance(part, list):
+        return [_with_integer_formats(item) for item in part]
+    if not isinstance(part, dict):
+        return part
+    if part.get("type") == "integer":
+        return part | {"format": "int64"}
+    return {key: _with_integer_formats(value) for key, value in part.items()}
+
+
 def _describe(operation: Operation) -> dict[str, Any]:
     described: dict[str, Any] = {
         "operationId": operation.endpoint,
@@ -122,7 +147,11 @@ def _describe(operation: Operation) -> dict[str, Any]:
         "parameters": [*operation.parameters, *([_IF_NONE_MATCH] if operation.has_etag else [])],
         "responses": _responses(operation),
     }
-    if operation.is_public:
+    if operation.description:
+        described["description"] = operation.description
+    if operation.is_deprecated:
+        described["deprecated"] = True
+    if operation.is_public or operation.is_webhook:
         described["security"] = []
     if operation.request is not None:
         described["requestBody"] = {
@@ -132,11 +161,22 @@ def _describe(operation: Operation) -> dict[str, Any]:
     return described
 
 
+def _success_schema(operation: Operation) -> dict[str, Any]:
+    # A generated client takes the first alternative that fits, so a list before its page would hide the cursor.
+    models = sorted(operation.responses, key=lambda model: -len(model.model_fields))
+    if len(models) > 1:
+        return {"anyOf": [_ref(model) for model in models]}
+    if models:
+        return _ref(models[0])
+    if operation.media_type == "application/json":
+        return {"type": "object"}
+    if operation.media_type.startswith("text/"):
+        return {"type": "string"}
+    return {"type": "string", "format": "binary"}
+
+
 def _responses(operation: Operation) -> dict[str, Any]:
-    refs = [_ref(model) for model in operation.responses]
-    schema: dict[str, Any] = refs[0] if len(refs) == 1 else {"anyOf": refs}
-    if not refs:
-        schema = {"type": "object" if operation.media_type == "application/json" else "string"}
+    schema = _success_schema(operation)
     content = {"content": {operation.media_type: {"schema": schema}}} if operation.status >= 200 else {}
     responses: dict[str, Any] = {
         str(operation.status): {
@@ -175,7 +215,7 @@ def _links(operation: Operation) -> dict[str, Any]:
     links = {}
     for other in OPERATIONS:
         known = {one["name"] for one in other.parameters if one["in"] == "path"} & named
-        if known:
+        if known and not other.is_deprecated:
             parameters = {name: f"$response.body#/{name}_id" for name in sorted(known)}
             links[other.endpoint] = {"operationId": other.endpoint, "parameters": parameters}
     return links

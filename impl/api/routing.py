@@ -5,14 +5,16 @@
 
 Each argument is either ``body``, a model, or a ``Parameter`` (``impl.api.parameters``). The return type is the response
 model or a union of them; a method that encodes its own response returns ``Annotated[bytes, Model]``. The first line of
-the docstring is the summary. The router and the OpenAPI document are both built from these declarations, so every route
-is documented. Every route also has a cost (``impl.api.costs``), which the router enforces.
+the docstring is the summary, and the rest the description. The router and the OpenAPI document are both built from
+these declarations, so every route is documented. Every route also has a cost (``impl.api.costs``), which the router
+enforces.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
+from inspect import cleandoc
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_args, get_type_hints
 
 from pydantic import BaseModel
@@ -63,8 +65,11 @@ class Operation:
     problems: tuple[Kind, ...] = ()  # decorating adds those that the declaration implies
     media_type: str = "application/json"  # on success; only JSON has a model
     body_max_bytes: int = BODY_MAX_BYTES
+    to_json: Callable[[bytes], bytes] = bytes  # converts a body of another format
+    is_webhook: bool = False  # the token is in the path
     is_public: bool = False  # needs no authentication
     admin_only: bool = False  # requires an administrator, once one exists
+    is_deprecated: bool = False
     cache_control: str = NO_STORE  # on success
     cost: costs.Cost = _USUAL_COST  # by default that of a write, a list or another read
 
@@ -74,7 +79,7 @@ class Operation:
         result = hints.pop("return")
         self.endpoint = endpoint.__name__
         self.function: Callable[..., Any] = endpoint
-        self.summary = (endpoint.__doc__ or "").partition("\n")[0]
+        self.summary, _, self.description = cleandoc(endpoint.__doc__ or "").partition("\n\n")
         self.request: type[BaseModel] | None = hints.pop("body", None)
         self.arguments = {
             name: next(argument for argument in get_args(hint) if isinstance(argument, Parameter))

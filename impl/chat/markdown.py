@@ -3,6 +3,10 @@
 The dialect is CommonMark's emphasis, links, lists, quotes and code, plus strikethrough. Everything else stays
 text: HTML, entities, images, headings, link definitions, and links other than HTTP and ``mailto``. Line breaks and
 indentation stay in the strings. A text past a limit, or with nothing but markers, is one paragraph, unchanged.
+
+Most people who type a message do not mean it as Markdown, so the dialect is narrower wherever CommonMark would change
+what a text says. ``impl.chat.emphasis`` has the rule for emphasis. If a list, quote or fence would hide a number, a
+sign or an operator, the text is parsed again without that kind of block.
 """
 
 from __future__ import annotations
@@ -14,6 +18,8 @@ from functools import cache
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias, get_args
 
 import msgspec
+
+from impl.chat import emphasis
 
 if TYPE_CHECKING:
     from markdown_it import MarkdownIt
@@ -32,12 +38,33 @@ STEPS_PER_YIELD: Final = 32
 
 Tag: TypeAlias = Literal["p", "blockquote", "ul", "ol", "li", "pre", "code", "em", "strong", "s", "a"]
 
+EMPHASIS: Final[dict[str, tuple[Tag, ...]]] = {
+    "*": ("em",),
+    "_": ("em",),
+    "**": ("strong",),
+    "***": ("em", "strong"),
+    "~~": ("s",),
+}
+"""The elements that each marker stands for, the outer one first."""
+
+SAFE_URL: Final = re.compile(r"https?://|mailto:", re.ASCII | re.IGNORECASE)
+
 _TAGS: Final[dict[str, Tag]] = {tag: tag for tag in get_args(Tag)}
-_BLOCK_RULES: Final = ("blockquote", "code", "fence", "list")
-_INLINE_RULES: Final = ("autolink", "backticks", "emphasis", "escape", "link", "strikethrough")
-_SAFE_URL: Final = re.compile(r"https?://|mailto:", re.ASCII | re.IGNORECASE)
-# The start of an image, or the rest of a bare URL, in which "_" and "*" are not emphasis.
-_LITERAL: Final = re.compile(r"!\[|(?:(?<=http)|(?<=https))://[^\s<>\[\]`]*[^\s<>\[\]`*_~.,;:!?)]")
+_BLOCK_RULES: Final = frozenset({"blockquote", "code", "fence", "list"})
+_LITERAL: Final = re.compile(
+    r"""
+      !\[                   # an image
+    | \\ (?:`+|[\\\[\]<])   # the backslash prevents markup, but stays: it may be part of a path or a pattern
+    | (?<=[a-zA-Z0-9]) `+   # an apostrophe
+    | (?:(?<=http)|(?<=https)) :// [^\s<>\[\]`]* [^\s<>\[\]`*_~.,;:!?)]  # a bare URL has no emphasis
+    """,
+    re.VERBOSE,
+)
+_LINK_TARGET: Final = re.compile(r"\]\(((?:[^\s()]|\([^\s()]*\))++)\)")
+
+_NUMBER: Final = r"(?![0-9]+\.[ ])[-+$\u00a3\u00a5\u20ac.]{0,2}\d"
+_OPERAND: Final = re.compile(rf"=|{_NUMBER}")
+_COMPARISON: Final = re.compile(rf"(?:[-*>\s]|[0-9]+\.)*>(?:\S|\s+(?:=|{_NUMBER}))")
 
 
 class MarkdownNode(msgspec.Struct, omit_defaults=True):
@@ -58,28 +85,44 @@ def parse(text: str) -> tuple[list[MarkdownNode], int]:
     """Return a text's blocks, and the number of steps that parsing took. Call it on a worker thread."""
     # The parser reads a run of delimiters or of empty list items in one step, but then handles each by itself.
     environment = {"steps": min(2 * sum(map(text.count, "*_~\n\r")), MAX_STEPS)}
+    lines = re.split(r"\r\n?|\n", text)
+    rules = _BLOCK_RULES
     try:
-        blocks = _blocks(_parser().parse(text, environment), re.split(r"\r\n?|\n", text))
+        tokens = _parser(rules).parse(text, environment)
+        while misread := set(_misread_blocks(tokens, lines)):
+            rules -= misread
+            tokens = _parser(rules).parse(text, environment)
+        blocks = _blocks(tokens, lines)
     except _TooComplex:
         blocks = []
     return blocks if any(map(_has_text, blocks)) else [MarkdownNode("p", [text])], environment["steps"]
 
 
+# --- the parser and its rules -----------------------------------------------------------------------------------------
+
+
 @cache
-def _parser() -> MarkdownIt:
+def _parser(block_rules: frozenset[str]) -> MarkdownIt:
     from markdown_it import MarkdownIt  # takes 0.1 s, which would delay every start
 
     class Parser(MarkdownIt):
         def validateLink(self, url: str) -> bool:
-            return _SAFE_URL.match(url) is not None
+            return SAFE_URL.match(url) is not None
 
         def normalizeLinkText(self, link: str) -> str:
             return link  # decoding could make it look like another URL
 
-    parser = Parser("zero", {"maxNesting": 2 * MAX_DEPTH}).enable(_BLOCK_RULES + _INLINE_RULES)
+    parser = Parser("zero", {"maxNesting": 2 * MAX_DEPTH}).enable(
+        [*block_rules, "autolink", "backticks", "emphasis", "link"]
+    )
     parser.block.ruler.before("table", "step", _step)
+    parser.block.ruler.before("paragraph", "quote_end", _quote_end, {"alt": ["blockquote"]})
+    parser.block.ruler.before("paragraph", "item_end", _item_end, {"alt": ["paragraph"]})
     parser.inline.ruler.before("text", "step", _step)
     parser.inline.ruler.after("text", "literal", _literal)
+    parser.inline.ruler.at("backticks", _code_span)
+    parser.inline.ruler.at("emphasis", _marker_run)
+    parser.inline.ruler.at("link", _link)
     parser.parse("*a*")  # compiles the rules, which is not thread-safe
     return parser
 
@@ -104,6 +147,96 @@ def _literal(state: StateInline, silent: bool) -> bool:
     return True
 
 
+def _quote_end(_state: StateBlock, _line: int, _end: int, silent: bool) -> bool:
+    """A parser rule that ends a quote at the first line without ">". That line is the writer's answer."""
+    return silent
+
+
+def _item_end(state: StateBlock, line: int, _end: int, silent: bool) -> bool:
+    """A parser rule that ends a list item at the first line that is not indented."""
+    return silent and state.sCount[line] < state.blkIndent
+
+
+def _code_span(state: StateInline, silent: bool) -> bool:
+    """CommonMark's rule for inline code, except that line breaks stay."""
+    if state.src[state.pos] != "`":
+        return False
+    from markdown_it.rules_inline import backtick
+
+    start = state.pos
+    backtick(state, silent)
+    code = state.src[start : state.pos].strip("`")
+    if "\n" in code and not silent:
+        state.tokens[-1].content = code
+    return True
+
+
+def _marker_run(state: StateInline, silent: bool) -> bool:
+    """A parser rule that makes a token of each run that may mark emphasis. ``_with_emphasis`` pairs them."""
+    run = emphasis.RUN.match(state.src, state.pos, state.posMax)
+    if run is None:
+        return False
+    if not silent:
+        token = state.push("run", "", 0)
+        token.content = run[0]
+        token.meta["run"] = run
+    state.pos = run.end()
+    return True
+
+
+def _link(state: StateInline, silent: bool) -> bool:
+    """A parser rule for ``[label](URL)``. CommonMark's would hide a title, and decode escapes in the URL."""
+    if state.src[state.pos] != "[":
+        return False
+    label_end = state.md.helpers.parseLinkLabel(state, state.pos, True)
+    target = _LINK_TARGET.match(state.src, label_end, state.posMax) if label_end >= 0 else None
+    if target is None or not SAFE_URL.match(target[1]):
+        return False
+
+    if not silent:
+        end = state.posMax
+        state.pos += 1
+        state.posMax = label_end
+        state.push("link_open", "a", 1).attrSet("href", state.md.normalizeLink(target[1]))
+        state.md.inline.tokenize(state)
+        state.push("link_close", "a", -1)
+        state.posMax = end
+    state.pos = target.end()
+    return True
+
+
+# --- blocks that would change the meaning ----------------------------------------------------------------------------
+
+
+def _misread_blocks(tokens: Sequence[Token], lines: Sequence[str]) -> Iterator[str]:
+    """Yield the name of the rule for each block that is empty, or whose marker may be part of the content."""
+    numbers: dict[int, int] = {}  # that the next item would show, by its level
+    for at, token in enumerate(tokens):
+        first, end = token.map or (0, 0)
+        is_empty = token.nesting > 0 and tokens[at + 1].nesting < 0
+        match token.type:
+            case "ordered_list_open":
+                numbers[token.level + 1] = int(token.attrs.get("start", 1))
+            case "list_item_open" if token.info:
+                if is_empty or token.info + token.markup != f"{numbers[token.level]}.":
+                    yield "list"
+                numbers[token.level] += 1
+            case "list_item_open":
+                neighbors = lines[max(first - 1, 0) : end + 1]
+                is_diff = token.markup == "+" or any(line.startswith("+") for line in neighbors)
+                content = lines[first].partition(token.markup)[2].lstrip()
+                is_repeated = content.startswith(("- ", "* "))  # as in a crontab
+                if not content or is_diff or is_repeated or _OPERAND.match(content):
+                    yield "list"
+            case "blockquote_open" if is_empty or any(map(_COMPARISON.match, lines[first:end])):
+                yield "blockquote"
+            case "fence" if not token.content.strip():
+                yield "fence"
+
+
+# --- the tree --------------------------------------------------------------------------------------------------------
+
+
 def _blocks(tokens: Sequence[Token], lines: Sequence[str]) -> list[MarkdownNode]:
     """Build the tree from the parser's tokens. Raises ``_TooComplex``."""
     path = [MarkdownNode("p", [])]  # the open elements, below a root
@@ -112,35 +245,71 @@ def _blocks(tokens: Sequence[Token], lines: Sequence[str]) -> list[MarkdownNode]
         if token.nesting > 0:
             if len(path) > MAX_DEPTH:
                 raise _TooComplex
-            href, start = token.attrs.get("href"), token.attrs.get("start")
-            node = MarkdownNode(_TAGS[token.tag], [], href=str(href) if href else None)
-            node.start = None if start is None else int(start)
-            if token.tag == "p" and token.level == 0 and token.map:  # the parser strips the first line's indentation
-                first = lines[token.map[0]]
-                node.children += filter(None, [first.removesuffix(first.lstrip())])
+            node = _opened(token, lines)
             children.append(node)
             path.append(node)
         elif token.nesting < 0:
             if (closed := path.pop()).href and not _has_text(closed):
                 closed.children = [closed.href]
-            elif closed.tag == "a" and not closed.href:  # code such as handlers[0]()
-                path[-1].children[-1:] = ["[", *closed.children, "]()"]
         elif token.type in ("fence", "code_block"):
             children.append(
                 MarkdownNode("pre", [token.content.removesuffix("\n")], language=token.info.strip() or None)
             )
         elif token.type == "code_inline":
             children.append(MarkdownNode("code", [token.content]))
-        elif token.type == "hardbreak":  # a backslash at the end of a line, as in a shell command
-            children.append("\\\n")
+        elif children and isinstance(children[-1], str):  # clients look for mentions and URLs within one string
+            children[-1] += token.content
         elif token.content:
             children.append(token.content)
     return [block for block in path[0].children if isinstance(block, MarkdownNode)]
 
 
+def _opened(token: Token, lines: Sequence[str]) -> MarkdownNode:
+    node = MarkdownNode(_TAGS[token.tag], [])
+    if "href" in token.attrs:
+        node.href = str(token.attrs["href"])
+    if "start" in token.attrs:
+        node.start = int(token.attrs["start"])
+    if token.tag == "p" and token.level == 0 and token.map:  # the parser strips the first line's indentation
+        first = lines[token.map[0]]
+        node.children += filter(None, [first.removesuffix(first.lstrip())])
+    return node
+
+
 def _flattened(tokens: Sequence[Token]) -> Iterator[Token]:
     for token in tokens:
-        yield from (token.children or ()) if token.type == "inline" else (token,)
+        yield from _with_emphasis(token.children or ()) if token.type == "inline" else (token,)
+
+
+def _with_emphasis(tokens: Sequence[Token]) -> Iterator[Token]:
+    """Yield a paragraph's tokens, with opening and closing tags in place of the runs that mark emphasis."""
+    from markdown_it.token import Token
+
+    replacements: dict[emphasis.Run | None, list[Token]] = {}
+    for runs in _runs_by_element(tokens):
+        for opener, closer in emphasis.pairs(runs, EMPHASIS):
+            marker = emphasis.marker_of(opener)
+            if emphasis.is_escaped(opener):
+                replacements[opener] = replacements[closer] = [Token("text", "", 0, content=marker)]
+            else:
+                replacements[opener] = [Token("emphasis", tag, 1) for tag in EMPHASIS[marker]]
+                replacements[closer] = [Token("emphasis", tag, -1) for tag in reversed(EMPHASIS[marker])]
+
+    for token in tokens:
+        yield from replacements.get(token.meta.get("run"), [token])
+
+
+def _runs_by_element(tokens: Sequence[Token]) -> Iterator[list[emphasis.Run]]:
+    """Yield the runs in each link's label, and then those outside links."""
+    path: list[list[emphasis.Run]] = [[]]
+    for token in tokens:
+        if token.nesting > 0:
+            path.append([])
+        elif token.nesting < 0:
+            yield path.pop()
+        elif token.type == "run":
+            path[-1].append(token.meta["run"])
+    yield path.pop()
 
 
 def _has_text(node: MarkdownNode | str) -> bool:

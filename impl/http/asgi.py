@@ -17,6 +17,7 @@ import trio
 
 from impl.http.connection import SWITCHING, Connection, RequestHandler
 from impl.http.parser import Body, Head, Malformed, is_text
+from impl.http.redaction import redacted_target
 from impl.http.responses import CHUNKED_LINE, LAST_CHUNK, WITHOUT_BODY, chunk, header_lines, internal_error, length_line
 from impl.http.stream import ClientStream
 
@@ -89,7 +90,7 @@ class AsgiCall:
         try:
             await app(self._scope(), self._receive, self._send)
         except Exception:
-            log.exception("request failed", method=self._head.method, target=self._head.target)
+            log.exception("request failed", method=self._head.method, target=redacted_target(self._head.target))
         if self._handover.run is not None and self._start is not None:
             status, lines = self._start["status"], header_lines(self._start["headers"])
             if self._head.minor_version and status != SWITCHING:

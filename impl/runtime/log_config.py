@@ -29,7 +29,8 @@ def configure_logging() -> None:
     dropped."""
     on_terminal = sys.stderr is not None and sys.stderr.isatty()
     rendered: list[structlog.typing.Processor] = (
-        [structlog.dev.ConsoleRenderer()]
+        # The default traceback shows local variables, which hold tokens and passwords.
+        [structlog.dev.ConsoleRenderer(exception_formatter=structlog.dev.plain_traceback)]
         if on_terminal
         else [structlog.processors.format_exc_info, structlog.processors.JSONRenderer()]
     )

@@ -55,11 +55,13 @@ class RecordingTransport(httpx2.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         request.headers["User-Agent"] = USER_AGENT
-        operation, _ = find_operation(request.method, request.url.path)
+        operation, path = find_operation(request.method, request.url.path)
         if operation is None or not (is_specified(operation.endpoint) or operation.admin_only):
             return await self._inner.handle_async_request(request)
 
         record = self._begin(request)
+        if operation.is_webhook:
+            record.target = operation.path.format(token=_stand_in(path["token"]))
         try:
             response = await self._inner.handle_async_request(request)
             try:

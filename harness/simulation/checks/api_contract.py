@@ -42,7 +42,8 @@ def conforms(value: Any, schema: Any) -> bool:
     if type(value) is not _TYPES.get(schema["type"], type(None)) or value not in schema.get("enum", [value]):
         return False
     if isinstance(value, dict):
-        fields, other = schema.get("properties", {}), schema.get("additionalProperties", True)
+        fields = schema.get("properties", {})
+        other = schema.get("additionalProperties", "properties" not in schema)  # only later releases may add fields
         is_complete = value.keys() >= {*schema.get("required", ())}
         return is_complete and all(conforms(item, fields.get(key, other)) for key, item in value.items())
     if isinstance(value, list):

@@ -46,6 +46,8 @@ RULES: dict[str, list[Probe]] = {
     "join": [("header", TXN_HEADER, ["a", "b"], 422), ("method", "", "PATCH", 405)],
     "members": [("suffix", "", suffix, 404) for suffix in ("%0A", "/", "x", "/1/2")]
     + [("method", "", method, 405) for method in ("POST", "OPTIONS")],
+    "make_token": [("body", "", {"label": "a", "scope": "webhook"}, 422)],
+    "post_to_webhook": [("path", "token", token, 401) for token in ("x", "%C3%A9", f"tgs_1_{'a' * 43}")],
     "socket": [("header", "Origin", "null", 403), ("header", "Upgrade", "other", 426)],
     "search": [("query", "text", " ".join(map(str, range(32 + over))), 422 * over) for over in (0, 1)],
     "users": [("query", "ids", ",".join("1" * (250 + over)), 422 * over) for over in (0, 1)],
@@ -78,6 +80,8 @@ def _plain(schema: Any) -> Any:
 
 def _schemas(operation: Operation) -> Iterator[tuple[str, str, Any]]:
     """Yield the place, name and schema of each input of an operation, except for the headers of any format."""
+    if operation.is_webhook:  # probes have no token, without which nothing else is read
+        return
     for one in described(operation)["parameters"]:
         if one["in"] != "header" or "pattern" in one["schema"]:
             yield one["in"], one["name"], one["schema"]
@@ -99,6 +103,7 @@ def all_probes() -> Sequence[tuple[Probe, list[Operation]]]:
                     probes.append((where, name, value, 404 if is_id else 413 if is_too_large else 422))
                 elif not (operation.admin_only or operation.endpoint in ("events", "socket") or name == "username"):
                     is_coupled = operation.endpoint == "send" and where == "body" and len(value) > 1
+                    is_coupled |= isinstance(value, dict) and value.get("scope") == "webhook"  # needs a chat
                     probes += [] if is_coupled else [(where, name, value, 0)]
         for probe in probes:
             own = operation.endpoint if probe[0] == "body" or operation.endpoint == "read" else ""  # has a fast path
@@ -121,7 +126,7 @@ async def send_probes(plan: Plan, service: Service, state: State, journal: Journ
         operation, urls = operations[number // len(all_probes()) % len(operations)], [*service.urls.values()]
         parts: dict[str, dict[str, Any]] = {
             "method": {"": operation.method},
-            "path": {"chat": chat.chat_id, "user": min(chat.members), "session": 1, "txn_id": 1},
+            "path": {"chat": chat.chat_id, "user": min(chat.members), "session": 1, "txn_id": 1, "seq": 1, "token": 1},
             "suffix": {"": ""},
             "query": {key: 1 for key in ("ids", "text", "since") if key in operation.query_names},
             "header": {USER_HEADER: str(min(chat.members))},

@@ -71,6 +71,7 @@ def nginx(folder, addresses, node_ca=None):
         "listen [::]:443 ssl http2;": "",
         "/etc/nginx/telegraft/public.pem": f'"{folder}/public/node-1.pem"',
         "/etc/nginx/telegraft/public.key": f'"{folder}/public/node-1.pem"',
+        "/var/log/nginx/access.log": "access.log",
         "/etc/nginx/telegraft/ca.pem": f'"{node_ca}"',
         **{f"10.0.0.{number}:8101": address for number, address in enumerate(addresses, 1)},
     }

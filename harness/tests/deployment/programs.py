@@ -19,7 +19,9 @@ SOURCES = {
     "kube-controller-manager": "micromamba install -c conda-forge kubernetes-server",
     "kubectl": "micromamba install -c conda-forge kubernetes-client",
     "nginx": "apt install nginx-light",
+    "openapi-python-client": "pipx install openapi-python-client",
     "prometheus": "apt install prometheus",
+    "prometheus-alertmanager": "apt install prometheus-alertmanager",
     "promtool": "apt install prometheus",
     "systemd-analyze": "apt install systemd",
 }

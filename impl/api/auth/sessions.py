@@ -52,7 +52,8 @@ class Caller(NamedTuple):
 
     user_id: int
     service: SessionService
-    is_program: bool = False  # the token is an API token, not that of a login
+    scope: str = ""  # of an API token; empty for a login
+    only_chat: int = 0  # the chat to which an API token is restricted, if any
 
 
 class Authenticator:
@@ -77,6 +78,16 @@ class Authenticator:
             self._cache[value] = caller, trio.current_time() + self._limits.token_cache_ttl_s
             if len(self._cache) > self._limits.token_cache_size:
                 del self._cache[next(iter(self._cache))]
+        return caller
+
+    async def authenticate_webhook(self, token: str) -> Caller:
+        """Like ``authenticate``, for a token in a URL. URLs leak easily, so no token with more rights works in one."""
+        authorization = f"Bearer {token}".encode(errors="replace")
+        if not _BEARER.fullmatch(authorization):
+            raise _session_ended()
+        caller = await self.authenticate([authorization])
+        if caller.scope != "webhook":
+            raise unauthenticated("This token is not a webhook's: create one with the scope webhook (POST /v1/tokens).")
         return caller
 
     def cached(self, authorization: bytes) -> Caller | None:
@@ -119,7 +130,9 @@ class Authenticator:
         if reply.time_ms - session.used_ms > USE_STEP_MS:
             with suppress(NotDone, OutcomeUnknown):  # not the request's own outcome; the next lookup tries again
                 await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
-        return Caller(session.user_id, SessionService(self._service, session.session_id), bool(session.scope))
+        return Caller(
+            session.user_id, SessionService(self._service, session.session_id), session.scope, session.only_chat
+        )
 
 
 def _session_ended() -> Problem:

@@ -25,6 +25,7 @@ from impl.api.parameters import (
     IdPage,
     ListPage,
     MessageSeq,
+    MisnamedSeq,
     Page,
     PathTxnId,
     UserId,
@@ -42,6 +43,8 @@ from impl.runtime.event_loop import current_time
 
 ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
 
+_DELETE_PROBLEMS = (problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.NO_SUCH_MESSAGE)
+
 
 class ChatEndpoints(EndpointGroup):
     @Operation("GET", "/v1/users")
@@ -50,7 +53,7 @@ class ChatEndpoints(EndpointGroup):
     ) -> schemas.UserList:
         """Look up users by id (authenticated), or one user by name.
 
-        A lookup by name needs no caller id, so that a client can recover its own.
+        Send either `ids` or `username`. A lookup by name needs no caller id, so that a client can recover its own.
         """
         query: commands.LookUpUsers | commands.FindUser
         if caller is not None and ids is not None:
@@ -261,7 +264,11 @@ class ChatEndpoints(EndpointGroup):
         before: Before = None,
         around: Around = None,
     ) -> Annotated[bytes, schemas.MessagePage]:
-        """Read the messages after, before or around a sequence number, oldest first."""
+        """Read the messages after, before or around a sequence number, oldest first.
+
+        Send at most one of `after`, `before` and `around`; without any, the page begins at the first message. `next`
+        always leads forward. To page backward, send the first item's `seq` as `before`, until that is 1.
+        """
         if around is not None:
             nearest = commands.ReadAround(actor, chat, around, page.limit)
             return schemas.message_page(await self._execute(nearest, commands.Messages, consistency))
@@ -283,6 +290,19 @@ class ChatEndpoints(EndpointGroup):
             if reply.as_of >= end or begin == 0:
                 return reply
             end = reply.as_of
+
+    # This precedes the routes with a transaction id, which may contain slashes.
+    @Operation("DELETE", "/v1/chats/{chat}/messages/by-seq/{seq}", problems=_DELETE_PROBLEMS)
+    async def delete_message(
+        self, actor: Caller, chat: ChatId, seq: MessageSeq, txn_id: HeaderTxnId
+    ) -> Annotated[bytes, schemas.Sent]:
+        """Delete a message or a reaction by its sequence number. Author, owner and moderators only.
+
+        The message keeps its position, but its text and that of its edits are erased. The response describes the new
+        entry that records the deletion.
+        """
+        command = commands.SendAbout(actor, chat, txn_id, "delete", seq, "")
+        return schemas.sent(await self._execute(command, commands.Posted))
 
     @Operation(
         "PUT",
@@ -307,20 +327,15 @@ class ChatEndpoints(EndpointGroup):
             command = commands.SendAbout(actor, chat, txn_id, body.kind, body.about, remark)
         return schemas.sent(await self._execute(command, commands.Posted))
 
-    @Operation(
-        "DELETE",
-        "/v1/chats/{chat}/messages/{txn_id:path}",
-        problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.NO_SUCH_MESSAGE),
-    )
+    @Operation("DELETE", "/v1/chats/{chat}/messages/{txn_id:path}", problems=_DELETE_PROBLEMS, is_deprecated=True)
     async def delete(
-        self, actor: Caller, chat: ChatId, seq: MessageSeq, txn_id: HeaderTxnId
+        self, actor: Caller, chat: ChatId, seq: MisnamedSeq, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
-        """Delete a message or a reaction by its sequence number `seq`. Author, owner and moderators only.
+        """Deprecated: delete a message by its sequence number, which goes in place of `txn_id`.
 
-        The message keeps its position, but its text and that of its edits are erased.
+        Use `DELETE /v1/chats/{chat}/messages/by-seq/{seq}`, which does the same, unless a node is older than 0.3.0.
         """
-        command = commands.SendAbout(actor, chat, txn_id, "delete", seq, "")
-        return schemas.sent(await self._execute(command, commands.Posted))
+        return await self.delete_message(actor, chat, seq, txn_id)
 
     @Operation("POST", "/v1/messages", body_max_bytes=BATCH_MAX_BYTES)
     async def send_many(self, actor: Caller, body: schemas.NewMessages) -> Annotated[bytes, schemas.SentBatch]:

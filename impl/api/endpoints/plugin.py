@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from impl.api import costs, schemas
 from impl.api.endpoints.base import EndpointGroup, cut
-from impl.api.parameters import AnyCaller, ConsistencyParameter, HeaderTxnId, ListPage
+from impl.api.parameters import AnyCaller, ConsistencyParameter, HeaderTxnId, IndexPage
 from impl.api.routing import Operation
 from impl.chat import commands
 from impl.http import problems
@@ -34,7 +34,7 @@ class PluginEndpoints(EndpointGroup):
         return await self._reply(commands.CustomQuery(actor, _encode_json("query", body.query)), consistency)
 
     @Operation("GET", "/v1/state-machine/digests", problems=(problems.NOT_DONE,), admin_only=True)
-    async def custom_digests(self, page: ListPage) -> schemas.StateMachineDigests | schemas.StateMachineDigestPage:
+    async def custom_digests(self, page: IndexPage) -> schemas.StateMachineDigests | schemas.StateMachineDigestPage:
         """List digests of recent commands on this node. All nodes agree if the program is deterministic."""
         reply = await self._execute(commands.ListCustomDigests(), commands.CustomDigests, "stale")
         digests, cursor = cut(reply.items, page, lambda item: item.log_index)

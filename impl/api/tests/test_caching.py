@@ -9,7 +9,7 @@ from impl.api import openapi
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeCluster, FakeService
+from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeCluster, FakeService
 from impl.api.tests.subscription_server import SubscribableService, subscription_server
 
 PASSWORD = "correct horse"
@@ -97,6 +97,8 @@ WRITES = {
     "PUT /v1/chats/{chat}/members/{user}/role": ("/v1/chats/9/members/8/role", {"role": "member"}),
     "PUT /v1/chats/{chat}/messages/{txn_id}": ("/v1/chats/9/messages/t", {"text": "hello"}),
     "DELETE /v1/chats/{chat}/messages/{txn_id}": ("/v1/chats/9/messages/2", None),
+    "DELETE /v1/chats/{chat}/messages/by-seq/{seq}": ("/v1/chats/9/messages/by-seq/2", None),
+    "POST /v1/webhooks/{token}": (f"/v1/webhooks/{WEBHOOK_TOKEN}", {"text": "hello"}),
     "POST /v1/markdown": ("/v1/markdown", {"texts": ["*tea*"]}),
     "POST /v1/messages": ("/v1/messages", {"messages": [{"chat_id": "9", "txn_id": "t", "text": "hello"}]}),
     "POST /v1/state-machine/commands": ("/v1/state-machine/commands", {"command": 1}),

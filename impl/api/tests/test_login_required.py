@@ -10,7 +10,7 @@ from impl.api import openapi
 from impl.api.app import create_app
 from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
-from impl.api.tests.fake_service import FakeCluster
+from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeCluster
 from impl.api.tests.subscription_server import SubscribableService
 from impl.chat.store.cache import AuthMode
 
@@ -40,7 +40,9 @@ def minimal_value(schema):
 
 def minimal_request(operation, user, chat):
     """The smallest request for an operation: its target, its body and its headers."""
-    path = openapi.template(operation.path).format(user=user, chat=chat, session=1, txn_id=1)
+    path = openapi.template(operation.path).format(
+        user=user, chat=chat, session=1, txn_id=1, seq=1, token=WEBHOOK_TOKEN
+    )
     needed = [parameter for parameter in operation.parameters if parameter["in"] == "query" and parameter["required"]]
     query = {one["name"]: minimal_value(one["schema"]) for one in needed} | (
         {"ids": 1} if operation.endpoint == "users" else {}

@@ -2,6 +2,7 @@
 
 import json
 import re
+from itertools import combinations
 from typing import get_origin
 
 from harness.tools.api_reference import DOCUMENT as REFERENCE
@@ -12,7 +13,7 @@ from impl.api.cross_site import UNSAFE_GET_PATHS
 from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import STATUS, FakeService
-from impl.chat.commands import ABOUT, DESCRIBE, MANAGE
+from impl.chat.commands import ABOUT, DESCRIBE, MANAGE, Send, SendAbout
 from impl.http import header_formats, problems
 
 DOCUMENT = json.loads(openapi.document())
@@ -116,3 +117,64 @@ def test_rare_rejections_are_declared():
 def test_every_get_that_rejects_foreign_pages_says_so():
     declaring = {one.path for one in OPERATIONS if one.method == "GET" and problems.FOREIGN_PAGE in one.problems}
     assert declaring == UNSAFE_GET_PATHS
+
+
+# --- what generators rely on -----------------------------------------------------------------------------------------
+
+DESCRIBED = {one["operationId"]: one for methods in DOCUMENT["paths"].values() for one in methods.values()}
+
+
+def query_schemas(operation):
+    return {one["name"]: one["schema"] for one in operation["parameters"] if one["in"] == "query"}
+
+
+def success_schemas(operation):
+    schema = operation["responses"].get("200", {}).get("content", {}).get("application/json", {}).get("schema", {})
+    names = [one["$ref"].rpartition("/")[2] for one in schema.get("anyOf", [schema]) if "$ref" in one]
+    return [DOCUMENT["components"]["schemas"][name] for name in names]
+
+
+def test_operation_ids_are_unique():
+    assert len(DESCRIBED) == len(OPERATIONS)
+
+
+def test_no_position_has_a_default_that_would_conflict_with_another():
+    for name, operation in DESCRIBED.items():
+        with_default = {key for key, schema in query_schemas(operation).items() if "default" in schema}
+        assert with_default.isdisjoint({"after", "before", "around"}), name
+
+
+def test_cursor_has_the_type_of_the_parameter_that_takes_it():
+    pages = [(one, page) for one in DESCRIBED.values() for page in success_schemas(one) if "next" in page["properties"]]
+    assert pages
+    for operation, page in pages:
+        query = query_schemas(operation)
+        parameter = query.get("after") or query["before"]
+        assert page["properties"]["next"]["anyOf"][0]["type"] == parameter["type"], operation["operationId"]
+
+
+def test_no_response_fits_an_earlier_alternative():
+    for name, operation in DESCRIBED.items():
+        for earlier, later in combinations(success_schemas(operation), 2):
+            assert set(earlier["required"]) - set(later["properties"]), name
+
+
+def test_responses_may_gain_fields_and_integers_have_64_bits():
+    sent = DOCUMENT["components"]["schemas"]["Sent"]
+    assert "additionalProperties" not in sent
+    assert sent["properties"]["seq"]["format"] == query_schemas(DESCRIBED["read"])["after"]["format"] == "int64"
+
+
+def test_misnamed_delete_route_is_deprecated_and_says_what_it_takes():
+    assert [name for name, operation in DESCRIBED.items() if operation.get("deprecated")] == ["delete"]
+    assert "sequence number" in DESCRIBED["delete"]["parameters"][1]["description"]
+
+
+async def test_delete_routes_take_a_sequence_number_and_shadow_no_transaction_id():
+    service = FakeService()
+    app = create_app(service)
+    for path in ("3", "by-seq/3"):
+        await call(app, "DELETE", f"/v1/chats/9/messages/{path}", headers={"Idempotency-Key": "t"})
+    await call(app, "PUT", "/v1/chats/9/messages/by-seq/3", b'{"text":"a"}')
+    deletion = SendAbout(7, 9, "t", "delete", 3, "")
+    assert service.commands == [deletion, deletion, Send(7, 9, "by-seq/3", "a")]

@@ -72,7 +72,7 @@ async def test_every_operation_that_is_described_as_limited_counts(operation, au
     app = create_app(service, cluster=FakeCluster(), quotas=limited(0, 1.0, reads=(0, 60.0)))
     target, body, headers = minimal_request(operation, 8, 9)
     assert (await call(app, operation.method, target, body, headers=headers)).status == 429
-    assert [command for command in service.commands if not isinstance(command, commands.MayOperate)] == []
+    assert {type(command) for command in service.commands} <= {commands.MayOperate, commands.FindSession}
 
 
 def test_only_health_checks_are_not_limited():

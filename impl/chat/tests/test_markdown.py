@@ -10,6 +10,8 @@ from hypothesis import strategies as st
 
 from impl.chat import markdown
 from impl.chat.markdown import MarkdownNode, parse
+from impl.chat.tests.formatting import AS_TYPED, PIECES, TEXTS, WORDS
+from impl.chat.tests.texts import SEEDED
 
 
 def outline(node):
@@ -40,6 +42,18 @@ def outline_of(text):
         ("def f():\n    *a*\n\n  b", "{p|def f():\n    {em|a}}{p|  b}"),
         ("    a\n      *b*", "{pre|a\n  *b*}"),
         (r"\*a\*", "{p|*a*}"),
+        (r"\**a** \_b_", "{p|**a** _b_}"),
+        ("_a b_, (*c*) ***d*** **_e_**", "{p|{em|a b}, ({em|c}) {em|{strong|d}} {strong|{em|e}}}"),
+        ("**Note:** **Ann**'s **2*3*4** **-5**", "{p|{strong|Note:} {strong|Ann}'s {strong|2*3*4} {strong|-5}}"),
+        ("这是**重点**内容", "{p|这是{strong|重点}内容}"),
+        ("**[*a*](http://b/c_(d)?e&copy;)**", "{p|{strong|{a http://b/c_(d)?e&copy;|{em|a}}}}"),
+        ("*a [b* c](http://d)", "{p|*a {a http://d|b* c}}"),
+        ("*a **b* c**", "{p|{em|a **b} c**}"),
+        ("`cd a\nrm b`", "{p|{code|cd a\nrm b}}"),
+        ("> ship it\nno", "{blockquote|{p|ship it}}{p|no}"),
+        ("> 1. a\n>\n> > b", "{blockquote|{ol|{li|{p|a}}}{blockquote|{p|b}}}"),
+        ("1. a\n   b\nboth failed", "{ol|{li|{p|a\nb}}}{p|both failed}"),
+        ("3. **a**\n7. b\n> c", "{p|3. {strong|a}\n7. b}{blockquote|{p|c}}"),
     ],
 )
 def test_markup(text, expected):
@@ -49,6 +63,7 @@ def test_markup(text, expected):
 @pytest.mark.parametrize(
     "text",
     [
+        *AS_TYPED,
         "<b onclick=x>a</b> &amp; <!-- b -->",
         "![a](https://example.org/a.png)",
         "[a](javascript:alert(1))",
@@ -91,28 +106,56 @@ def test_a_long_formatted_message_is_within_the_limit():
     assert (block.tag, len(block.children)) == ("ul", 129)
 
 
-PIECES = [
-    "*",
-    "**",
-    "_",
-    "~~",
-    "`",
-    "```",
-    "[",
-    "]",
-    "![",
-    "<",
-    ">",
-    "\\",
-    "- ",
-    "1. ",
-    "\n",
-    "\r",
-    " ",
-    "\t",
-    "\u2028",
-]
-PIECES += ["](javascript:a)", "](http://a)", "http://a", "\x0b", "\xa0", "Ж", "Ж"]
+SOURCES = {
+    "p": "{}",
+    "li": "{}",
+    "ul": "{}",
+    "ol": "{}",
+    "blockquote": ">{}",
+    "em": "[*_]{}[*_]",
+    "strong": r"\*\*{}\*\*",
+    "s": "~~{}~~",
+    "code": "`+{}`+",
+    "pre": "(?:```+|~~~+)?{}(?:>*```+|>*~~~+)?",
+    "a": r"(?:<{0}>|\[(?:{0}|`*)\]\(http://.*\))",
+}
+"""All that may disappear from a text, apart from white space: the markers of an element that is displayed."""
+
+
+def source_pattern(node, gap=""):
+    """Return a pattern for the texts, without white space, that may be displayed as this node."""
+    if isinstance(node, str):
+        escape = dict.fromkeys("*_~", r"\\?")
+        return "".join(gap + escape.get(one, "") + re.escape(one) for one in "".join(node.split()))
+
+    inner_gap = ">*" if node.tag == "blockquote" else gap
+    parts = [source_pattern(child, inner_gap) for child in node.children]
+    if node.tag == "ul":
+        parts = [f"{gap}[-*]{part}" for part in parts]
+    if node.tag == "ol":
+        numbered = enumerate(parts, 1 if node.start is None else node.start)
+        parts = [rf"{gap}{number}\.{part}" for number, part in numbered]
+    return gap + SOURCES[node.tag].format(source_pattern(node.language or "") + "".join(parts) + inner_gap)
+
+
+@SEEDED
+@given(TEXTS)
+def test_only_the_markers_of_displayed_elements_disappear(text):
+    assert re.fullmatch("".join(map(source_pattern, parse(text)[0])), "".join(text.split())), outline_of(text)
+
+
+@SEEDED
+@given(st.lists(st.sampled_from(WORDS), min_size=1, max_size=8), st.sampled_from([" ", ", ", "\n"]))
+def test_technical_words_never_combine_into_markup(words, separator):
+    text = separator.join(words)
+    assert parse(text)[0] == [MarkdownNode("p", [text])]
+
+
+@SEEDED
+@given(st.lists(st.text("*_~\\`-+>.&;/", min_size=1, max_size=2).filter(lambda signs: "`" not in signs[1:])))
+def test_punctuation_within_a_word_is_never_markup(separators):
+    text = "a" + "".join(f"{signs}2" for signs in separators)
+    assert parse(text)[0] == [MarkdownNode("p", [text])]
 
 
 @given(st.lists(st.sampled_from(PIECES), max_size=40).map("".join))

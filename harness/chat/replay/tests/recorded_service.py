@@ -45,7 +45,9 @@ class RecordedService:
     def __init__(self, folder, recorder):
         self.node = _Node()
         copy_entries(self.node.machine, folder / "nodes" / f"1{ENTRIES_SUFFIX}")
-        environment = Environment(password_cost=(1, 8), low_priority_thread=_inline, entropy=Random(0))
+        environment = Environment(
+            password_cost=(1, 8), low_priority_thread=_inline, thread_pool=lambda _: _inline, entropy=Random(0)
+        )
         network = httpx2.ASGITransport(create_app(self.node, cluster=FakeCluster(), environment=environment))
 
         self.recording = Recording(folder, recorder)

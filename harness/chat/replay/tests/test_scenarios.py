@@ -8,6 +8,7 @@ import pytest
 from harness.chat.replay import specified_log
 from harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
 from harness.chat.run import coverage_rows
+from impl.api.endpoints import webhooks
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
 from spec.chat import account_types
@@ -63,3 +64,10 @@ def test_write_that_loses_its_session_is_explained_as_such(tmp_path):
     with injected(BUGS["late-log-out"]):
         record(tmp_path, play_scenarios, needs_login=True)
     assert "without the session in which it was requested" in checked(tmp_path).reason
+
+
+@pytest.mark.long
+def test_webhook_that_drops_its_attachments_is_invalid(tmp_path, monkeypatch):
+    monkeypatch.setattr(webhooks, "message_text", lambda payload: payload.text)
+    record(tmp_path, play_scenarios)
+    assert checked(tmp_path).verdict == "invalid"

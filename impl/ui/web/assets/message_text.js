@@ -58,12 +58,25 @@ function isDisguised(anchor) {
 }
 
 function wordsOf(one) {
-  return typeof one === "string" ? one : one.children.map(wordsOf).join("") + (["p", "pre"].includes(one.tag) ? " " : "");
+  return typeof one === "string" ? one : one.children.map(wordsOf).join("");
 }
 
-/** Return the start of a text, without markup. */
+/** Return a node as unstyled text. Markers that carry meaning stay: what is numbered, quoted or struck out. */
+function plainTextOf(one) {
+  if (typeof one === "string") return one;
+  const parts = one.children.map(plainTextOf);
+  const content = parts.join("");
+  if (one.tag === "ol") return parts.map((item, at) => `${(one.start ?? 1) + at}. ${item}`).join("");
+  if (one.tag === "ul") return parts.map((item) => `• ${item}`).join("");
+  if (one.tag === "blockquote") return `“${content.trim()}” `;
+  if (one.tag === "s") return `~~${content}~~`;
+  if (one.language) return `${one.language} ${content} `;
+  return ["p", "pre"].includes(one.tag) ? `${content} ` : content;
+}
+
+/** Return the start of a text, for a quotation, a search result or a notification. */
 export function startOf(chat, text) {
-  const characters = [...chat.markdown.get(text).map(wordsOf).join("").trim()];
+  const characters = [...chat.markdown.get(text).map(plainTextOf).join("").trim()];
   return characters.slice(0, PREVIEW_CHARACTERS).join("") + (characters.length > PREVIEW_CHARACTERS ? "…" : "");
 }
 

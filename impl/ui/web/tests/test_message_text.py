@@ -8,7 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.chat import markdown
-from impl.chat.tests.test_markdown import PIECES
+from impl.chat.tests.formatting import AS_TYPED, PIECES, TEXTS, lost_and_added
+from impl.chat.tests.texts import SEEDED
 from impl.http import limits
 from impl.ui.web.static_files import assets
 from impl.ui.web.tests.engine import Engine
@@ -189,3 +190,46 @@ def test_a_list_has_room_for_its_longest_number(text, room):
     page = showing(Node(), text)
     page.run(1000)
     assert page.call("() => tea.messages.querySelectorAll('ol')[0].style.paddingInlineStart") == room
+
+
+renderer = Engine("message_text.js")
+RENDER = """(text, tree) => {
+  const chat = { markdown: { get: () => tree }, members: new Set(), chats: { me: {} } };
+  const element = message_text.textOf(chat, text);
+  for (const list of element.querySelectorAll("ol")) {
+    const start = Number(list.getAttribute("start") ?? 1);
+    list.children.forEach((item, at) => item.replaceChildren(`${start + at}. `, ...item.childNodes));
+  }
+  return [element.textContent, message_text.startOf(chat, text)];
+}"""
+
+
+def message_and_preview(text):
+    return renderer.call(RENDER, text, msgspec.to_builtins(markdown.parse(text)[0]))
+
+
+def test_ordinary_texts_read_as_typed_in_messages_and_previews():
+    assert [text for text in AS_TYPED if message_and_preview(text) != [text, text]] == []
+
+
+@pytest.mark.parametrize(
+    ("text", "preview"),
+    [
+        ("3. yes\n4. **no**", "3. yes 4. no"),
+        ("- tea\n- milk", "• tea • milk"),
+        ("it is ~~not~~ ready", "it is ~~not~~ ready"),
+        ("> ship it\nno", "“ship it” no"),
+        ("```do not\nrun this", "do not run this"),
+    ],
+)
+def test_preview_keeps_the_markers_that_carry_meaning(text, preview):
+    assert message_and_preview(text)[1] == preview
+
+
+@SEEDED
+@given(TEXTS.filter(lambda text: "](http" not in text))
+def test_messages_and_previews_lose_only_markers(text):
+    for shown in message_and_preview(text):
+        lost, added = lost_and_added(text, shown)
+        assert lost <= set("*_~`\\<>-")
+        assert added <= set("•“”")

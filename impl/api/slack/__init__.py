@@ -1,0 +1,1 @@
+"""Reads the message format of Slack's incoming webhooks."""

@@ -1,0 +1,94 @@
+"""Translates Slack's text formats, mrkdwn and plain text, into the Markdown of ``impl.chat.markdown``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+from urllib.parse import quote
+
+from impl.chat import emphasis
+from impl.chat.markdown import EMPHASIS, SAFE_URL
+
+_ENTITIES: Final = {"&amp;": "&", "&lt;": "<", "&gt;": ">"}  # Slack decodes no others
+_ENTITY: Final = re.compile("|".join(_ENTITIES))
+_CODE_BLOCK: Final = re.compile(r"\n?```\n?(.+?)\n?```[ ]*\n?", re.DOTALL)
+_CODE_OR_REFERENCE: Final = re.compile(r"`[^`\n]+`|<(?P<target>[^<>|\n]+)(?:\|(?P<label>[^<>]*))?>")
+_CODE_URL_OR_RUN: Final = re.compile(
+    rf"`[^`\n]+`|://[^\s<>\[\]`]*[^\s<>\[\]`*_~.,;:!?)]|(?P<run>{emphasis.RUN.pattern})"
+)
+_URL_DELIMITER: Final = re.compile(r"[\s()<>`]")
+_BROADCASTS: Final = ("!here", "!channel", "!everyone")
+
+
+def from_mrkdwn(text: str) -> str:
+    pieces = []
+    for at, piece in enumerate(_CODE_BLOCK.split(text)):
+        if at % 2:
+            pieces.append(code_block(piece))
+        elif piece:
+            pieces.append(_with_double_markers(_CODE_OR_REFERENCE.sub(_reference, piece)))
+    return decode_entities("\n".join(pieces))
+
+
+def from_plain_text(text: str) -> str:
+    """Escape the markers that would be read as emphasis."""
+    openers = (opener for opener, _ in _pairs(text, EMPHASIS))
+    return _inserted(text, {opener.start(): "\\" for opener in openers})
+
+
+def decode_entities(text: str) -> str:
+    return _ENTITY.sub(lambda entity: _ENTITIES[entity[0]], text)
+
+
+def code_block(code: str) -> str:
+    longest = max(map(len, re.findall("`+", code)), default=0)
+    fence = "`" * max(longest + 1, 3)
+    return f"{fence}\n{code}\n{fence}"
+
+
+def link(label: str, url: str) -> str:
+    """Return a link, or as much of it as there is. A URL that clients would not open stays text."""
+    if not SAFE_URL.match(url):
+        return f"{label} ({url})" if label and url else label or url
+    target = _URL_DELIMITER.sub(lambda found: quote(found[0]), url)
+    return f"[{label}]({target})" if label else f"<{target}>"
+
+
+def styled(text: str, marker: str) -> str:
+    """Enclose a text in emphasis markers, unless they would be displayed."""
+    core = text.strip()
+    marked = f"{marker}{core}{marker}"
+    spans = [(opener.start(), closer.end()) for opener, closer in _pairs(marked, [marker])]
+    return text.replace(core, marked, 1) if spans == [(0, len(marked))] else text
+
+
+def _reference(found: re.Match[str]) -> str:
+    """Translate ``<target|label>``. Code, and angle brackets that the sender forgot to escape, stay as they are."""
+    target = found["target"] or ""
+    label = found["label"] or ""
+    if SAFE_URL.match(target):
+        return link(label, target)
+    if target.startswith(("@", "#")):
+        return target[0] + (label or target).removeprefix(target[0])
+    if target in _BROADCASTS:
+        return "@" + target[1:]
+    if target.startswith("!") and label:  # a date or a group
+        return label
+    return found[0]
+
+
+def _with_double_markers(text: str) -> str:
+    """Slack's bold and strikethrough have one marker where Markdown has two."""
+    return _inserted(text, {run.start(): run[0] for pair in _pairs(text, ("*", "~")) for run in pair})
+
+
+def _pairs(text: str, markers: Collection[str]) -> Iterator[tuple[emphasis.Run, emphasis.Run]]:
+    runs = (found for found in _CODE_URL_OR_RUN.finditer(text) if found["run"])
+    return (pair for pair in emphasis.pairs(runs, markers) if not emphasis.is_escaped(pair[0]))
+
+
+def _inserted(text: str, insertions: Mapping[int, str]) -> str:
+    for position in sorted(insertions, reverse=True):
+        text = text[:position] + insertions[position] + text[position:]
+    return text

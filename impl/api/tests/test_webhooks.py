@@ -1,0 +1,133 @@
+"""``POST /v1/webhooks/{token}``: encodings, retries, credentials, and the secrecy of the URL."""
+
+import io
+import json
+from types import SimpleNamespace
+from urllib.parse import urlencode
+
+import pytest
+import structlog
+from structlog.testing import capture_logs
+
+from impl.api.app import create_app
+from impl.api.tests.asgi import call
+from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeService
+from impl.api.tests.in_memory_service import InMemoryService
+from impl.http.redaction import redacted_target
+from impl.runtime import log_config
+
+TEXT = b'{"text":"up"}'
+SECRET = WEBHOOK_TOKEN[-20:]
+
+
+class Team:
+    """A user, a chat and its webhook."""
+
+    async def create(self):
+        self.app = create_app(InMemoryService())
+        self.user = None
+        self.user = (await self.ask("POST", "/v1/users", username="ann"))["user_id"]
+        self.chat = (await self.ask("POST", "/v1/chats", name="alerts"))["chat_id"]
+        self.webhook = await self.make_token("webhook")
+        return self
+
+    async def ask(self, method, path, **body):
+        return (await call(self.app, method, path, json.dumps(body).encode(), user=self.user)).json
+
+    async def make_token(self, scope):
+        return await self.ask("POST", "/v1/tokens", label="monitor", scope=scope, chat_id=self.chat)
+
+    async def post(self, body, headers=None):
+        return await call(self.app, "POST", f"/v1/webhooks/{self.webhook['token']}", body, user=None, headers=headers)
+
+    async def texts(self):
+        return [item["text"] for item in (await self.ask("GET", f"/v1/chats/{self.chat}/messages?after=1"))["items"]]
+
+
+@pytest.fixture
+async def team():
+    return await Team().create()
+
+
+async def test_bodies_as_tools_encode_them_are_posted(team):
+    texts = {
+        b'{"text":"up","channel":"#other","username":"bob","blocks":null,"kind":"edit","about":1}': "up",
+        urlencode({"a": 1, "payload": '{"text":"1+1 & 100% é"}'}).encode(): "1+1 & 100% é",
+        b'payload={"text": "not encoded"}': "not encoded",
+        b'\xef\xbb\xbf {"text":"a+b&payload=%41"}\r\n': "a+b&payload=%41",
+        b'{"text":"raw\n\tbreak"}': "raw\n\tbreak",
+        b'{"text":"cut \\ud83d"}': "cut ?",
+    }
+    for body in texts:
+        answer = await team.post(body, {"Content-Type": "application/x-www-form-urlencoded"})
+        assert (answer.status, answer.body) == (200, b"ok")
+    assert await team.texts() == [*texts.values()]
+
+
+async def test_malformed_and_empty_bodies_post_nothing(team):
+    for body in (b"", b"text=up", b"payload={", b'{"text":"\xe9"}', b"[" * 100_000):
+        assert (await team.post(body)).status == 400
+    for body in (b"{}", b"[]", b'{"text":" "}', b'{"text":{}}', b'{"attachments":[{"color":"good"}]}'):
+        assert (await team.post(body)).status == 422
+    assert await team.texts() == []
+
+
+async def test_equal_posts_are_merged_only_by_an_idempotency_key(team):
+    for headers in ({}, {}, {"Idempotency-Key": "a"}, {"Idempotency-Key": "a"}):
+        assert (await team.post(TEXT, headers)).status == 200
+    assert await team.texts() == ["up"] * 3
+
+
+async def test_revoked_url_stops_working_although_its_token_is_cached(team):
+    assert (await team.post(TEXT, {"Authorization": "Basic ignored"})).status == 200
+    await team.ask("DELETE", f"/v1/sessions/{team.webhook['session_id']}")
+    assert (await team.post(TEXT)).status == 401
+    assert await team.texts() == ["up"]
+
+
+async def test_other_tokens_are_refused_in_a_url(team):
+    for token in ((await team.make_token("write"))["token"], team.webhook["token"][:-5] + "wrong", "é"):
+        assert (await call(team.app, "POST", f"/v1/webhooks/{token}", TEXT, user=team.user)).status == 401
+    assert await team.texts() == []
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "status"),
+    [
+        ("POST", "/v1/webhooks/{}", 500),
+        ("GET", "/v1/webhooks/{}", 405),
+        ("POST", "/v1/webhooks/{}/", 404),
+        ("POST", "/hook/{}", 404),
+    ],
+)
+async def test_errors_and_logs_lack_the_secret(method, path, status):
+    service = FakeService()
+    service.raises(RuntimeError("a bug"))
+    with capture_logs() as lines:
+        answer = await call(create_app(service), method, path.format(WEBHOOK_TOKEN), TEXT)
+    assert answer.status == status
+    assert "[redacted]" in f"{answer} {lines}"
+    assert SECRET not in f"{answer} {lines}"
+
+
+def test_percent_encoded_target_is_redacted():
+    assert redacted_target(b"/v1/%77ebhooks/tgs%5F1%5Fsecret?a") == "/v1/webhooks/[redacted]"
+
+
+def test_traceback_on_a_terminal_lacks_local_variables(monkeypatch):
+    def fail(token):
+        raise RuntimeError("a bug")
+
+    output = io.StringIO()
+    monkeypatch.setattr(log_config, "ERROR", output)
+    monkeypatch.setattr(log_config, "sys", SimpleNamespace(stderr=SimpleNamespace(isatty=lambda: True)))
+    before = structlog.get_config()
+    try:
+        log_config.configure_logging()
+        fail(SECRET)
+    except RuntimeError:
+        structlog.get_logger().exception("request failed")
+    finally:
+        structlog.configure(**before)
+    assert "a bug" in output.getvalue()
+    assert SECRET not in output.getvalue()

@@ -1,0 +1,14 @@
+"""Keeps the secret of a webhook's URL out of logs and error messages."""
+
+from __future__ import annotations
+
+import re
+from urllib.parse import unquote
+
+# A mistyped URL still has most of the secret, so neither the route nor the token has to be valid.
+_SECRET = re.compile(r"(?:(?<=/webhooks/)|tgs_).+", re.DOTALL | re.IGNORECASE)
+
+
+def redacted_target(target: str | bytes) -> str:
+    """Return a request's decoded path, or its raw target, up to where a token may begin."""
+    return _SECRET.sub("[redacted]", unquote(target) if isinstance(target, bytes) else target)
