@@ -35,6 +35,7 @@ from impl.http.etags import check_write_conditions, etag_of, is_not_modified
 from impl.http.header_formats import USER_HEADER
 from impl.http.limits import GENERATED_ID_BYTES
 from impl.http.problems import Problem
+from impl.http.redaction import redacted_target
 from impl.node.environment import Environment
 from impl.node.service import ClusterService, NotDone, OutcomeUnknown
 from impl.runtime.limits import DEFAULT_LIMITS
@@ -132,19 +133,24 @@ def _endpoint(
     def client_of(request: Request, caller: Caller | None) -> Key:
         """Return whose quota a request uses. An id in a header proves nothing, so it has a quota of its own."""
         if caller is not None:
-            is_separate = operation.cost.per_session and not caller.is_program
+            is_separate = operation.cost.per_session and not caller.scope
             return f"session {caller.service.session_id}" if is_separate else caller.user_id
         user_id = schemas.parse_id(request.headers.get(USER_HEADER, "")) if takes_user else None
         return -user_id if user_id else client_address(request)
+
+    async def caller_of(request: Request) -> Caller | None:
+        if operation.is_webhook:
+            return await authenticator.authenticate_webhook(request.path_params["token"])
+        authorization = socket_authorization(request) or _values(request, b"authorization")
+        return await authenticator.authenticate(authorization) if authorization and not operation.is_public else None
 
     async def respond(request: Request) -> Response:
         if not operation.is_public:
             names = [name for name, _ in request.scope["headers"]]
             await loopback_guard.check(service, names, context.request_timeout_s, is_operation=operation.admin_only)
-        authorization = socket_authorization(request) or _values(request, b"authorization")
-        caller = await authenticator.authenticate(authorization) if authorization and not operation.is_public else None
+        caller = await caller_of(request)
         if caller is not None:
-            request.scope[CALLER] = caller.user_id
+            request.scope[CALLER] = caller
         if operation.admin_only:
             await authenticator.check_operator(caller, changes=operation.method != "GET")
         check_query_names(request, operation.query_names)
@@ -163,7 +169,7 @@ def _endpoint(
         async with Turn(context.quotas, client, operation.cost, costs.body_cost(body), has_ended=has_ended) as turn:
             try:
                 if operation.request is not None:
-                    arguments["body"] = parse_body(request, body, operation.request)
+                    arguments["body"] = parse_body(request, operation.to_json(body), operation.request)
                 result = await method(group(service if caller is None else caller.service, context, turn), **arguments)
                 if isinstance(result, Response):
                     return result
@@ -199,7 +205,7 @@ async def _handle_problem(request: Request, error: Exception) -> Response:
 async def _handle_http_exception(request: Request, error: Exception) -> Response:
     """Convert a router exception to an error response: 404 for an unknown path, 405 for an unsupported method."""
     assert isinstance(error, HTTPException)
-    path = request.scope["path"][:200]
+    path = redacted_target(request.scope["path"])[:200]
     if error.status_code == 405:
         allowed = ", ".join(sorted((error.headers or {}).get("Allow", "").split(", ")))
         detail = f"{path} does not support {request.method[:32]}; allowed methods: {allowed}."

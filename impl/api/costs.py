@@ -36,6 +36,7 @@ FREE = Cost(False, 0)
 """For health checks, which must never be rejected."""
 
 WRITE = Cost(True, 1)
+WEBHOOK = Cost(True, 20, 32)  # translating its body costs more than the write
 JOB = Cost(True, 20, 32)  # its first step
 REVOCATION = Cost(True, 40, 32, per_session=True)
 READ = Cost(False, 4)

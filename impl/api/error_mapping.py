@@ -14,6 +14,7 @@ import structlog
 from impl.chat.commands import CUSTOM_REASONS, Command, Rejected, Reply
 from impl.http import header_formats, problems
 from impl.http.problems import Problem
+from impl.http.redaction import redacted_target
 from impl.node.service import NotDone, OutcomeUnknown
 
 log = structlog.get_logger("telegraft.http")
@@ -113,7 +114,7 @@ def problem_of(error: ApiError, *, is_cluster_change: bool = False) -> Problem:
 def unexpected(request_id: bytes, method: str, path: str) -> Problem:
     """Log the exception being handled and return a 500 problem."""
     id_text = request_id.decode("ascii")
-    log.exception("request failed", request_id=id_text, method=method, path=path)
+    log.exception("request failed", request_id=id_text, method=method, path=redacted_target(path))
     detail = f"This is a bug in the node; see its log for the request id {id_text}."
     return Problem(problems.INTERNAL, detail)
 

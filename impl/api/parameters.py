@@ -38,10 +38,14 @@ _NOT_VISIBLE = re.compile(r"[^\x21-\x7e]")
 
 
 def _parameter(where: str, name: str, schema: dict[str, Any], *, required: bool = False) -> dict[str, Any]:
-    return {"in": where, "name": name, "required": required, "schema": schema}
+    parameter = {"in": where, "name": name, "required": required, "schema": schema}
+    if "description" in schema:  # generators differ in where they look for it
+        parameter["description"] = schema["description"]
+    return parameter
 
 
 _ID_SCHEMA = {"type": "string", "pattern": ID_PATTERN}
+_SEQ_SCHEMA = {"type": "integer", "minimum": 1, "maximum": header_formats.ID_MAX}
 _USER = _parameter(
     "header",
     header_formats.USER_HEADER,
@@ -51,7 +55,7 @@ _USER = _parameter(
 # --- the caller --------------------------------------------------------------------------------------------------
 
 CALLER = "telegraft.caller"
-"""The ASGI scope key that holds the user id of a request with a token."""
+"""The ASGI scope key that holds the authenticated caller of a request with a token."""
 
 
 def identify(request: Request) -> int:
@@ -61,7 +65,7 @@ def identify(request: Request) -> int:
     header is trusted; a cluster with an administrator then rejects the command.
     """
     if CALLER in request.scope:
-        caller: int = request.scope[CALLER]
+        caller: int = request.scope[CALLER].user_id
         return caller
     values = request.headers.getlist(header_formats.USER_HEADER)
     if not values:
@@ -115,10 +119,30 @@ def _identify_for_ids(request: Request) -> int | None:
 CallerForIds = Annotated[int | None, Parameter(_identify_for_ids, (_USER,), _CALLER_PROBLEMS)]
 """The calling user for a lookup by ids; None for a lookup by name, which needs no caller."""
 
+
+def _webhook(request: Request) -> tuple[int, int]:
+    caller = request.scope[CALLER]
+    return caller.user_id, caller.only_chat
+
+
+_WEBHOOK_TOKEN = {"type": "string", "description": "A token with the scope `webhook`. Keep the URL private."}
+
+Webhook = Annotated[
+    tuple[int, int],
+    Parameter(_webhook, (_parameter("path", "token", _WEBHOOK_TOKEN, required=True),), _CALLER_PROBLEMS),
+]
+"""The ids of the user and the chat of the webhook whose token is in the path."""
+
 # --- ids in the path ---------------------------------------------------------------------------------------------
 
 
-def _path_id(name: str, unknown: Callable[[str], Problem], kind: problems.Kind) -> Parameter:
+def _path_id(
+    name: str,
+    unknown: Callable[[str], Problem],
+    kind: problems.Kind,
+    description: str,
+    schema: dict[str, Any] = _ID_SCHEMA,
+) -> Parameter:
     """Return the ``Parameter`` for an id in the path. ``unknown`` builds the 404 problem for a malformed id."""
 
     def read(request: Request) -> int:
@@ -128,19 +152,27 @@ def _path_id(name: str, unknown: Callable[[str], Problem], kind: problems.Kind) 
             raise unknown(text)
         return parsed
 
-    return Parameter(read, (_parameter("path", name, _ID_SCHEMA, required=True),), (kind,))
+    return Parameter(read, (_parameter("path", name, schema | {"description": description}, required=True),), (kind,))
 
 
-ChatId = Annotated[int, _path_id("chat", problems.unknown_chat, problems.UNKNOWN_CHAT)]
-UserId = Annotated[int, _path_id("user", problems.no_such_user, problems.NO_SUCH_USER)]
-MessageSeq = Annotated[int, _path_id("txn_id", problems.no_such_message, problems.NO_SUCH_MESSAGE)]
+ChatId = Annotated[int, _path_id("chat", problems.unknown_chat, problems.UNKNOWN_CHAT, "A `chat_id`.")]
+UserId = Annotated[int, _path_id("user", problems.no_such_user, problems.NO_SUCH_USER, "A `user_id`, not a username.")]
+MessageSeq = Annotated[
+    int, _path_id("seq", problems.no_such_message, problems.NO_SUCH_MESSAGE, "A message's `seq`.", _SEQ_SCHEMA)
+]
+_MISNAMED = "The message's sequence number (`seq`), NOT the transaction id with which it was sent."
+MisnamedSeq = Annotated[int, _path_id("txn_id", problems.no_such_message, problems.NO_SUCH_MESSAGE, _MISNAMED)]
 """The sequence number of a message. The path parameter is named like the transaction id of other methods, because
 OpenAPI considers paths that differ only in such a name to be the same."""
-SessionId = Annotated[int, _path_id("session", problems.no_such_session, problems.NO_SUCH_SESSION)]
+SessionId = Annotated[int, _path_id("session", problems.no_such_session, problems.NO_SUCH_SESSION, "A `session_id`.")]
 
 # --- transaction ids ---------------------------------------------------------------------------------------------
 
-_TXN_SCHEMA = {"type": "string", "pattern": TXN_PATTERN}
+_TXN_SCHEMA = {
+    "type": "string",
+    "pattern": TXN_PATTERN,
+    "description": "A transaction id of your choice, such as a UUID: new for each write, and the same for its retries.",
+}
 _TXN_PROBLEMS = (problems.TRANSACTION_REUSED, INVALID_REQUEST)
 
 
@@ -209,7 +241,7 @@ def _sequence_number(name: str, excludes: set[str], advice: str) -> Parameter:
         conflicts = [(name, advice)] if request.query_params.keys() & excludes else []
         return _integers(request, *conflicts, **{name: (1, 1, header_formats.ID_MAX)})[0]
 
-    return _query(read, **{name: {"type": "integer", "minimum": 1, "maximum": header_formats.ID_MAX}})
+    return _query(read, **{name: _SEQ_SCHEMA | {"description": f"Return messages {name} this `seq`; {advice}."}})
 
 
 def _timeline_page(request: Request) -> tuple[str, int, int]:
@@ -380,7 +412,8 @@ Page = Annotated[
     commands.Page,
     _query(
         _page,
-        after={"type": "integer", "minimum": 0, "maximum": header_formats.ID_MAX, "default": 0},
+        # No default: a generated client would send it along with ``before`` or ``around``.
+        after=_SEQ_SCHEMA | {"minimum": 0, "description": "Return messages after this `seq`."},
         limit={**_LIMIT, "default": limits.PAGE_DEFAULT_ITEMS},
     ),
 ]
@@ -420,7 +453,6 @@ Seqs = Annotated[
     ),
 ]
 
-ItemSeq = Annotated[int, _path_id("seq", problems.no_such_message, problems.NO_SUCH_MESSAGE)]
 
 NewestFirst = Annotated[
     tuple[int, int],
@@ -445,7 +477,13 @@ SearchTerms = Annotated[
 
 _AFTER_ID = {"type": "string", "pattern": "^[0-9]{1,19}$", "description": "Return items with greater ids."}
 
-ListPage = Annotated[commands.Page | None, _query(_list_page, after=_AFTER_ID, limit=_LIMIT)]
+_OPTIONAL_LIMIT = _LIMIT | {"description": "Without `limit` and `after`, the list is complete and has no `next`."}
+_AFTER_INDEX = _SEQ_SCHEMA | {"minimum": 0, "description": "Return items with greater log indexes."}
+
+IndexPage = Annotated[commands.Page | None, _query(_list_page, after=_AFTER_INDEX, limit=_OPTIONAL_LIMIT)]
+"""A page of a list ordered by log index, or None for the entire list."""
+
+ListPage = Annotated[commands.Page | None, _query(_list_page, after=_AFTER_ID, limit=_OPTIONAL_LIMIT)]
 """A page of a list ordered by id, or None for the entire list."""
 
 IdPage = Annotated[
@@ -476,7 +514,11 @@ ConsistencyParameter = Annotated[
 ]
 """The consistency level of a query."""
 
-_POSITION = {"type": "string", "pattern": "^[0-9]{1,19}$", "description": "The id of the last message seen."}
+_POSITION = {
+    "type": "string",
+    "pattern": "^[0-9]{1,19}$",
+    "description": "The `message_id` (not `seq`) of the last message seen; 0 for all messages. Default: only new ones.",
+}
 
 Position = Annotated[int, _query(_position, since=_POSITION)]
 """The id of the last message that a subscriber has seen. By default, the subscription starts now."""

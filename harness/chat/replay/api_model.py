@@ -101,8 +101,17 @@ class Question:
 
     @cached_property
     def session_id(self) -> int:
+        if self.operation.is_webhook:
+            return self.webhook.session_id
         authorization = self.request.headers.get("Authorization")
         return 0 if authorization is None or self.operation.is_public else self.session_of(authorization.split()[-1])
+
+    @property
+    def webhook(self) -> account.Session:
+        session = self._sessions[self.session_of(self.path["token"])]
+        if session.scope != "webhook":
+            raise ValueError("the token in the path is not a webhook's")
+        return session
 
     def session_of(self, token: str) -> int:
         session_id, secret = read_token(token)
@@ -164,6 +173,12 @@ def _send(q: Question) -> object:
     return chat.Send(*fields, text) if kind == "text" else chat.SendAbout(*fields, kind, q.body["about"], text)
 
 
+def _post_to_webhook(q: Question) -> object:
+    """The workloads send only texts without markup, some of them in attachments."""
+    paragraphs = [part["text"] for part in (q.body, *q.body.get("attachments", ()))]
+    return chat.Send(q.actor, q.webhook.only_chat, q.txn, "\n\n".join(paragraphs))
+
+
 def _is_private(q: Question) -> bool:
     return bool(q.body.get("private") or q.body.get("is_private"))
 
@@ -211,6 +226,8 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "leave": lambda q: chat.Leave(*q.on_chat),
     "send": _send,
     "delete": lambda q: chat.SendAbout(*q.on_chat, "delete", _id(q.path["txn_id"]), ""),
+    "delete_message": lambda q: chat.SendAbout(*q.on_chat, "delete", _id(q.path["seq"]), ""),
+    "post_to_webhook": _post_to_webhook,
     "send_many": lambda q: [chat.Send(q.actor, _id(m["chat_id"]), m["txn_id"], m["text"]) for m in q.body["messages"]],
     "move_marker": lambda q: views.MoveMarker(q.actor, q.chat, q.body["read"]),
     "mute": lambda q: views.SetMuted(q.actor, q.chat, True),
@@ -254,6 +271,8 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
             wanted |= {"name": command.name} | ({"as_of": 2} if _is_private(q) else {})
         case "issue_reset_code":
             wanted["code"] = command.secret
+        case "post_to_webhook":
+            wanted = {}  # its body is not JSON
         case "open_direct":
             wanted["created"] = isinstance(reply, chat.ChatCreated)
         case _ if len(q.operation.responses) > 1:

@@ -10,7 +10,13 @@ from dataclasses import dataclass
 from io import BytesIO
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
+from impl.chat import commands
 from impl.client.client import Client
+from impl.client.credentials import session_of
+from impl.client.requests import Request, ignore_body, request_of
+from impl.http.header_formats import TXN_HEADER
 from impl.node.service import Consistency
 
 
@@ -67,6 +73,31 @@ async def _reset_after_demotion(client: Client, a: Arguments) -> None:
     user = await client.user(a.user)
     await client.set_administrator(a.user, False)
     await client.redeem_reset_code(user.username if user else a.username, issued.code, a.new_password)
+
+
+async def _delete_by_seq(client: Client, a: Arguments) -> object:
+    """Delete a message through the route that the client does not use, because the previous release lacks it."""
+    txn_id = a.txn.get("txn_id", f"delete-{a.seq}")
+    request = request_of(commands.SendAbout(client.user_id or 0, a.chat, txn_id, "delete", a.seq, ""))
+    return await client._fetch(commands.Posted, request._replace(path=f"/v1/chats/{a.chat}/messages/by-seq/{a.seq}"))
+
+
+async def _post_to_webhook(client: Client, a: Arguments, token: str, txn_id: str = "") -> None:
+    body = msgspec.json.encode({"text": a.text, "attachments": [{"text": a.word}], "username": a.username})
+    headers = {TXN_HEADER: txn_id} if txn_id else {}
+    path = f"/v1/webhooks/{token}"
+    await client._send(
+        Request("POST", path, body, headers, None, is_write=True, decode=ignore_body, has_txn_id=bool(txn_id))
+    )
+
+
+async def _use_webhook(client: Client, a: Arguments) -> None:
+    """Create a webhook, post with and without a transaction id, revoke it, and post again."""
+    token = await client.make_token(a.word, scope="webhook", chat_id=a.chat)
+    await _post_to_webhook(client, a, token, a.txn.get("txn_id", f"webhook-{a.seq}"))
+    await _post_to_webhook(client, a, token)
+    await client.end_session(session_of(token))
+    await _post_to_webhook(client, a, token)
 
 
 CALLS: Final[dict[str, Call]] = {
@@ -137,6 +168,9 @@ CALLS: Final[dict[str, Call]] = {
     "edit": Call(f"PUT {MESSAGE}", lambda c, a: c.edit(a.chat, a.seq, a.text, **a.txn), "read_around"),
     "react": Call(f"PUT {MESSAGE}", lambda c, a: c.react(a.chat, a.seq, "+", **a.txn), "timeline"),
     "delete": Call(f"DELETE {MESSAGE}", lambda c, a: c.delete(a.chat, a.seq, **a.txn), "search"),
+    "delete_by_seq": Call(f"DELETE {CHAT}/messages/by-seq/{{seq}}", _delete_by_seq, "search"),
+    "use_webhook": Call("POST /v1/tokens", _use_webhook, "read"),
+    "post_to_webhook": Call("POST /v1/webhooks/{token}", lambda c, a: _post_to_webhook(c, a, c.token or "0"), "read"),
     "read": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, consistency=a.consistency)),
     "read_before": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, before=a.seq + 1, limit=a.limit)),
     "read_around": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, around=a.seq, limit=a.limit)),

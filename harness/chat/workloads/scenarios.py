@@ -88,7 +88,7 @@ SCENARIOS: Final[Mapping[str, Sequence[Step]]] = {
         *_calls(MEMBER, "join", "invite", user=OTHER),
         *_calls(PROGRAM, "send", "ban", "delete"),
         *_calls(OWNER, "end_session", "make_webhook", user=PROGRAM),
-        *_calls(PROGRAM, "send", "read"),
+        *_calls(PROGRAM, "send", "post_to_webhook", "read"),
         *_calls(OWNER, "give_role"),
         *_calls(MEMBER, "delete"),
         *_calls(OWNER, "ban"),
@@ -105,6 +105,7 @@ SCENARIOS: Final[Mapping[str, Sequence[Step]]] = {
         *_calls(MEMBER, "export_account", "forget_own", "search", "read", "timeline"),
         *_calls(OWNER, "send", "delete", "export_chat"),
         *_calls(MEMBER, "unmute", "own_chats", "read_before"),
+        *_calls(OWNER, "send", "delete_by_seq", "use_webhook", "post_to_webhook"),
         *_calls(OWNER, "delete_chat"),
     ],
     "account": [

@@ -65,7 +65,15 @@ POLL_S = 0.1
 _MULTI_STEP = {"create_chat", "search", *api_model.EXPORTS, *api_model.CHECKED_PASSWORDS, *api_model.NEW_PASSWORDS}
 """The endpoints that take several steps, each with its own timeout."""
 
-_DELETIONS = {"delete", "delete_chat", "forget_own_messages", "forget_messages", "close_account", "ban"}
+_DELETIONS = {
+    "delete",
+    "delete_message",
+    "delete_chat",
+    "forget_own_messages",
+    "forget_messages",
+    "close_account",
+    "ban",
+}
 """The endpoints that do so if a run has a small step limit."""
 
 
@@ -208,7 +216,8 @@ class AttemptChecker:
             and "before" not in q.query
             and not uses_socket(request)
         ):
-            steps = 3 if "Authorization" in request.headers else 1  # the token is looked up, and its use recorded
+            has_token = "Authorization" in request.headers or q.operation.is_webhook
+            steps = 3 if has_token else 1  # the token is looked up, and its use recorded
             self._check_in_time(attempt, steps * self._cluster.limits.request_timeout_s, 0.0)
         return attempt
 

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from impl.api import costs, schemas
 from impl.api.endpoints.base import EndpointGroup, cut
-from impl.api.parameters import Caller, ChatId, ConsistencyParameter, ItemSeq, Page, Seqs, TimelinePage
+from impl.api.parameters import Caller, ChatId, ConsistencyParameter, MessageSeq, Page, Seqs, TimelinePage
 from impl.api.routing import Operation
 from impl.chat import commands
 from impl.http import problems
@@ -35,7 +35,7 @@ class TimelineEndpoints(EndpointGroup):
 
     @Operation("GET", "/v1/chats/{chat}/timeline/{seq}/reactions", problems=(problems.NOT_A_MEMBER,))
     async def reactions(
-        self, actor: Caller, chat: ChatId, seq: ItemSeq, page: Page, consistency: ConsistencyParameter
+        self, actor: Caller, chat: ChatId, seq: MessageSeq, page: Page, consistency: ConsistencyParameter
     ) -> schemas.ReactionPage:
         """List the undeleted entries that gave or took back a reaction to a message, oldest first."""
         query = commands.ListReactions(actor, chat, seq, commands.Page(page.after, page.limit + 1))

@@ -224,7 +224,7 @@ class MessageItem(Body):
     author: Id
     txn_id: str
     text: str = Field(description="For `direct`, and the kinds from `invite` to `unban`: the affected user's id.")
-    about: Seq | None = Field(None, description="The message that this one refers to (last four kinds only).")
+    about: Seq | None = Field(None, description="The `seq` that a reply, edit, deletion or reaction refers to.")
     sent_at: str = Field(description="RFC 3339, UTC, in milliseconds.")
     id_ahead_ms: int | None = Field(None, description="How far the time in `message_id` is after `sent_at`, if at all.")
 
@@ -480,6 +480,7 @@ class ProblemDetails(BaseModel):
     reason: str | None = None
     as_of: int | None = None
     errors: tuple[FieldError, ...] | None = None
+    limit_bytes: int | None = None
 
 
 class SentBatch(Body):

@@ -5,6 +5,8 @@ from contextlib import asynccontextmanager
 import trio
 
 from impl.chat import commands
+from impl.chat.secrets import digest_of
+from impl.http.header_formats import token_of
 from impl.node.service import BackupView, ClusterView, ComparisonView, MemberView, NodeStatus, NotDone
 
 STATUS = NodeStatus(
@@ -45,6 +47,9 @@ TIMELINE = commands.Timeline(
     (commands.TimelineItem(2, MESSAGE_ID + 1, "text", 7, "t2", "hello"), REPLY), 5, MESSAGE_ID + 4, previous=2
 )
 
+WEBHOOK_TOKEN = token_of(44, "w" * 43)
+WEBHOOK = commands.Session(44, 7, digest_of("w" * 43), "alerts", 0, 0, scope="webhook", only_chat=9)
+
 
 def default_reply(command):
     """A reply of the right type for each command."""
@@ -71,6 +76,8 @@ def default_reply(command):
             return commands.Roles(7, (8,), 5)
         case commands.ListSessions():
             return commands.Sessions((commands.Session(3, 7, "a digest", "web page", 0, 0),), 1000)
+        case commands.FindSession(session_id=WEBHOOK.session_id):
+            return commands.Sessions((WEBHOOK,), 1000)
         case commands.FindAccount():
             return commands.Account(7, "a hash")
         case commands.LogIn() | commands.MakeToken():

@@ -130,6 +130,8 @@ async def fill(node, size, hashed):
     await write(commands.MakeToken(user, f"token{n}", "bot", False, 0, 0) for n, user in enumerate([ann, bob] * 45))
     users = dict(zip(names[:5], ids, strict=False))
     tokens = {name: await log_in(node, user, hashed) for name, user in users.items()}
+    (webhook,) = await write([commands.MakeToken(ann, digest_of("w" * 43), "alerts", True, big, 0, scope="webhook")])
+    tokens["webhook"] = token_of(webhook.session_id, "w" * 43)
     (spare,) = await write([commands.LogIn(ann, hashed, "spare", "")])
     for user in crowd:
         subscriber = node.subscriptions.subscribe(user, position=ID_MAX, only_chat=big)
@@ -138,7 +140,7 @@ async def fill(node, size, hashed):
     issue = commands.IssueResetCode(eve, crowd[0], digest_of("code"))
     await write([commands.WriteInSession(read_token(tokens["eve"])[0], issue)])
     places = {"big": big, "quiet": quiet, "chats": chats, "edited": edited.seq, "recent": last.message_id - 1}
-    return SimpleNamespace(**users, **places, crowd=crowd, tokens=tokens, session=spare.session_id)
+    return SimpleNamespace(**users, **places, crowd=crowd, tokens=tokens, session=spare.session_id, last_seq=last.seq)
 
 
 async def fill_plugin(node, size, hashed):
@@ -296,6 +298,8 @@ def chat_cases(data, config):
         case("DELETE /v1/chats/{chat}/members/me", caller="cid", **big),
         case("PUT /v1/chats/{chat}/members/me", caller="cid", **big),
         case("DELETE /v1/chats/{chat}/members/{user}", user=other, **big),
+        case("POST /v1/webhooks/{token}", "", {"text": longest * 30}, token=data.tokens["webhook"]),
+        case("DELETE /v1/chats/{chat}/messages/by-seq/{seq}", caller="dan", chat=data.quiet, seq=data.last_seq),
         case("DELETE /v1/chats/{chat}/messages/{txn_id}", txn_id=data.edited, is_large=True, **big),
         case("PUT /v1/chats/{chat}/members/{user}/role", "", {"role": "owner"}, user=data.bob, **big),
         case("DELETE /v1/sessions/{session}", session=data.session),
