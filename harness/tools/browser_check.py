@@ -1,232 +1,117 @@
-"""Tests the web UI in Chromium: two users chat while the node that served the page is killed.
+"""Tests the web UI in Chromium, on three real nodes of which one is killed.
 
-    python -m harness.tools.browser_check --pictures FOLDER
+    python -m harness.tools.browser_check                  a scripted walkthrough
+    python -m harness.tools.browser_check --seeds 1..50    random sessions, checked against the specification
 
-starts three real nodes and a browser, and finally checks that the chat's log holds each message once, in order. Exit
-codes: 0 passed, 1 failed, 3 no browser. It needs Chromium (Debian: `apt install chromium`) and Playwright, which `make
-test-browser` installs.
+Exit codes: 0 valid, 1 invalid, 2 usage, 3 unknown. It needs Chromium (Debian: `apt install chromium`) and Playwright,
+which `make test-browser` installs.
 """
 
 import argparse
 import shutil
 import sys
-import tempfile
-from collections.abc import Callable
+import traceback
+from collections import Counter
+from collections.abc import Sequence
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
+from textwrap import indent
 from typing import Any
 
-import httpx2
 import trio
+import typer
 
-from harness.chat.demo.web_access import FaultFeed
-from harness.chat.system import prepare
-from harness.tools.browser_user import SIZES, WAIT_MS, User, inspect_layout
-from impl.cli.dev_cluster import node_command
+from harness.campaign.cli import choose_seeds
+from harness.tools.browser.bugs import BUGS
+from harness.tools.browser.nodes import Nodes, run_with_nodes
+from harness.tools.browser.walkthrough import run_scenario
+from harness.tools.browser_user import inspect_layout
+from linearizability.verdict import EXIT_CODES, Verdict
 
-Screenshot = Callable[[Any, str], None]
-Kill = Callable[[int], None]
-
-ADD_POLICY = """(content) => {
-  const policy = { httpEquiv: "Content-Security-Policy", content };
-  document.head.append(Object.assign(document.createElement("meta"), policy));
-}"""
-FAULT = "kill -9 of <b>node 1</b>"
-TEXT = "a <b>bold</b> one & https://example.org/?a=1"
+COMMAND = "python -m harness.tools.browser_check"
 
 
-def register(browser: Any, url: str, name: str, size: str) -> User:
-    user = User(browser, url, name, size)
-    user.page.route("**/page/*", lambda route: route.abort())  # as if that node were down from here on
-    user.register()
-    user.page.unroute("**/page/*")
-    return user
+def check_walkthrough(browser: Any, nodes: Nodes, options: argparse.Namespace) -> Verdict:
+    try:
+        sent, found = run_scenario(browser, nodes, partial(inspect_layout, folder=options.pictures))
+    except AssertionError as error:
+        print(error)
+        return Verdict.INVALID
+
+    if sent != found:
+        print(f"sent:  {sent}\nfound: {found}")
+        return Verdict.INVALID
+    print(f"all {len(sent)} messages are in the log once, in order")
+    return Verdict.VALID
 
 
-def check_failed_script(browser: Any, url: str) -> None:
-    """Check that the page reports a script that failed to load."""
-    page = browser.new_page()
-    page.route("**/page/outbox.js", lambda route: route.abort())
-    page.goto(url)
-    page.wait_for_selector("text=has not loaded completely", timeout=WAIT_MS)
-    page.close()
+def check_seeds(browser: Any, nodes: Nodes, options: argparse.Namespace) -> Verdict:
+    from harness.tools.browser.session import run_seeds  # imports Playwright
+
+    verdicts: Counter[str] = Counter()
+    performed: Counter[str] = Counter()
+    checked: Counter[str] = Counter()
+    for result in run_seeds(browser, nodes, options.seeds, bug=options.bug, pictures=options.pictures):
+        verdicts[result.verdict] += 1
+        performed += result.performed
+        checked += result.checked
+        summary = f"{result.performed.total()} actions, {result.duration_s:.1f} s"
+        print(f"seed {result.seed}: {result.verdict} ({summary})", flush=True)
+        if result.verdict != Verdict.VALID:
+            bug = f" --bug {options.bug}" if options.bug else ""
+            print(indent("\n".join(result.trace), "    "))
+            print(indent(f"{result.problem}\nrepeat: {COMMAND} --seeds {result.seed}{bug}", "  "), flush=True)
+            if not options.keep_going:
+                break
+
+    verdicts["not run"] = len(options.seeds) - verdicts.total()
+    for title, counts in (("actions", performed), ("checked", checked), ("seeds", verdicts)):
+        listed = ", ".join(f"{count:,} {name}" for name, count in sorted(counts.items()) if count)
+        print(f"{title}: {listed or 'none'}")
+    if verdicts[Verdict.INVALID]:
+        return Verdict.INVALID
+    return Verdict.VALID if verdicts[Verdict.VALID] == len(options.seeds) else Verdict.UNKNOWN
 
 
-def check_reload_for_new_node(browser: Any, urls: dict[int, str], screenshot: Screenshot) -> None:
-    """Check that the web UI offers a reload if its content security policy blocks a node, and then shows that node."""
-    page = browser.new_page(viewport=SIZES["phone"])
-    page.set_default_timeout(WAIT_MS)
-    page.goto(urls[1])
-    page.evaluate(ADD_POLICY, f"connect-src 'self' {urls[2]}")
-    page.click("text=Cluster status")
-    page.wait_for_selector("td >> text=reload to see it")
-    page.wait_for_selector("tr:has(th:text-is('2')) >> text=/leader|follower/")  # the others are still polled
-    screenshot(page, "new_node")
-    page.click("button:has-text('Reload')")
-    page.wait_for_selector("tr:has(th:text-is('3')) >> text=/leader|follower/")
-    page.click("a.back")
-    page.wait_for_selector("text=Create an account")
-    screenshot(page, "log_in")
-    page.close()
-
-
-def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, screenshot: Screenshot) -> tuple[list[str], list[str]]:
-    """Have two users chat in the browser while a node is killed. Return the texts sent and the texts stored."""
-    check_failed_script(browser, urls[1])
-    check_reload_for_new_node(browser, urls, screenshot)
-    ann = register(browser, urls[1], "ann", "desk")
-    chat = ann.create_chat("tea & biscuits")
-    bob = register(browser, urls[2], "bob", "phone")
-    bob.page.goto(f"{urls[2]}/#{chat}")
-    bob.page.wait_for_selector("textarea")
-
-    ann.page.wait_for_selector(".present >> text=Online: bob")
-    ann.page.type("textarea", "a")
-    bob.page.wait_for_selector(".writing >> text=ann is typing")
-    screenshot(bob.page, "typing")
-    texts = [TEXT, "one", "two", "three", "four"]
-    ann.send(TEXT)
-    bob.wait_for_message("a <b>bold</b> one")
-    kill(1)
-    for text in texts[1:]:
-        ann.send(text)
-    bob.wait_for_message("four")
-    bob.send("I read you")
-    ann.wait_for_message("I read you")
-    if ann.page.evaluate(
-        "(({ scrollHeight, clientHeight }) => scrollHeight > clientHeight)(document.querySelector('textarea'))"
-    ):
-        raise AssertionError("the empty input field scrolls")
-    ann.page.focus("article:has-text('three')")
-    ann.page.press("article:has-text('three') button[title^=React] >> nth=0", "Enter")
-    ann.page.wait_for_selector("article:has-text('three') .reactions")
-    if not ann.page.evaluate("document.activeElement.title").startswith("React"):
-        raise AssertionError("the button lost the focus when its message was redrawn")
-    ann.page.click("article:has-text('I read you')")
-    ann.page.click("article:has-text('I read you') button[title=Reply]")
-    ann.send("so do I")
-    if not ann.page.locator("article:has-text('I read you') button[title=Delete]").count():
-        raise AssertionError("the owner is not offered to delete the messages of others")
-    if bob.page.locator("article:has-text('three') button[title=Delete]").count():
-        raise AssertionError("bob must not be offered to delete the messages of others")
-    bob.page.click(".quote")
-    bob.page.wait_for_selector("article:has-text('I read you'):focus")
-    bob.page.set_viewport_size({"width": 390, "height": 400})  # as if a keyboard had opened
-    while bob.hidden_px() > 5:
-        bob.page.wait_for_timeout(50)
-    bob.page.set_viewport_size({"width": 390, "height": 800})
-    screenshot(ann.page, "chat")
-    ann.page.click("header >> text=Members")
-    screenshot(ann.page, "people")
-    ann.page.select_option("[aria-label='Role of bob']", "moderator")
-    ann.page.wait_for_selector("text=ann made bob a moderator")
-    bob.page.wait_for_selector("article:has-text('three') button[title=Delete]", state="attached")
-    bob.page.click("header >> text=Members")
-    bob.sees("moderator", "dialog")
-    bob.press("Close")
-    ann.press("Message bob")
-    ann.page.wait_for_selector("h2 >> text=bob")
-    ann.send("between us")
-    bob.page.click("a.back")
-    bob.page.wait_for_selector("nav >> text=ann")
-    screenshot(bob.page, "list")
-    if bob.page.locator("nav a:has-text('tea') .unread").count():
-        raise AssertionError("a fully read chat is shown as unread")
-    bob.page.click("nav >> text=tea")
-    ann.page.fill("[type=search]", "BOLD")
-    ann.page.press("[type=search]", "Enter")
-    ann.page.click(".found >> text=a <b>bold</b> one")
-    screenshot(ann.page, "search")
-    ann.page.click("text=Nodes")
-    ann.page.wait_for_selector("tr.gone")
-    ann.page.wait_for_selector(f".faults >> text={FAULT}")  # although the node that served her page is down
-    screenshot(ann.page, "nodes")
-    ann.page.set_viewport_size(SIZES["phone"])
-    if ann.page.evaluate("[...document.querySelectorAll('.nodes *')].some((one) => one.scrollWidth > innerWidth)"):
-        raise AssertionError("the view of the nodes is wider than a phone")
-    ann.page.set_viewport_size(SIZES["desk"])
-    with httpx2.Client(trust_env=False, headers={"Authorization": f"Bearer {bob.token()}"}) as client:
-        items = client.get(f"{urls[2]}/v1/chats/{chat}/messages").raise_for_status().json()["items"]
-    delete_all(ann, bob, screenshot)
-    if ann.errors or bob.errors:
-        raise AssertionError(f"errors on the pages: {ann.errors + bob.errors}")
-    return [*texts, "I read you", "so do I"], [item["text"] for item in items if item["kind"] in ("text", "reply")]
-
-
-def delete_all(ann: User, bob: User, screenshot: Screenshot) -> None:
-    """Make the user ``ann`` delete the chat that ``bob`` is viewing, ``bob`` close his account, and ``ann`` log out."""
-    ann.page.click("a.back")
-    ann.page.click("nav >> text=tea")
-    ann.press("More")
-    ann.press("Delete chat")
-    ann.confirm()
-    ann.page.wait_for_selector("text=tea & biscuits was deleted")
-    bob.page.wait_for_selector("text=tea & biscuits was deleted")
-    screenshot(bob.page, "deleted")
-    bob.open_settings("Your data")
-    bob.press("Close account")
-    bob.page.fill("dialog [type=password]", "not the password")
-    bob.page.check("dialog [type=checkbox]")
-    bob.press("Close account")
-    bob.page.wait_for_selector("dialog .problem:not(:empty)")
-    screenshot(bob.page, "account")
-    bob.page.fill("dialog [type=password]", bob.password)
-    bob.press("Close account")
-    bob.page.wait_for_selector("text=Create an account")
-    ann.open_settings("Administration")  # a development cluster needs no claim secret
-    ann.press("Become administrator")
-    ann.confirm()
-    ann.sees("You are the first administrator.")
-    ann.press("Close")
-    ann.page.click("text=Log out")  # the node that served her page is down
-    ann.page.wait_for_selector("text=Create an account")
-
-
-def in_browser(urls: dict[int, str], kill: Kill, folder: Path | None) -> tuple[list[str], list[str]]:
+def check_in_browser(options: argparse.Namespace, nodes: Nodes) -> Verdict:
     from playwright.sync_api import sync_playwright
 
     with sync_playwright() as playwright:
         # Chromium's sandbox does not work as root, and this browser loads only our pages.
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
-        return run_scenario(browser, urls, kill, partial(inspect_layout, folder=folder))
+        browser = playwright.chromium.launch(
+            executable_path=shutil.which("chromium"), args=["--no-sandbox", "--disable-gpu"]
+        )
+        check = check_seeds if options.seeds else check_walkthrough
+        return check(browser, nodes, options)
 
 
-async def main(folder: Path | None) -> int:
-    with tempfile.TemporaryDirectory() as home:
-        cluster = await prepare(Path(home), nodes=3, name="page")
-        for node in cluster.nodes.values():
-            node.command = node_command(node.config_path)
-        faults = FaultFeed()
-        cluster.links.intercept_clients(faults.answer_to)
+def parse_seeds(text: str) -> range:
+    try:
+        return choose_seeds(text, None)[0]
+    except typer.BadParameter as error:
+        raise argparse.ArgumentTypeError(error.message) from None
 
-        def kill(node_id: int) -> None:
-            faults.note(1, FAULT, started=True)
-            trio.from_thread.run(cluster.nodes[node_id].kill)
 
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(cluster.links.serve)
-            try:
-                await cluster.start()
-                sent, found = await trio.to_thread.run_sync(in_browser, cluster.client_urls(), kill, folder)
-            finally:
-                with trio.CancelScope(shield=True):
-                    await cluster.stop()
-            nursery.cancel_scope.cancel()
-    if sent == found:
-        print(f"all {len(sent)} messages are in the log once, in order")
-        return 0
-    print(f"sent:  {sent}\nfound: {found}")
-    return 1
+def main(arguments: Sequence[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(prog=COMMAND, description="Test the web UI in Chromium.")
+    parser.add_argument("--seeds", type=parse_seeds, metavar="N..M", help="run random sessions, not the walkthrough")
+    parser.add_argument("--keep-going", action="store_true", help="continue after an invalid seed")
+    parser.add_argument("--bug", choices=BUGS, help="inject a bug into the web UI")
+    parser.add_argument("--pictures", type=Path, help="a folder for screenshots of the walkthrough or of invalid seeds")
+    options = parser.parse_args(arguments)
+    if (options.bug or options.keep_going) and not options.seeds:
+        parser.error("--bug and --keep-going need --seeds")
+
+    if not find_spec("playwright") or not shutil.which("chromium"):
+        print("this needs Chromium (Debian: apt install chromium) and Playwright (make test-browser)", file=sys.stderr)
+        return EXIT_CODES[Verdict.UNKNOWN]
+    try:
+        return EXIT_CODES[trio.run(run_with_nodes, partial(check_in_browser, options))]
+    except Exception:  # a crash of the test is no verdict on the web UI
+        traceback.print_exc()
+        return EXIT_CODES[Verdict.UNKNOWN]
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(
-        prog="python -m harness.tools.browser_check", description="Test the web UI in Chromium."
-    )
-    parser.add_argument("--pictures", type=Path, help="a folder for screenshots")
-    options = parser.parse_args()
-    if not find_spec("playwright") or not shutil.which("chromium"):
-        print("this needs Chromium (Debian: apt install chromium) and Playwright (make test-browser)", file=sys.stderr)
-        sys.exit(3)
-    sys.exit(trio.run(main, options.pictures))
+    sys.exit(main())

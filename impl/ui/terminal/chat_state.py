@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import ParamSpec, TypeVar
 
 import trio
 
-from impl.chat.commands import DESCRIBE, Message, OwnChat
+from impl.chat.commands import DESCRIBE, Message, OwnChat, Timeline, TimelineItem
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestRejected
-from impl.client.message_view import TEXTS, ChatLog, DisplayedMessage
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.subscriptions import CLUSTER_RESTORED, Link
 from impl.runtime.event_loop import Wakeup
-from impl.ui.terminal.screen import ScrollPosition
+from impl.ui.terminal.seen_messages import SeenMessages
+from impl.ui.terminal.timeline_window import TimelineWindow
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -26,18 +27,11 @@ PAGE = 100
 CONTEXT_MESSAGES = 2
 """Messages of context shown on each side of a search result."""
 
-FETCHED_AROUND = 30
-"""Messages fetched around a search result; more than are shown, because edits and reactions get no row."""
-
-MIN_ROWS = 50
-MAX_PAGES = 20
-"""Edits and reactions get no row, so up to this many pages are read to find ``MIN_ROWS`` rows."""
+REFRESH_DELAY_S = 0.05
+"""The pause after loading a page or moving a read marker, so that the messages of a busy chat share requests."""
 
 POLL_INTERVAL_S = 15.0
 """How often to look for changes that no event announces: erased texts, closed accounts and reading on other devices."""
-
-MAX_SEQ = 2**62
-"""A sequence number greater than any message's, for reading a chat's newest page."""
 
 RETRY_DELAY_S = 0.5
 """The delay before retrying a call; short, because most failed calls have already waited."""
@@ -47,11 +41,14 @@ RESTORED = "The cluster was restored from a backup. Recent messages may be lost.
 CLOSED_ACCOUNT = "(closed account)"
 """Shown in place of the name of a user who no longer exists."""
 
+TEXTS = ("text", "reply")
+"""Kinds of messages that users write."""
+
 USER_KINDS = ("direct", "invite", "uninvite", "remove", "ban", "unban", "owner", "moderator", "member")
 """Kinds of messages about a user, whose id is the text of the message."""
 
 
-def subject_of(message: Message) -> int:
+def subject_of(message: Message | TimelineItem) -> int:
     """Return the id of the user that an event such as a membership change refers to, or 0 for other messages."""
     return int(message.text) if message.kind in USER_KINDS else 0
 
@@ -63,10 +60,15 @@ class Chat:
         self.id = chat_id
         self.name = self.topic = ""
         self.read = self.unread = self.mentions = 0
-        self.as_of = 0  # the highest known sequence number
-        self.log = ChatLog()
-        self.needs_reload = True  # the log may be outdated, or longer than needed
-        self.scroll = ScrollPosition()
+        self.as_of = 0  # the last sequence number that the counts cover
+        self.window = TimelineWindow()
+        self.seen = SeenMessages()
+        self.first_unread = 0  # the message at which the read marker last stopped
+
+    @property
+    def has_skipped_messages(self) -> bool:
+        """Whether an unread message that was never on screen holds the read marker back."""
+        return self.unread > 0 and self.first_unread > self.read and self.first_unread not in self.seen
 
     def update(self, item: OwnChat, name: str) -> None:
         """Take over a node's summary, except for what new messages or the user's reading have overtaken."""
@@ -101,7 +103,11 @@ class ChatList:
         self._notify = notify
         self._all: dict[int, Chat] = {}
         self._refresh_needed = Wakeup()  # notified when the open chat needs a refresh
-        self._wants_older = False
+        self._drawn: Timeline | None = None  # the page of the last redraw
+        self._to_recount: set[int] = set()  # the chats whose read marker or counts may be behind
+        self._recount_needed = Wakeup()
+        self._names_are_stale = False  # accounts may have been closed
+        self.load_problem = ""  # why the last request for a page failed
         self._list_is_stale = False  # the user may have lost a chat, so reload the list
         self._updating = trio.Lock()  # an older list must not replace a newer one
 
@@ -117,13 +123,25 @@ class ChatList:
     # --- Navigation ---
 
     def show(self, chat_id: int) -> None:
-        """Open a chat, scrolled to its end."""
+        """Open a chat at its first unread message. A new member, who has read nothing, starts at the end."""
         chat = self._all.get(chat_id)
-        if chat is not None:
-            self.open, chat.scroll, chat.needs_reload = chat, ScrollPosition(), True
-            chat.unread = chat.mentions = 0
-            self._refresh_needed.notify()
-            self._changed()
+        if chat is None:
+            return
+        if self.open is not None:
+            self._recount_later(self.open)
+
+        self.open = chat
+        chat.window.show_end()
+        if chat.read and chat.unread:
+            chat.window.show_unread()
+        self._reload_open()
+        self._changed()
+
+    def _reload_open(self) -> None:
+        if self.open is not None:
+            self.open.window.is_stale = True
+        self._names_are_stale = True
+        self._refresh_needed.notify()
 
     def show_number(self, number: int) -> None:
         """Open a chat by its 1-based position in the list."""
@@ -135,23 +153,28 @@ class ChatList:
         if self.open is not None and ids:
             self.show(ids[(ids.index(self.open.id) + step) % len(ids)])
 
-    def load_older(self) -> None:
-        """Ask the background task to load earlier messages of the open chat."""
-        self._wants_older = True
-        self._refresh_needed.notify()
+    def on_drawn(self) -> None:
+        """Take note of what the screen now shows: load the rows next to it, and mark it read."""
+        chat = self.open
+        if chat is None:
+            return
+        chat.window.on_drawn()
+        if chat.window.is_stale:
+            self._refresh_needed.notify()
+
+        has_seen_more = chat.seen.add(chat.window.scroll.visible, chat.read)
+        if has_seen_more or chat.window.page is not self._drawn:
+            self._recount_later(chat)
+        self._drawn = chat.window.page
 
     def get(self, chat_id: int) -> Chat | None:
         return self._all.get(chat_id)
 
-    async def read_around(self, chat_id: int, seq: int) -> list[DisplayedMessage]:
+    async def read_around(self, chat_id: int, seq: int) -> tuple[TimelineItem, ...]:
         """Fetch a message of any age, and return it with its neighbors."""
-        page = await self.retry(self._client.read, chat_id, around=seq, limit=FETCHED_AROUND)
+        page = await self.retry(self._client.timeline, chat_id, around=seq, limit=2 * CONTEXT_MESSAGES + 1)
         await self._load_names_in(page.items)
-        log = ChatLog()
-        log.add(page.items)
-        shown = log.shown()
-        at = next((number for number, one in enumerate(shown) if one.message.seq == seq), 0)
-        return shown[max(at - CONTEXT_MESSAGES, 0) : at + CONTEXT_MESSAGES + 1]
+        return page.items
 
     # --- Updates ---
 
@@ -181,6 +204,7 @@ class ChatList:
                 if chat_id is not None:
                     self.show(chat_id)
                 nursery.start_soon(self._follow_open)
+                nursery.start_soon(self._move_markers)
                 nursery.start_soon(self._poll)
                 while True:
                     event = await self.retry(events.__anext__)
@@ -244,8 +268,6 @@ class ChatList:
             for item in page:
                 chat = found[item.chat_id] = self._all.get(item.chat_id) or Chat(item.chat_id)
                 chat.update(item, item.name or self.names.get(item.user_id, ""))  # a direct chat has no name
-                if chat is self.open:
-                    chat.unread = chat.mentions = 0
             if len(page) < PAGE:
                 break
             after = page[-1].chat_id
@@ -267,22 +289,25 @@ class ChatList:
     async def _receive(self, chat_id: int, message: Message) -> None:
         who_left = {"leave": message.author, "remove": subject_of(message)}.get(message.kind)
         chat = self._all.get(chat_id)
+        if chat is not None and chat is self.open:  # its messages are counted after they are drawn
+            chat.window.on_entry(message.seq)
+            self._refresh_needed.notify()
+
         if chat is None or who_left == self.me or (message.seq > chat.as_of and self._changes_summary(chat, message)):
             await self.update()
-        elif message.seq > chat.as_of:  # otherwise the list has already counted it
+        elif message.seq > chat.as_of and chat is not self.open:  # the list has counted earlier ones
             chat.as_of = message.seq
-            if chat is self.open:
-                await self._load_names_in([message])
-                if chat.log.last:
-                    chat.log.add([message])
-                self._refresh_needed.notify()
-            elif message.kind in TEXTS and message.author != self.me:
+            if message.kind in TEXTS and message.author != self.me:
                 chat.unread += 1
 
     def _changes_summary(self, chat: Chat, message: Message) -> bool:
         """Return whether a message may change a chat's entry in the list by more than one unread message."""
+        if chat is self.open:
+            return message.kind in DESCRIBE
+        if message.seq > chat.as_of + 1:  # messages arrived while the chat was open
+            return True
         if message.kind in TEXTS:
-            return chat is not self.open and not chat.mentions and f"@{self.names[self.me]}" in message.text.lower()
+            return not chat.mentions and f"@{self.names[self.me]}" in message.text.lower()
         return message.kind in DESCRIBE or (message.kind == "delete" and chat.unread > 0)
 
     async def _poll(self) -> None:
@@ -290,9 +315,7 @@ class ChatList:
         while True:
             await trio.sleep(POLL_INTERVAL_S)
             self._list_is_stale = True
-            if self.open is not None:
-                self.open.needs_reload = True
-            self._refresh_needed.notify()
+            self._reload_open()
 
     def _on_presence(self, presence: ChatPresence) -> None:
         """Handle a presence or typing update."""
@@ -302,7 +325,7 @@ class ChatList:
             self._refresh_needed.notify()  # names may be missing
 
     async def _follow_open(self) -> None:
-        """Background task: load the open chat's missing messages and update how far the user has read."""
+        """Background task: load the page and the names that the open chat needs."""
         while True:
             await self._refresh_needed.wait()
             if self._list_is_stale:
@@ -312,44 +335,87 @@ class ChatList:
             if chat is None:
                 continue
             try:
-                if not chat.log.last or (chat.needs_reload and not chat.scroll.scrolled):
-                    await self._reload(chat)
-                while chat.log.last < chat.as_of:
-                    await self._read(chat.id, chat.log, after=chat.log.last)
-                if self._wants_older and chat.log.first > 1:
-                    await self._read_older(chat.id, chat.log)
-                self._wants_older = False
+                if chat.window.is_stale:
+                    await self._load_page(chat)
                 if chat.id in self.presence:
                     await self._load_usernames({*self.presence[chat.id].here})
-                self._changed()
-                if chat is self.open and chat.read < chat.log.last:
-                    chat.read = chat.log.last
-                    await self.retry_unless_restored(self.restores, partial(self._client.mark_read, chat.id, chat.read))
+                self.load_problem = ""
             except RequestRejected:  # the user is no longer a member
                 await self.update()
+            except (NotDone, OutcomeUnknown, RequestInvalid) as error:
+                self.load_problem = str(error)
+                self._reload_open()
+            self._changed()
+            await trio.sleep(RETRY_DELAY_S if self.load_problem else REFRESH_DELAY_S)
 
-    async def _reload(self, chat: Chat) -> None:
-        """Replace a chat's log with its newest messages, unless that would take rows off the screen."""
-        chat.needs_reload, log = False, ChatLog()
-        await self._read_older(chat.id, log)
-        is_enough = log.first <= chat.log.first or len(log.shown()) >= MIN_ROWS
-        if not chat.log.last or (is_enough and not chat.scroll.scrolled):
-            chat.log = log
+    async def _load_page(self, chat: Chat) -> None:
+        window = chat.window
+        window.is_stale = False  # first, because a change during the request needs another
+        target = 0
+        if window.wants_unread:
+            _, target = await self._find_unread(chat, None)
+            if not target:
+                window.show_end()
 
-    async def _read_older(self, chat_id: int, log: ChatLog) -> None:
-        wanted = len(log.shown()) + MIN_ROWS
-        for _ in range(MAX_PAGES):
-            await self._read(chat_id, log, before=log.first or MAX_SEQ)
-            if log.first <= 1 or len(log.shown()) >= wanted:
-                break
+        request = window.request(target)
+        page = await self._client.timeline(chat.id, around=request.around, limit=request.limit)
+        again = self._names_are_stale
+        self._names_are_stale = False
+        await self._load_names_in(page.items, again=again)
+        window.replace(page, request, target)
 
-    async def _read(self, chat_id: int, log: ChatLog, *, after: int = 0, before: int | None = None) -> None:
-        page = await self.retry(self._client.read, chat_id, after=after, before=before, limit=PAGE)
-        await self._load_names_in(page.items, again=not log.last)
-        log.add(page.items)
+    # --- Read markers ---
 
-    async def _load_names_in(self, messages: Iterable[Message], *, again: bool = False) -> None:
-        user_ids = {user_id for one in messages for user_id in (one.author, subject_of(one))}
+    def _recount_later(self, chat: Chat) -> None:
+        self._to_recount.add(chat.id)
+        self._recount_needed.notify()
+
+    async def _move_markers(self) -> None:
+        """Background task: move read markers over what was on screen, and fetch the counts that remain."""
+        while True:
+            await self._recount_needed.wait()
+            while self._to_recount:
+                if chat := self._all.get(self._to_recount.pop()):
+                    with suppress(RequestRejected, RequestInvalid):  # loading the page reports these
+                        await self.retry(self._move_marker, chat)
+            await trio.sleep(REFRESH_DELAY_S)
+
+    async def _move_marker(self, chat: Chat) -> None:
+        read, first_unread = await self._find_unread(chat, chat.window.page)
+        if read > chat.read:
+            await self.retry_unless_restored(self.restores, partial(self._client.mark_read, chat.id, read))
+        item = await self._client.chat(chat.id)
+        chat.update(item, item.name or chat.name)
+        if chat.read < item.read:  # a new message has overtaken the response
+            self._recount_later(chat)
+
+        chat.seen.trim(chat.read)
+        chat.first_unread = first_unread
+        self._changed()
+
+    async def _find_unread(self, chat: Chat, page: Timeline | None) -> tuple[int, int]:
+        """Return how far the read marker may move, and the unseen message that stops it there, or 0.
+
+        ``page`` saves a request if it reaches back to the marker.
+        """
+        read = chat.read
+        while True:
+            if page is None or page.previous > read:
+                page = await self._client.timeline(chat.id, after=read, limit=PAGE)
+            for item in page.items:
+                counts = item.kind in TEXTS and item.author != self.me and not item.deleted
+                if counts and item.seq > read and item.seq not in chat.seen:
+                    return read, item.seq
+                read = max(read, item.seq)
+            if not page.next:
+                return read, 0
+            page = None
+
+    # --- Names ---
+
+    async def _load_names_in(self, items: Sequence[TimelineItem], *, again: bool = False) -> None:
+        user_ids = {user_id for item in items for user_id in (item.author, subject_of(item))}
+        user_ids |= {item.quote.author for item in items if item.quote is not None}
         await self._load_usernames(user_ids, again=again)
 
     async def _load_usernames(self, user_ids: set[int], *, again: bool = False) -> None:

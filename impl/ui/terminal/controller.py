@@ -7,6 +7,7 @@ nor duplicates messages.
 
 from __future__ import annotations
 
+import heapq
 import re
 import secrets
 from collections import deque
@@ -18,18 +19,19 @@ from typing import NamedTuple
 
 import trio
 
-from impl.chat.commands import DESCRIBE
+from impl.chat.commands import DESCRIBE, TimelineItem
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.message_view import TEXTS, DisplayedMessage
 from impl.http.header_formats import ID_MAX
 from impl.http.limits import TEXT_MAX_CHARACTERS
 from impl.runtime.event_loop import Wakeup
-from impl.ui.terminal.chat_state import PAGE, Chat, ChatList, subject_of
+from impl.ui.terminal.chat_state import PAGE, TEXTS, Chat, ChatList, subject_of
 from impl.ui.terminal.invitations import Invitations
 from impl.ui.terminal.line_editor import LineEditor, trim
-from impl.ui.terminal.screen import Row, ScrollPosition, Tab, View
+from impl.ui.terminal.screen import Tab, View
+from impl.ui.terminal.scroll_position import Row, ScrollPosition
 from impl.ui.terminal.text_layout import shorten
+from impl.ui.terminal.timeline_window import TimelineWindow
 
 STATUS_INTERVAL_S = 2.0
 STATUS_TIMEOUT_S = 3.0
@@ -57,6 +59,7 @@ HELP = """\
 /reply TEXT    reply to last message  /edit TEXT     edit your last message
 /delete        delete your last one   /leave         leave this chat
 /find WORDS    search messages        /find          next older result
+/unread        go to first unread     /read          mark this chat read
 Tab, /1, /2    switch chats           Page Up, Down  scroll
 /quit, Ctrl-D  quit                   Alt+Enter      add a line"""
 
@@ -120,7 +123,7 @@ class Controller:
         self._username = username
         self._changed = changed
         self._state = "connecting"
-        self._scroll = ScrollPosition()  # scroll position while no chat is open
+        self._empty_window = TimelineWindow()  # shown while no chat is open
         self._notices: deque[Row] = deque(maxlen=NOTICES_KEPT)
         self._entered: deque[str] = deque()  # lines not yet processed
         self._has_entered = Wakeup()
@@ -170,7 +173,7 @@ class Controller:
 
     def enter(self, text: str) -> None:
         """Queue an entered message or command."""
-        self.scroll.scrolled = 0
+        self._window.show_end()
         if text and not self.has_ended.is_set():
             self._entered.append(text)
             self._has_entered.notify()
@@ -254,6 +257,8 @@ class Controller:
             "edit": self._edit,
             "delete": self._delete,
             "find": self._find,
+            "unread": self._unread,
+            "read": self._read,
         }
         if name not in commands:
             self.notify(f"Unknown command /{name}; see /help. To send text that begins with /, type // instead.")
@@ -318,16 +323,27 @@ class Controller:
             self.notify(f"Members: {', '.join(sorted(names))}{more}")
 
     async def _reply(self, text: str) -> None:
-        if last := self._last_message(mine=False):
+        if last := await self._last_message(mine=False):
             self._enqueue(last[0], text, partial(self._client.reply, *last, text))
 
     async def _edit(self, text: str) -> None:
-        if last := self._last_message(mine=True):
+        if last := await self._last_message(mine=True):
             self._enqueue(last[0], f"/edit {text}", partial(self._client.edit, *last, text))
 
     async def _delete(self, _rest: str) -> None:
-        if last := self._last_message(mine=True):
+        if last := await self._last_message(mine=True):
             self._enqueue(last[0], "/delete", partial(self._client.delete, *last))
+
+    async def _unread(self, _rest: str) -> None:
+        self._window.show_unread()
+
+    async def _read(self, _rest: str) -> None:
+        if chat := self.chats.open:
+            self._enqueue(chat.id, "/read", partial(self._mark_read, chat.id, chat.as_of))
+
+    async def _mark_read(self, chat_id: int, seq: int, **_transaction: str) -> None:
+        await self._client.mark_read(chat_id, seq)
+        await self.chats.update()
 
     async def _find(self, words: str) -> None:
         """Show the newest message that contains all of ``words``; without words, the last search's next match."""
@@ -351,17 +367,20 @@ class Controller:
             return
         self.notify(f"In {chat.name}, {found.message.sent_at.astimezone():%d %B %Y}:")
         for one in await self.chats.read_around(found.chat_id, found.message.seq):
-            row = self._row(chat, one)
-            mark = ">" if one.message.seq == found.message.seq else " "
+            row = self._row(one)
+            mark = ">" if one.seq == found.message.seq else " "
             self.notify(f"{mark} {row.at:%H:%M} {row.name and row.name + ': '}{row.text}")
 
-    def _last_message(self, *, mine: bool) -> tuple[int, int] | None:
+    async def _last_message(self, *, mine: bool) -> tuple[int, int] | None:
         """Return the chat id and sequence number of the open chat's last message by this user (``mine``) or by others.
         Notify the user if there is none."""
         if chat := self.chats.open:
-            for one in reversed(chat.log.shown()):
-                if one.message.kind in TEXTS and not one.is_deleted and (one.message.author == self.chats.me) is mine:
-                    return chat.id, one.message.seq
+            page = chat.window.page
+            if page is None or page.next:
+                page = await self._client.timeline(chat.id, limit=PAGE)
+            for one in reversed(page.items):
+                if one.kind in TEXTS and not one.deleted and (one.author == self.chats.me) is mine:
+                    return chat.id, one.seq
         self.notify("There is no such message in this chat.")
         return None
 
@@ -373,24 +392,49 @@ class Controller:
         self._changed()
 
     @property
+    def _window(self) -> TimelineWindow:
+        return self._empty_window if self.chats.open is None else self.chats.open.window
+
+    @property
     def scroll(self) -> ScrollPosition:
-        return self._scroll if self.chats.open is None else self.chats.open.scroll
+        return self._window.scroll
 
     def view(self) -> View:
         chat = self.chats.open
-        rows = [] if chat is None else [self._row(chat, one) for one in chat.log.shown()]
-        rows = sorted([*rows, *self._notices], key=lambda row: row.at)
-        waiting = [one.text for one in self._pending if chat is not None and one.chat_id == chat.id]
-        rows += [Row(now(), self._username, text, True) for text in (*waiting, *self._entered)]
         return View(
             self._title(chat) if chat else self._username,
             self._connection_status(),
-            rows,
+            self._rows(chat),
             [Tab(one.name, one.unread, one is chat, one.mentions > 0) for one in self.chats],
             self.line.text,
             self.line.at,
-            self._input_hint(),
+            hint=self._input_hint(),
+            has_newer=self._window.has_newer,
+            note=self._note(chat) if chat else "",
         )
+
+    def _rows(self, chat: Chat | None) -> list[Row]:
+        """Return the loaded messages with the notices of their time, followed by what is not sent yet."""
+        window = self._window
+        messages = [self._row(item) for item in window.items]
+        notices = list(self._notices)
+        waiting = [one.text for one in self._pending if chat is not None and one.chat_id == chat.id]
+        pending = [Row(now(), self._username, text, is_pending=True) for text in (*waiting, *self._entered)]
+
+        if window.has_older:
+            notices = [notice for notice in notices if notice.at >= messages[0].at]
+        if window.has_newer and not window.scroll.follows:
+            notices = [notice for notice in notices if notice.at < messages[-1].at]
+            pending = []
+        # Not sorted: after a correction of the clock, a later message may have an earlier time.
+        return [*heapq.merge(messages, notices, key=lambda row: row.at), *pending]
+
+    def _note(self, chat: Chat) -> str:
+        if self.chats.load_problem:
+            return f"cannot load messages: {shorten(self.chats.load_problem, QUOTE_CELLS)}"
+        if chat.window.page is None or chat.window.has_newer:
+            return "loading messages"
+        return "unread above: /unread or /read" if chat.has_skipped_messages else ""
 
     def _title(self, chat: Chat) -> str:
         return " · ".join(filter(None, (chat.name, self._username + self._presence_summary(chat), chat.topic)))
@@ -423,21 +467,27 @@ class Controller:
             return ""
         return f" with {', '.join(here) if len(here) <= NAMES_SHOWN else f'{len(here)} others'}"
 
-    def _row(self, chat: Chat, one: DisplayedMessage) -> Row:
-        message = one.message
-        at = message.sent_at.astimezone()
-        author = self.chats.name_of(message.author)
-        if message.kind == "topic" and not message.text:
-            return Row(at, "", f"{author} removed the topic")
-        if message.kind not in TEXTS:
-            what = message.text if message.kind in DESCRIBE else self.chats.name_of(subject_of(message))
-            return Row(at, "", f"{author} {EVENTS.get(message.kind, message.kind).format(what)}")
-        text = "(deleted)" if one.is_deleted else one.text + " (edited)" * one.is_edited
-        about = chat.log.get(message.about) if message.kind == "reply" else None
-        if about is not None:
-            quoted = "(deleted)" if about.is_deleted else shorten(about.text.strip(), QUOTE_CELLS)
+    def _row(self, item: TimelineItem) -> Row:
+        at = item.sent_at.astimezone()
+        author = self.chats.name_of(item.author)
+        if item.kind in TEXTS:
+            return Row(at, author, self._message_text(item), seq=item.seq)
+        return Row(at, "", f"{author} {self._event_text(item)}", seq=item.seq)
+
+    def _event_text(self, item: TimelineItem) -> str:
+        if item.kind == "topic" and not item.text:
+            return "removed the topic"
+        what = item.text if item.kind in DESCRIBE else self.chats.name_of(subject_of(item))
+        return EVENTS.get(item.kind, item.kind).format(what)
+
+    def _message_text(self, item: TimelineItem) -> str:
+        if item.deleted:
+            return "(deleted)"
+        text = f"{item.text} (edited)" if item.edited else item.text
+        if item.quote is not None:
+            quoted = "(deleted)" if item.quote.deleted else shorten(item.quote.text.strip(), QUOTE_CELLS)
             separator = "\n" if "\n" in text else " "  # keeps the lines of code aligned
-            text = f"[{self.chats.name_of(about.message.author)}: {quoted}]{separator}{text}"
-        if one.reactions:
-            text += "  " + " ".join(f"{reaction} {count}" for reaction, count in one.reactions)
-        return Row(at, author, text)
+            text = f"[{self.chats.name_of(item.quote.author)}: {quoted}]{separator}{text}"
+        if item.reactions:
+            text += "  " + " ".join(f"{reaction.text} {reaction.count}" for reaction in item.reactions)
+        return f"{text} …" if item.more_reactions else text

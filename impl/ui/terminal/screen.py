@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from datetime import datetime
+from collections.abc import Sequence
 from io import StringIO
 from typing import NamedTuple
 
@@ -11,6 +10,7 @@ from rich.cells import cell_len, set_cell_size, split_graphemes
 from rich.console import Console
 from rich.text import Text
 
+from impl.ui.terminal.scroll_position import Row, ScrollPosition
 from impl.ui.terminal.text_layout import CODE_POINTS_PER_CELL, sanitize, shorten, wrap
 
 NAME_CELLS = 10
@@ -21,14 +21,8 @@ MAX_BADGE = 99
 NAME_COLORS = ("cyan", "green", "magenta", "yellow", "blue", "bright_red")
 PROMPT = "> "
 
-
-class Row(NamedTuple):
-    """One item in the message area: a message, a chat event or a local notice."""
-
-    at: datetime
-    name: str  # the author; empty for events and notices
-    text: str
-    is_pending: bool = False
+MAX_MESSAGE_LINES = 150
+"""With the spare rows for scrolling, this many messages fit into the largest page of a timeline."""
 
 
 class Tab(NamedTuple):
@@ -50,58 +44,8 @@ class View(NamedTuple):
     text: str  # the input line
     at: int  # cursor position in the input line
     hint: str = ""  # about the input line
-
-
-class Height(NamedTuple):
-    """The number of lines that a row takes on the screen."""
-
-    at: datetime  # the row's timestamp
-    lines: int
-
-
-class ScrollPosition:
-    """A scroll position that stays on the same text while messages are added.
-
-    It counts lines up from the end, and remembers the timestamp of the last visible row and the number of lines after
-    that row. If that number changes before the next redraw, the position moves by the difference.
-    """
-
-    def __init__(self, scrolled: int = 0) -> None:
-        self.scrolled = scrolled
-        """Lines below the visible area; at 0 the view follows new messages."""
-        self._last: datetime | None = None  # timestamp of the last visible row; None at the end
-        self._lines_below = 0  # lines in the rows after that
-
-    def adjust(self, newest_first: Iterable[Height], page: int) -> None:
-        """Adjust the position to the current rows and a message area of ``page`` lines. Rows above that area are not
-        consumed, so they need no layout."""
-        heights: list[Height] = []
-        lines, anchor = 0, self._last if self.scrolled else None
-        for height in newest_first:
-            if anchor is not None and height.at <= anchor:
-                self.scrolled, anchor = self.scrolled + lines - self._lines_below, None
-            heights.append(height)
-            lines += height.lines
-            if anchor is None and lines >= self.scrolled + page:
-                break
-        self.scrolled = max(min(self.scrolled, lines - page), 0)
-        self._last = _last_visible(heights, self.scrolled) if self.scrolled else None
-        self._lines_below = 0 if self._last is None else _lines_after(heights, self._last)
-
-
-def _lines_after(heights: Sequence[Height], at: datetime) -> int:
-    """Return the number of screen lines taken by the rows whose timestamp is later than ``at``."""
-    return sum(height.lines for height in heights if height.at > at)
-
-
-def _last_visible(heights: Sequence[Height], scrolled: int) -> datetime | None:
-    """Return the timestamp of the last row that is at least partly visible. ``heights`` are newest first."""
-    below = 0
-    for height in heights:
-        below += height.lines
-        if below > scrolled:
-            return height.at
-    return None
+    has_newer: bool = False  # whether the chat continues after the rows
+    note: str = ""  # about the rows
 
 
 class Screen:
@@ -122,7 +66,7 @@ class Screen:
     @property
     def page(self) -> int:
         """The height of the message area, in lines."""
-        return self.height - 3
+        return min(self.height - 3, MAX_MESSAGE_LINES)
 
     def draw(self, view: View, scroll: ScrollPosition | None = None) -> tuple[list[str], int]:
         """Return one string per terminal line, and the cursor's column in the last.
@@ -130,31 +74,24 @@ class Screen:
         ``scroll`` is adjusted to the view's rows; by default the newest rows are shown.
         """
         scroll = scroll or ScrollPosition()
-        laid_out: list[tuple[Row, Sequence[str]]] = []
-
-        def heights() -> Iterator[Height]:
-            for row in reversed(view.rows):
-                parts = wrap(row.text, self.width - cell_len(self._prefix(row)))
-                laid_out.append((row, parts))
-                yield Height(row.at, len(parts))
-
-        scroll.adjust(heights(), self.page)
+        scroll.adjust(view.rows, self._wrap, self.page, has_newer=view.has_newer)
         shown: list[Text] = []
-        hidden = scroll.scrolled  # lines of this row and of older ones that are below the message area
-        for row, parts in laid_out:
-            visible = range(len(parts) - hidden)[::-1][: self.page - len(shown)]
-            shown += [self._line(row, number, parts[number]) for number in visible]
-            hidden = max(hidden - len(parts), 0)
-        note = f"{scroll.scrolled} lines below, Page Down" if scroll.scrolled else view.hint
+        for row, numbers, _ in scroll.visible:
+            parts = self._wrap(row)
+            shown += [self._line(row, number, parts[number]) for number in numbers]
+
         input_line, column = self._input_line(view)
         lines = [
             self._title_bar(view.title, view.state),
-            *[Text()] * (self.page - len(shown)),
-            *reversed(shown),
-            self._tabs(view.tabs, note),
+            *[Text()] * (self.height - 3 - len(shown)),
+            *shown,
+            self._tabs(view.tabs, _note(view, scroll)),
             input_line,
         ]
         return [self._to_ansi(line) for line in lines], column
+
+    def _wrap(self, row: Row) -> Sequence[str]:
+        return wrap(row.text, self.width - cell_len(self._prefix(row)))
 
     def _to_ansi(self, line: Text) -> str:
         with self._console.capture() as captured:
@@ -203,6 +140,13 @@ class Screen:
             before, cells = "…" + before[spans[0][0] :], cells + 1
         after = shorten(view.text[view.at :], available - cells)
         return Text(PROMPT + before + after), len(PROMPT) + cells
+
+
+def _note(view: View, scroll: ScrollPosition) -> str:
+    """Return the text that precedes the tabs."""
+    if scroll.follows:
+        return view.hint or view.note
+    return "more below, Page Down" if view.has_newer else f"{scroll.scrolled} lines below, Page Down"
 
 
 def _label(number: int, tab: Tab) -> str:

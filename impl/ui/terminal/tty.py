@@ -71,6 +71,7 @@ async def _run_ui(session: Client, username: str, chat_id: int | None) -> list[s
             lines, column = screen.draw(controller.view(), controller.scroll)
             drawn = "\r\n".join(f"\x1b[K{line}" for line in lines)  # erasing after a full line would take its last cell
             _write(f"\x1b[?25l\x1b[H{drawn}\x1b[{len(lines)};{column + 1}H\x1b[?25h")
+            controller.chats.on_drawn()
             await changed.wait()
 
     async def resize() -> None:
@@ -106,10 +107,9 @@ def handle_key(controller: Controller, key: str) -> None:
         case "tab" | "back-tab":
             controller.chats.show_next(1 if key == "tab" else -1)
         case "page-up":
-            controller.scroll.scrolled += 10
-            controller.chats.load_older()
+            controller.scroll.move(1)
         case "page-down":
-            controller.scroll.scrolled = max(controller.scroll.scrolled - 10, 0)
+            controller.scroll.move(-1)
         case "paste-too-long":
             controller.notify(f"Nothing was pasted: the text has more than {MAX_PASTE_CHARACTERS:,} characters.")
         case "enter" if excess := controller.excess_characters():

@@ -9,31 +9,10 @@ from impl.chat import commands
 from impl.client.client import CALL_TIMEOUT_S, Client
 from impl.client.tests.addresses import refusing_address
 from impl.client.tests.nodes import serving
-from impl.ui.terminal.controller import Controller
-from impl.ui.terminal.screen import Screen
+from impl.ui.terminal.tests.people import Person
 from impl.ui.terminal.tty import handle_key
 
 TIME = re.compile(r"\d\d:\d\d")
-
-
-class Person:
-    def __init__(self, client, name):
-        self.changed = trio.Event()
-        self.controller = Controller(client, name, lambda: self.changed.set())
-
-    def types(self, text):
-        for one in text:
-            handle_key(self.controller, f" {one}")
-        handle_key(self.controller, "enter")
-
-    def screen(self):
-        return "\n".join(Screen(80, 24, colors=False).draw(self.controller.view(), self.controller.scroll)[0])
-
-    async def sees(self, text):
-        with trio.fail_after(20):
-            while text not in self.screen():
-                self.changed = trio.Event()
-                await self.changed.wait()
 
 
 async def test_two_people_talk():
@@ -252,7 +231,7 @@ async def test_search_results_are_shown_with_context():
         await ann.sees("ann: or black?")
         lines = [TIME.sub("", line).strip(" *") for line in ann.screen().splitlines()[-8:-3]]
         assert lines[0].startswith("In tea, ")
-        assert lines[1:] == ["bob joined", "ann: which tea?", ">  ann: green tea with mint", "ann: or black?"]
+        assert lines[1:] == ["bob joined", "ann: which tea?", ">  ann: green tea with mint (edited)", "ann: or black?"]
         ann.types("/find")
         await ann.sees("Nothing else was found.")
         ann.types("/find tea")
@@ -282,4 +261,4 @@ async def test_after_a_restore_the_chat_is_reloaded_and_nothing_refers_to_a_lost
         await ann.sees("new")
         handle_key(ann.controller, "ctrl-d")
     assert [message.text for message in await nodes.service.log()][2:] == ["new", "typed meanwhile"]
-    assert [one.message.text for one in ann.controller.chats.open.log.shown()][2] == "new"
+    assert ann.controller.chats.open.window.items[2].text == "new"

@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 from rich.cells import cell_len
 
 from impl.node.tests.counting import counted_calls
-from impl.ui.terminal.screen import Row, Screen, ScrollPosition, Tab, View
+from impl.ui.terminal.screen import Screen, Tab, View
+from impl.ui.terminal.scroll_position import Row, ScrollPosition
 
 NOON = datetime(2026, 5, 1, 12, 0)
 VIEW = View(

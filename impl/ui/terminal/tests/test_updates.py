@@ -1,38 +1,12 @@
 """What the terminal shows after changes that others make, and what it sends of pasted text."""
 
-from contextlib import asynccontextmanager
-
 import pytest
 import trio
 
 from impl.chat import commands
-from impl.client.client import Client
-from impl.client.tests.nodes import serving
 from impl.ui.terminal import chat_state
-from impl.ui.terminal.tests.test_controller import Person
+from impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
 from impl.ui.terminal.tty import handle_key
-
-
-@asynccontextmanager
-async def bob_in_two_chats():
-    """Yield Ann's client, Bob at his terminal, and the ids of his open chat (tea) and of another (milk)."""
-    async with serving() as nodes, Client(nodes.urls) as client, trio.open_nursery() as people:
-        service = nodes.service
-        ann, bob = client.as_user(service.ann), Person(client.as_user(service.bob), "bob")
-        milk = (await ann.create_chat("milk")).chat_id
-        await service.do(commands.Join(service.bob, milk, "t"))
-        bob.service = service
-        people.start_soon(bob.controller.run, None)
-        await bob.sees("bob joined")
-        yield ann, bob, service.chat, milk
-        people.cancel_scope.cancel()
-
-
-async def shows_tabs(person, tabs):
-    with trio.fail_after(5):
-        while " ".join(person.screen().splitlines()[-2].split()) != tabs:
-            person.changed = trio.Event()
-            await person.changed.wait()
 
 
 @pytest.fixture(autouse=True)
@@ -121,28 +95,6 @@ async def test_bans_and_declined_invitations_are_described():
         await ann.unban(tea, cid)
         for text in ("cid declined the invitation", "ann banned cid", "ann lifted the ban on cid"):
             await bob.sees(text)
-
-
-async def test_a_chat_whose_newest_pages_are_edits_opens_with_its_messages():
-    async with bob_in_two_chats() as (ann, bob, _, milk):
-        seq = (await ann.send(milk, "build: 0")).seq
-        for step in range(1, 251):
-            await bob.service.do(commands.SendAbout(ann.user_id, milk, f"e{step}", "edit", seq, f"build: {step}"))
-        await shows_tabs(bob, "1 tea 2 milk (1)")
-        handle_key(bob.controller, "tab")
-        await bob.sees("build: 250 (edited)")
-
-
-@pytest.mark.usefixtures("polling")
-async def test_a_busy_chat_does_not_fill_the_client():
-    async with bob_in_two_chats() as (_, bob, _, _):
-        await bob.service.say(*(f"line {number}" for number in range(250)))
-        await bob.sees("line 249")
-        with trio.fail_after(5):
-            while len(bob.controller.view().rows) > chat_state.PAGE:
-                bob.changed = trio.Event()
-                await bob.changed.wait()
-        assert "line 249" in bob.screen()
 
 
 async def test_pasted_code_is_sent_as_it_is_and_overlong_text_is_kept():

@@ -1,0 +1,42 @@
+"""The seeded browser test passes on the web UI, and fails with each bug that hides messages."""
+
+import re
+
+import pytest
+
+from harness.tests.deployment.programs import program
+from harness.tools.browser.bugs import BUGS
+from harness.tools.browser_check import main
+
+pytestmark = pytest.mark.deploy
+
+FINDINGS = {
+    "empty-after-edits": (4, r"page shows none of the \d+ rows"),
+    "read-while-scrolled-up": (5, r"ann's marker in tea .* were never on screen"),
+    "empty-after-offline": (7, r"bob: online\n +check\n(.*\n)*.*bob's page shows none of the \d+ rows of tea"),
+}
+"""For each bug, a seed that finds it early, and what it reports."""
+
+
+@pytest.fixture(autouse=True)
+def chromium():
+    program("chromium")
+    pytest.importorskip("playwright.sync_api")
+
+
+def test_the_seeds_that_find_the_bugs_are_valid_without_them(capsys):
+    code = main(["--seeds", "4..7"])
+    output = capsys.readouterr().out
+    assert code == 0, output
+    assert "4 kill" in output
+    assert re.search(r"\d messages marked read, 40 pages", output)
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_an_injected_bug_is_reported_with_the_command_that_repeats_it(bug, capsys):
+    seed, finding = FINDINGS[bug]
+    code = main(["--seeds", str(seed), "--bug", bug])
+    output = capsys.readouterr().out
+    assert code == 1, output
+    assert re.search(finding, output), output
+    assert f"browser_check --seeds {seed} --bug {bug}" in output

@@ -1,0 +1,64 @@
+"""Three real nodes, controlled from the thread that drives the browser."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+import trio
+
+from harness.chat.cluster import Cluster
+from harness.chat.demo.web_access import FaultFeed
+from harness.chat.system import prepare
+from impl.cli.dev_cluster import node_command
+
+T = TypeVar("T")
+
+
+class Nodes:
+    def __init__(self, cluster: Cluster) -> None:
+        self.urls = cluster.client_urls()
+        """For browsers, through proxies."""
+        self.direct_urls = {node_id: cluster.direct_url(node_id) for node_id in cluster.nodes}
+        self.faults = FaultFeed()
+        self._cluster = cluster
+        cluster.links.intercept_clients(self.faults.answer_to)
+
+    def is_up(self, node_id: int) -> bool:
+        return self._cluster.nodes[node_id].state == "up"
+
+    def kill(self, node_id: int) -> None:
+        trio.from_thread.run(self._cluster.nodes[node_id].kill)
+
+    def restart(self) -> None:
+        """Start the nodes that are down, and wait for them."""
+        trio.from_thread.run(self._cluster.start)
+
+    def reset_connections(self) -> None:
+        """Break the browsers' connections."""
+        trio.from_thread.run_sync(self._cluster.links.reset_clients, self._cluster.node_ids)
+
+    def take_crashes(self) -> list[str]:
+        for node in self._cluster.nodes.values():
+            trio.from_thread.run_sync(node.note_crash)
+        return self._cluster.take_failures()
+
+
+async def run_with_nodes(test: Callable[[Nodes], T]) -> T:
+    """Start a cluster, run a blocking test on a thread, and stop the cluster."""
+    with tempfile.TemporaryDirectory() as home:
+        cluster = await prepare(Path(home), nodes=3, name="page")
+        for node in cluster.nodes.values():
+            node.command = node_command(node.config_path)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cluster.links.serve)
+            try:
+                await cluster.start()
+                result = await trio.to_thread.run_sync(test, Nodes(cluster), abandon_on_cancel=True)
+            finally:
+                await cluster.stop()
+            nursery.cancel_scope.cancel()
+    return result

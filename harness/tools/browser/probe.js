@@ -1,0 +1,145 @@
+// Runs in a page before the web UI. It observes only the DOM, and shares no code or state with the web UI.
+
+(() => {
+  const all = (selector, parent = document) => [...parent.querySelectorAll(selector)];
+  const textIn = (parent, selector) => parent.querySelector(selector)?.textContent.replace(/[\u2066-\u2069]/g, "").trim() ?? "";
+  const seqOf = (element) => Number(element.closest("[data-seq]").dataset.seq);
+  const chatOf = (element) => element.closest(".pane").getAttribute("aria-label");
+
+  // --- Time ---
+
+  const POLL_MS = 15_000; // such timers never fire, so that no poll can hide a missed update
+  const real = { setTimeout: setTimeout.bind(window), clearTimeout: clearTimeout.bind(window), setInterval: setInterval.bind(window), now: Date.now };
+  const timers = new Map(); // callbacks by id
+  let skipped_ms = 0;
+
+  function fire(id) {
+    const callback = timers.get(id);
+    clearTimeout(id);
+    callback?.();
+  }
+
+  Date.now = () => real.now() + skipped_ms;
+  window.setInterval = (callback, ms) => real.setInterval(ms >= POLL_MS ? () => {} : callback, ms);
+  window.setTimeout = (callback, ms = 0, ...values) => {
+    const id = real.setTimeout(() => fire(id), ms);
+    if (ms < POLL_MS) timers.set(id, () => callback(...values));
+    return id;
+  };
+  window.clearTimeout = (id) => {
+    timers.delete(id);
+    real.clearTimeout(id);
+  };
+
+  /** Act as if ``ms`` had passed, which must exceed the delay of every timer. */
+  function skipTime(ms) {
+    skipped_ms += ms;
+    [...timers.keys()].forEach(fire);
+  }
+
+  // --- What has been on screen, as the browser reports it for each frame ---
+
+  const SEEN = "probe.seen";
+  const seen = JSON.parse(sessionStorage.getItem(SEEN) ?? "{}"); // survives a reload
+  const watched = new WeakMap(); // chat and sequence number by element, which may be detached when it is reported
+  const intersections = new IntersectionObserver(record);
+
+  function record(entries) {
+    for (const { target } of entries.filter((entry) => entry.isIntersecting)) {
+      const { chat, seq } = watched.get(target);
+      seen[chat] ??= [];
+      if (!seen[chat].includes(seq)) seen[chat].push(seq);
+      intersections.unobserve(target);
+    }
+  }
+
+  new MutationObserver(() => {
+    for (const article of all(".messages > [data-seq] > article").filter((one) => !watched.has(one))) {
+      watched.set(article, { chat: chatOf(article), seq: seqOf(article) });
+      intersections.observe(article);
+    }
+  }).observe(document, { subtree: true, childList: true });
+
+  addEventListener("pagehide", () => {
+    record(intersections.takeRecords());
+    sessionStorage.setItem(SEEN, JSON.stringify(seen));
+  });
+
+  /** Forget everything but the login. */
+  function reset() {
+    for (const chat of Object.keys(seen)) delete seen[chat];
+    for (const key of Object.keys(localStorage)) if (key !== "telegraft.session") localStorage.removeItem(key);
+  }
+
+  // --- What is on screen now ---
+
+  function articlesInView() {
+    const view = document.querySelector(".messages")?.getBoundingClientRect();
+    return all(".messages > [data-seq] > article").filter((article) => {
+      const { top, bottom } = article.getBoundingClientRect();
+      return view.top <= top && top < bottom && bottom <= view.bottom;
+    });
+  }
+
+  function readRows() {
+    let author = ""; // only the first message of a group names its author
+    return all(".messages > [data-seq]").map((row) => {
+      if (row.querySelector(".event")) return { seq: seqOf(row), text: textIn(row, ".event") };
+      author = row.querySelector(".mine") ? "me" : textIn(row, ".by b") || author;
+      return {
+        seq: seqOf(row),
+        text: textIn(row, ".text"),
+        author,
+        edited: Boolean(row.querySelector(".edited")),
+        quote: textIn(row, ".quote"),
+        reactions: all(".reactions button", row).map((button) => [button.textContent, button.ariaPressed === "true"]),
+      };
+    });
+  }
+
+  function readEntry(link) {
+    return { chat: textIn(link, ".name"), unread: textIn(link, "[aria-label$=' new']"), hasMention: Boolean(link.querySelector("[aria-label='mentions you']")) };
+  }
+
+  /** Return an ``Observation`` of oracle.py as JSON. */
+  function observe() {
+    record(intersections.takeRecords());
+    const list = document.querySelector(".messages");
+    const activities = [list?.ariaBusy === "true" && "loading", ...[".state", ".load-status", ".waiting"].map((selector) => textIn(document, selector))];
+    return JSON.stringify({
+      chat: list ? chatOf(list) : "",
+      rows: readRows(),
+      inView: articlesInView().map(seqOf),
+      isAtTop: list?.scrollTop < 1,
+      isAtBottom: list?.scrollHeight - list?.scrollTop - list?.clientHeight < 2,
+      hasNewer: list?.dataset.hasNewer === "true",
+      entries: all("nav[aria-label=Chats] a").map(readEntry),
+      title: document.title,
+      activity: activities.filter(Boolean).join("; "),
+      seen,
+    });
+  }
+
+  // --- Clicks. Each chooses and clicks in one step, because new messages move the rows at any time. ---
+
+  /** Click ``button`` in one of the messages in view that match ``message``. Return its sequence number, or 0. */
+  function clickInMessage({ message, button, excluded, choice }) {
+    const articles = articlesInView().filter((article) => article.matches(message) && !excluded.includes(seqOf(article)));
+    const article = articles[choice % articles.length];
+    if (!article) return 0;
+    const seq = seqOf(article);
+    article.focus({ preventScroll: true });
+    article.querySelector(button).click();
+    return seq;
+  }
+
+  /** Click a button that has one of these classes, and return that class. */
+  function clickButton({ classes, choice }) {
+    const offered = classes.filter((name) => document.querySelector(`button.${name}`));
+    const name = offered[choice % offered.length] ?? "";
+    if (name) document.querySelector(`button.${name}`).click();
+    return name;
+  }
+
+  window.probe = { skipTime, reset, observe, clickInMessage, clickButton };
+})();

@@ -1,0 +1,61 @@
+"""Users at their terminals, for tests."""
+
+from contextlib import asynccontextmanager
+
+import trio
+
+from impl.chat import commands
+from impl.client.client import Client
+from impl.client.tests.nodes import serving
+from impl.ui.terminal.controller import Controller
+from impl.ui.terminal.screen import Screen
+from impl.ui.terminal.tty import handle_key
+
+
+class Person:
+    def __init__(self, client, name):
+        self.changed = trio.Event()
+        self.controller = Controller(client, name, lambda: self.changed.set())
+        self.height = 24
+
+    def types(self, text):
+        for one in text:
+            handle_key(self.controller, f" {one}")
+        handle_key(self.controller, "enter")
+
+    def screen(self):
+        lines, _ = Screen(80, self.height, colors=False).draw(self.controller.view(), self.controller.scroll)
+        self.controller.chats.on_drawn()
+        return "\n".join(lines)
+
+    async def waits_until(self, condition):
+        """Redraw after each change, until the condition holds for the screen."""
+        with trio.move_on_after(20):
+            while not condition(self.screen()):
+                self.changed = trio.Event()
+                await self.changed.wait()
+            return
+        raise AssertionError(f"the screen still shows:\n{self.screen()}")
+
+    async def sees(self, text):
+        await self.waits_until(lambda screen: text in screen)
+
+
+@asynccontextmanager
+async def bob_in_two_chats():
+    """Yield Ann's client, Bob at his terminal, and the ids of his open chat (tea) and of another (milk)."""
+    async with serving() as nodes, Client(nodes.urls) as client, trio.open_nursery() as people:
+        service = nodes.service
+        ann, bob = client.as_user(service.ann), Person(client.as_user(service.bob), "bob")
+        milk = (await ann.create_chat("milk")).chat_id
+        await service.do(commands.Join(service.bob, milk, "t"))
+        bob.service = service
+        bob.nodes = nodes
+        people.start_soon(bob.controller.run, None)
+        await bob.sees("bob joined")
+        yield ann, bob, service.chat, milk
+        people.cancel_scope.cancel()
+
+
+async def shows_tabs(person, tabs):
+    await person.waits_until(lambda screen: " ".join(screen.splitlines()[-2].split()) == tabs)

@@ -1,0 +1,157 @@
+"""Which messages the terminal shows, and which it marks read."""
+
+import re
+
+import pytest
+
+from impl.chat import commands
+from impl.client.client import Client
+from impl.ui.terminal import chat_state
+from impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
+from impl.ui.terminal.timeline_window import SPARE_ROWS
+from impl.ui.terminal.tty import handle_key
+
+SKIPPED = "unread above: /unread or /read"
+
+
+@pytest.fixture(autouse=True)
+def short_delays_without_polling(monkeypatch):
+    monkeypatch.setattr(chat_state, "POLL_INTERVAL_S", 86400.0)
+    monkeypatch.setattr(chat_state, "REFRESH_DELAY_S", 0.0)
+    monkeypatch.setattr(chat_state, "RETRY_DELAY_S", 0.01)
+
+
+async def send_lines(client, chat, count):
+    await client.send_many((chat, f"line {number}.") for number in range(count))
+
+
+def numbers_on(screen):
+    return [int(number) for number in re.findall(r"line (\d+)\.", screen)]
+
+
+async def unread_at_node(person, chat):
+    return (await person.service.do(commands.FindOwnChat(person.service.bob, chat))).unread
+
+
+async def scroll(person, key):
+    """Press a key until the screen has moved, and return the numbers on it."""
+    before = numbers_on(person.screen())
+
+    def has_moved(screen):
+        assert numbers_on(screen) == before, "loading a page moved the screen"
+        handle_key(person.controller, key)
+        return numbers_on(person.screen()) != before
+
+    await person.waits_until(has_moved)
+    return numbers_on(person.screen())
+
+
+@pytest.mark.parametrize("edits", [120, pytest.param(2100, marks=pytest.mark.long)])
+async def test_a_chat_that_ends_in_edits_opens_with_its_messages(edits):
+    async with bob_in_two_chats() as (ann, bob, _, milk):
+        seq = (await ann.send(milk, "build: 0")).seq
+        for step in range(1, edits + 1):
+            await bob.service.do(commands.SendAbout(ann.user_id, milk, f"e{step}", "edit", seq, f"build: {step}"))
+        await shows_tabs(bob, "1 tea 2 milk (1)")
+        handle_key(bob.controller, "tab")
+        await bob.sees(f"build: {edits} (edited)")
+        await shows_tabs(bob, "1 tea 2 milk")
+
+
+async def test_a_chat_that_is_opened_during_an_outage_stays_unread_until_it_loads():
+    async with bob_in_two_chats() as (ann, bob, _, milk):
+        await ann.send(milk, "before the outage")
+        await shows_tabs(bob, "1 tea 2 milk (1)")
+        bob.nodes.stop(0)
+        await bob.sees("reconnecting")
+        handle_key(bob.controller, "tab")
+        await shows_tabs(bob, "loading messages 1 tea 2 milk (1)")
+        await bob.nodes.restart(0)
+        await bob.sees("before the outage")
+        await shows_tabs(bob, "1 tea 2 milk")
+
+
+async def test_a_refused_page_is_reported_and_requested_again(monkeypatch):
+    timeline = Client.timeline
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        monkeypatch.setattr(Client, "timeline", lambda client, chat, **_: timeline(client, chat, limit=10**6))
+        await ann.send(tea, "hello")
+        await bob.sees("cannot load messages")
+        assert await unread_at_node(bob, tea) == 1
+        monkeypatch.setattr(Client, "timeline", timeline)
+        await bob.sees("hello")
+        await shows_tabs(bob, "1 tea 2 milk")
+
+
+async def test_a_mention_below_the_screen_stays_unread_until_it_is_shown():
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        await send_lines(ann.as_user(bob.service.bob), tea, 40)
+        await bob.sees("line 39.")
+        await scroll(bob, "page-up")
+        await ann.send(tea, "@bob the database is down")
+        await shows_tabs(bob, "11 lines below, Page Down 1 tea (1) @ 2 milk")
+        assert await unread_at_node(bob, tea) == 1
+        bob.types("")
+        await shows_tabs(bob, "1 tea 2 milk")
+        assert await unread_at_node(bob, tea) == 0
+
+
+async def test_a_burst_stays_unread_until_it_is_shown_or_dismissed():
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        await send_lines(ann, tea, 90)
+        await shows_tabs(bob, f"{SKIPPED} 1 tea (90) 2 milk")
+        bob.types("/unread")
+        await bob.sees("tea (69)")
+        assert numbers_on(bob.screen()) == list(range(21))
+
+        bob.types("/reply to the newest")
+        await bob.sees("[ann: line 89.] to the newest")
+        assert await unread_at_node(bob, tea) == 69
+        bob.types("/read")
+        await shows_tabs(bob, "1 tea 2 milk")
+        assert await unread_at_node(bob, tea) == 0
+
+
+async def test_a_message_taller_than_the_screen_stays_unread_until_its_start_is_shown():
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        await ann.send(tea, "\n".join(f"line {number}." for number in range(25)))
+        await shows_tabs(bob, f"{SKIPPED} 1 tea (1) 2 milk")
+        await scroll(bob, "page-up")
+        await bob.waits_until(lambda screen: "tea (1)" not in screen)
+        assert await unread_at_node(bob, tea) == 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("height", [8, 60])
+async def test_scrolling_from_the_first_unread_message_skips_nothing_and_holds_one_page(height):
+    async with bob_in_two_chats() as (ann, bob, _, milk):
+        bob.height = height
+        await ann.as_user(bob.service.bob).mark_read(milk, 2)
+        await send_lines(ann, milk, 200)
+        await bob.controller.chats.update()
+        handle_key(bob.controller, "tab")
+        await bob.sees("line 0.")
+
+        for key, last in (("page-down", 199), ("page-up", 0)):
+            shown = set(numbers_on(bob.screen()))
+            while last not in shown:
+                shown.update(await scroll(bob, key))
+                assert len(bob.controller.view().rows) <= 2 * height + SPARE_ROWS
+            assert shown == set(range(200))
+        await bob.waits_until(lambda screen: "milk (" not in screen)
+        assert await unread_at_node(bob, milk) == 0
+
+
+async def test_an_old_message_keeps_its_edit_and_reactions_in_quotes_and_search_results():
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        old = (await ann.send(tea, "we meet at three")).seq
+        await send_lines(ann, tea, 150)
+        await ann.reply(tea, old, "still true?")
+        await bob.sees("[ann: we meet at three] still true?")
+        await ann.edit(tea, old, "we meet at five")
+        await ann.react(tea, old, "🐙")
+        await bob.sees("[ann: we meet at five] still true?")
+        bob.types("/find five")
+        await bob.sees("we meet at five (edited)  🐙 1")
+        await ann.delete(tea, old)
+        await bob.sees("[ann: (deleted)] still true?")
