@@ -10,6 +10,7 @@ WORKERS ?= 2
 TEST_LIMIT_S ?= 300
 SOAK_S ?= 600
 MINUTES ?= 30
+SEEDS ?= 1..5
 REPORTS ?= runs/verify
 NEWEST_PYTHON ?= 3.15
 CONDA ?= $(firstword $(foreach program,micromamba mamba conda,$(shell command -v $(program))))
@@ -34,7 +35,7 @@ help:
 	@echo "make test-newest-python  the default tier on Python $(NEWEST_PYTHON); needs micromamba, mamba or conda"
 	@echo "make nightly       fresh seeds, the slow tier, mutation testing and large models (MINUTES=30, SEED=random)"
 	@echo "make test-slow     the slow tier, an hour or more (SHARE=2/3: its second third)"
-	@echo "make test-browser  the web UI in Chromium while a node is killed (Debian: apt install chromium)"
+	@echo "make test-browser  the web UI in Chromium while a node is killed (SEEDS=1..50); see docs/browser_test.md"
 	@echo "make test-deploy   the files in deploy/, with nginx, Prometheus and validators; see docs/deployment.md"
 	@echo "make mutation      mutation testing, up to half an hour; see docs/mutation.md"
 	@echo "make check         linters, types and import rules only"
@@ -119,6 +120,7 @@ test-browser: $(READY)
 	@$(BIN)/python -c "import playwright" 2> /dev/null || $(BIN)/python -m pip install --disable-pip-version-check \
 		--quiet --constraint constraints.txt --editable '.[browser]'
 	$(BIN)/python -m harness.tools.browser_check
+	$(BIN)/python -m harness.tools.browser_check --seeds $(SEEDS)
 
 test-deploy: $(READY)
 	$(BIN)/python -m pip install --disable-pip-version-check --quiet --constraint constraints.txt \
