@@ -253,7 +253,7 @@ class StateSnapshot:
         self._end_reason = ""
         self._started = False
         self.is_complete = False
-        """Whether the snapshot was read to the end."""
+        """Whether all rows were read from the database."""
         with ExitStack() as on_failure:
             on_failure.callback(self.close)
             self.progress: Final[ProgressRow] = progress_of(connection)
@@ -312,7 +312,6 @@ class StateSnapshot:
                     yield encode_block(ROWS, bytes((number,)), _ARRAY.pack(_ARRAY_32, rows.number), rows.data)
                 digest.update(END_OF_TABLE)
                 counts.append(count)
-            self.is_complete = True
             yield encode_block(FOOTER, msgspec.msgpack.encode(Footer(tuple(counts), digest.hexdigest())))
         finally:
             self.close()
@@ -350,6 +349,9 @@ class StateSnapshot:
             if size >= BLOCK_BYTES:
                 yield Rows(count, memoryview(b"".join(pending)))
                 pending, count, size = [], 0, 0
+        if table is self._tables[-1]:
+            self.is_complete = True
+            self.close()  # otherwise it could count as abandoned while its last blocks are written
         if count:
             yield Rows(count, memoryview(b"".join(pending)))
 

@@ -50,6 +50,18 @@ def forge(folder, change):
         writer.close()
 
 
+def test_last_activity_is_required_except_in_files_of_version_1(folder):
+    def drop_activity(_log, requests):
+        for number in (READ_BEFORE, READ_AFTER, READ_AGAIN):
+            del requests[number]["response"]["last_activity"]
+
+    forge(folder, drop_activity)
+    assert checked(folder).verdict == "invalid"
+    requests = folder / REQUESTS_FILE
+    requests.write_bytes(requests.read_bytes().replace(b'"version":2', b'"version":1'))
+    assert checked(folder).verdict == "valid"
+
+
 def fields(entry):
     return entry["commands"][0]["fields"]
 
