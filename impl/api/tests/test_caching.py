@@ -34,6 +34,8 @@ COMPARED = {
     "GET /v1/chats/{chat}/members": "/v1/chats/9/members",
     "GET /v1/chats/{chat}/roles": "/v1/chats/9/roles",
     "GET /v1/chats/{chat}/messages": "/v1/chats/9/messages",
+    "GET /v1/chats/{chat}/timeline": "/v1/chats/9/timeline",
+    "GET /v1/chats/{chat}/timeline/{seq}/reactions": "/v1/chats/9/timeline/3/reactions",
     "GET /v1/state-machine/digests": "/v1/state-machine/digests",
     "GET /v1/cluster": "/v1/cluster",
     "GET /v1/cluster/health": "/v1/cluster/health",

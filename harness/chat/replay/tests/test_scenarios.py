@@ -9,6 +9,7 @@ from harness.chat.replay import specified_log
 from harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
 from harness.chat.run import coverage_rows
 from impl.api.endpoints import webhooks
+from impl.chat.store import reactions
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
 from spec.chat import account_types
@@ -58,6 +59,14 @@ def test_injected_bug_is_invalid_with_its_cause_and_two_requests(tmp_path, bug, 
     assert re.search(explanation, result.reason)
     assert len(result.reason) < 300
     assert len(result.evidence) == 2
+
+
+def test_erased_reaction_that_stays_in_the_timeline_is_invalid(tmp_path, monkeypatch):
+    monkeypatch.setattr(reactions, "remove", lambda *_: None)
+    record(tmp_path, play_scenarios)
+    result = checked(tmp_path)
+    assert result.verdict == "invalid"
+    assert re.search("timeline.*reactions", result.reason)
 
 
 def test_write_that_loses_its_session_is_explained_as_such(tmp_path):
