@@ -65,10 +65,10 @@ export class ChatList {
   }
 
   build(logOut) {
-    this.list = h("nav", { "aria-label": "Chats" });
+    this.noChats = h("p", { className: "empty" }, "Loading chats …");
+    this.list = h("nav", { "aria-label": "Chats" }, this.noChats);
     this.shortcuts = h("nav", { className: "shortcuts", "aria-label": "Pages" });
     this.lines = new WeakMap(); // list elements by chat or page
-    this.noChats = h("p", { className: "empty" }, "No chats yet. Browse the open ones, or press + to create one.");
     this.state = h("p", { className: "state", role: "status" });
     this.words = h("input", { type: "search", placeholder: "Search", "aria-label": "Search messages", dir: "auto", oninput: () => this.words.value || this.search() });
     this.results = null; // shown in place of the chats until the search field is empty
@@ -131,6 +131,7 @@ export class ChatList {
       if (chat?.marker.needsNewerThan(item)) this.refresher.soon();
     }
     for (const chat of this.chats.values()) if (!ids.has(chat.id)) this.removeIfLost(chat);
+    this.noChats.textContent = "No chats yet. Browse the open ones, or press + to create one.";
     this.draw();
     this.route();
   }

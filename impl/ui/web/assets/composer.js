@@ -98,7 +98,7 @@ export class Composer {
   /** Edit the user's last message, unless a later one may be missing from the list. */
   editLast() {
     const { chats, id, list } = this.chat;
-    if (list.timeline.hasNewer || chats.outbox.of(id).length) return;
+    if (list.timeline.hasNewer || list.timeline.jump || chats.outbox.of(id).length) return;
     const last = list.timeline.items.findLast((item) => item.author === chats.me.user_id && isText(item) && !item.deleted);
     if (last) this.compose("edit", last);
   }

@@ -73,12 +73,14 @@ export class MessageList {
   }
 
   showMessage(seq) {
+    const { text } = this.chat.composer;
+    const typed = text.value;
     this.whenLoaded(seq, () => {
       const row = this.rows.find(({ message }) => message.seq >= seq);
       if (!row) return this.moveTo(null);
       const spare_px = Math.max(this.element.clientHeight - boxOf(row).height, 0);
       this.moveTo({ seq: row.message.seq, offset_px: spare_px / 2 });
-      row.element.lastChild.focus({ preventScroll: true });
+      if (text.value === typed) row.element.lastChild.focus({ preventScroll: true }); // a slow load must not interrupt typing
     });
   }
 

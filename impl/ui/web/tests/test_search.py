@@ -9,6 +9,7 @@ from impl.ui.web.tests.test_chat import entry, listed
 SEARCH = """() => {
   const session = { user_id: "7", username: "ann" };
   globalThis.shown = new chat_list.ChatList(new cluster.Cluster("http://a"), session, {});
+  shown.updateList([]);
   shown.words.value = "tea";
   shown.search().catch(() => {});
 }"""

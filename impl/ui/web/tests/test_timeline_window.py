@@ -4,8 +4,10 @@ import pytest
 
 from impl.ui.web.tests.engine import Engine
 from impl.ui.web.tests.fake_chat import CHAT, CY, TIMELINE, FakeChat
-from impl.ui.web.tests.fake_node import page_of
+from impl.ui.web.tests.fake_node import OPEN, page_of
 from impl.ui.web.tests.test_chat import listed
+
+pytestmark = pytest.mark.long
 
 MAX_ROWS = 180
 STATUS = f"{CHAT}.list.status"
@@ -25,7 +27,6 @@ def test_a_chat_that_ends_with_many_edits_shows_its_messages():
     assert (tab.open().drawn, "done(edited)" in tab.shown) == ([1, 2, 3], True)
 
 
-@pytest.mark.long
 def test_scrolling_both_ways_keeps_the_position_and_a_bounded_window_without_gaps():
     tab = FakeChat(260).open()
     top = 251
@@ -37,7 +38,6 @@ def test_scrolling_both_ways_keeps_the_position_and_a_bounded_window_without_gap
     assert tab.drawn == list(range(261 - MAX_ROWS, 261))
 
 
-@pytest.mark.long
 def test_a_burst_below_leaves_the_screen_alone_and_the_window_bounded():
     tab = FakeChat(20).open()
     tab.scroll(-5)
@@ -164,6 +164,21 @@ def test_the_focus_stays_in_its_message_across_updates(button, change, focused):
     tab.post(**change)
     tab.deliver()
     assert tab.value(FOCUSED) == focused
+
+
+@pytest.mark.parametrize(("typed", "focused"), [("", "article"), ("meanwhile", "textarea")])
+def test_a_jump_takes_the_focus_unless_the_user_has_typed_since(typed, focused):
+    tab = FakeChat(61).open()
+    tab.do(f"const {{ text }} = {CHAT}.composer; text.focus(); {CHAT}.find(1); text.value = values[0]", typed)
+    assert (tab.on_screen[0], tab.value("document.activeElement.tag")) == (1, focused)
+
+
+def test_a_list_of_chats_that_has_not_loaded_does_not_claim_to_be_empty():
+    page = Engine("chat_list.js", answer=lambda request: {"isCut": True})
+    page.call(OPEN)
+    page.run(1000)
+    page.call("() => all.draw()")
+    assert page.call("() => [all.state.textContent, all.list.textContent]") == ["Connecting …", "Loading chats …"]
 
 
 def test_only_the_last_eight_chats_keep_their_rows():
