@@ -147,7 +147,7 @@ def test_two_users_use_every_feature_while_the_leader_is_killed(team):
     browse(team)
     write(team)
     notify(team)
-    post_from_a_webhook(team)
+    post_with_a_token(team)
     export(team)
     ban(team)
     manage_sessions(team)
@@ -156,6 +156,39 @@ def test_two_users_use_every_feature_while_the_leader_is_killed(team):
     close_own_account(team)
     assert [error for user in team.windows for error in user.errors] == []
     assert len(set(team.killed_terms)) == 10
+
+
+def test_settings_default_to_the_post_scope_and_manage_webhooks(team):
+    ann = team.ann
+    ann.register()
+    ann.create_chat("alerts")
+    ann.open_settings("Bot tokens")
+    ann.press("New token")
+    access = ann.page.get_by_role("combobox", name="Access")
+    team.expect(access).to_have_value("post")
+    access.select_option("write")
+    ann.sees("give a chat away")
+    team.look(ann, "wide_token")
+    ann.press("Cancel")
+
+    ann.press("New webhook")
+    ann.fill("Label", "monitoring")
+    ann.page.get_by_role("combobox", name="Chat").select_option(label="alerts")
+    team.look(ann, "new_webhook")
+    ann.confirm()
+    example = ann.page.inner_text("[aria-label=Example]")
+    assert ann.page.inner_text("[aria-label=URL]") in example
+    team.look(ann, "webhook")
+    ann.press("Done")
+    ann.sees("Post only · alerts · Never expires")
+    team.look(ann, "webhooks")
+    assert team.run_example(example) == 200
+
+    ann.press("Revoke")
+    ann.confirm()
+    ann.sees("The webhook is revoked.")
+    assert team.run_example(example) == 401
+    assert ann.errors == []
 
 
 def register_and_claim(team):
@@ -326,7 +359,7 @@ def create_token(team, label, access):
     return example
 
 
-def post_from_a_webhook(team):
+def post_with_a_token(team):
     ann, bob = team.ann, team.bob
     bob.open_chat("launch")
     ann.open_settings("Bot tokens")

@@ -147,7 +147,7 @@ class AccountEndpoints(EndpointGroup):
     async def close_own_account(self, actor: Caller, body: schemas.ClosedAccount) -> schemas.Done:
         """Permanently close the caller's account. Messages are kept, and the username cannot be reused."""
         _, checked = await self._reauthenticate(actor, body.password)
-        return await self._done(commands.CloseAccount(actor, actor, checked))
+        return await self._end_role(commands.CloseAccount(actor, actor, checked))
 
     @Operation(
         "PUT",
@@ -157,7 +157,7 @@ class AccountEndpoints(EndpointGroup):
     )
     async def close_account(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Close another user's account. Administrators only."""
-        return await self._done(commands.CloseAccount(actor, user_id, ""))
+        return await self._end_role(commands.CloseAccount(actor, user_id, ""))
 
     @Operation("DELETE", "/v1/users/me/messages", cost=costs.JOB)
     async def forget_own_messages(self, actor: Caller) -> schemas.Done:
@@ -222,7 +222,15 @@ class AccountEndpoints(EndpointGroup):
     )
     async def remove_administrator(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Revoke a user's administrator role."""
-        return await self._done(commands.SetAdministrator(actor, user_id, False))
+        return await self._end_role(commands.SetAdministrator(actor, user_id, False))
+
+    async def _end_role(self, command: commands.SetAdministrator | commands.CloseAccount) -> schemas.Done:
+        """Execute a command after which a user is not an administrator."""
+        await self._run(command)
+        self._warn_if_grants_stay(
+            command.user_id, "if it issued reset codes in the last day, replace them with new ones"
+        )
+        return schemas.Done()
 
     @Operation("GET", "/v1/registration", problems=(problems.NOT_DONE,), is_public=True)
     async def registration(self) -> schemas.Registration:

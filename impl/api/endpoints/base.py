@@ -9,13 +9,14 @@ from functools import cached_property
 from typing import TypeVar
 
 import msgspec
+import structlog
 
 from impl.api import error_mapping, schemas
 from impl.api.auth.passwords import NORMALIZED_SINCE, Passwords
 from impl.api.costs import FREE, JOB_STEP, Cost
 from impl.api.quotas import Quotas, Turn
 from impl.api.rate_limiter import RateLimiter
-from impl.chat.commands import Command, DoneInPart, ForgetTexts, Page, Reply
+from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply
 from impl.chat.service import ChatService
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS
@@ -27,6 +28,8 @@ from impl.runtime.steps import in_steps
 
 Expected = TypeVar("Expected")
 Item = TypeVar("Item")
+
+log = structlog.get_logger("telegraft.http")
 
 
 @dataclass(frozen=True)
@@ -68,6 +71,11 @@ class EndpointGroup:
     def _step(self, cost: Cost, units: int = 0, timeout_s: float = 0.0) -> Turn:
         """Return a turn for one step of a request that has released its own. See ``Turn`` for the arguments."""
         return Turn(self._context.quotas, self._turn.client, cost, units, timeout_s, self._turn.has_ended)
+
+    def _warn_if_grants_stay(self, user_id: int, remedy: str) -> None:
+        """Tell the operator if a user has lost a right under the earlier rules, which end nothing that it granted."""
+        if not self._context.supports_schema(RULES_V7):
+            log.warning("a user's grants stay valid because not all nodes are upgraded", user=user_id, remedy=remedy)
 
     async def _run(self, command: Command, consistency: Consistency = "linearizable") -> Reply:
         """Execute a command and return its reply. Raises ``Problem`` for a rejection."""

@@ -178,6 +178,7 @@ def test_a_reset_code_expires(early_ms):
 @pytest.mark.parametrize("table", ["", "bans", "invitations", "mutes", "reset_codes"])
 def test_only_a_state_that_needs_format_5_is_refused_by_earlier_releases(table):
     with closing(Resets()) as both:
+        both.lockstep.rules_version = spec.RULES_V6
         commands = {
             "": spec.Send(both.ann, both.tea, "t", "hello"),
             "bans": spec.Manage(both.ann, both.tea, "t", "ban", both.cid),
@@ -193,3 +194,19 @@ def test_only_a_state_that_needs_format_5_is_refused_by_earlier_releases(table):
             versions = database.read_pragma(machine.database.conn, "user_version"), header.format
             assert versions == ((7, 6) if table else (database.FORMAT_2_VERSION, 3))
             both.move_to_another_replica()
+
+
+@pytest.mark.parametrize("demoted_under", [spec.RULES_V6, spec.RULES_V7])
+def test_code_without_an_issuer_ends_with_any_demotion_under_the_current_rules(demoted_under):
+    with closing(Resets()) as both:
+        both.lockstep.rules_version = spec.RULES_V6
+        both.issue("code")
+        both.lockstep.rules_version = demoted_under
+        for is_one in (True, False):
+            assert both.send(accounts.SetAdministrator(both.ann, both.bob, is_one)) == "done"
+        both.lockstep.rules_version = spec.RULES_V7
+
+        is_earlier = demoted_under == spec.RULES_V6
+        assert both.redeems("code") == is_earlier
+        version = database.read_pragma(both.lockstep.machine.database.conn, "user_version")
+        assert version == (database.FORMAT_5_VERSION if is_earlier else database.LATEST_VERSION)

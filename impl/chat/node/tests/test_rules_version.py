@@ -6,6 +6,7 @@ import json
 
 import msgspec
 import pytest
+from structlog.testing import capture_logs
 
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
@@ -110,7 +111,10 @@ async def test_withdrawal_and_narrow_scopes_wait_for_the_last_member(tmp_path, v
         await cluster.request(bob, "PUT", f"{path}/invitations/{cat}")
         ban = ann, "PUT", f"{path}/bans/{bob}"
         token = ann, "POST", "/tokens", {"label": "bot", "scope": "post"}
-        assert (await cluster.request(*ban))[::2] == (200, [RULES_V6])
+        with capture_logs() as logs:
+            assert (await cluster.request(*ban))[::2] == (200, [RULES_V6])
+            assert (await cluster.request(ann, "DELETE", f"/administrators/{cat}"))[::2] == (200, [2])
+        assert [line["user"] for line in logs if "grants stay valid" in line["event"]] == [bob, cat]
         assert (await cluster.request(ann, "GET", f"{path}/invitations"))[1]["items"] == [str(cat)]
         assert (await cluster.request(*token))[::2] == (503, [])
 

@@ -15,7 +15,7 @@ from impl.chat import commands, text
 from impl.chat.rules import accounts, admission, chats, dispatch, erasure, idempotency, plugin, steps, user_views
 from impl.chat.state_machine import ChatStateMachine
 from model_checks.cli import model_app
-from model_checks.conformance.chat_rules import boundaries, counterexample, roles, sequences, texts, walks
+from model_checks.conformance.chat_rules import boundaries, counterexample, grants, roles, sequences, texts, walks
 from model_checks.conformance.chat_rules.branches import BranchCoverage
 from model_checks.conformance.chat_rules.check import SIZES, check, first_failure, parts_of
 from spec import chat
@@ -86,6 +86,7 @@ def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
         (accounts, "RESET_CODE_MS", boundaries.reset_code_expiry),
         (accounts, "MAX_SESSIONS", boundaries.session_limit),
         (accounts, "MAX_TOKENS", boundaries.token_limit),
+        (admission, "MAX_REPLACED", grants.replaced_limit),
         (dispatch, "LOG_TIME_STEP_MS", boundaries.log_time),
         (idempotency, "RETENTION_MS", boundaries.retention),
         (erasure, "DELETE_LIMIT", boundaries.delete_limit),
@@ -118,12 +119,25 @@ def test_a_limit_that_is_off_by_one_is_found(module, limit, scenario, error, mon
         (erasure.delete_chat, "steps.record_erasure(state, progress)", "pass", "last erasure"),
         (dispatch.execute, "type(request) is commands.Register", "False", "count of rejections"),
         (idempotency.body_of, "getattr(command, field)", "[getattr(command, field)]", "state of responses"),
-        (commands.with_step_limit, "is_deletion or type(request) in _CHANGED_IN_V6", "is_deletion", "invitations"),
+        (commands.with_step_limit, "step_limit, RULES_V7)", "step_limit)", "invitations"),
     ],
 )
 def test_a_difference_that_no_response_shows_is_found(edit, function, old, new, what):
     edit(function, old, new)
     assert what in failure_of(sequences.departures, sequences.retries).divergence.what
+
+
+@pytest.mark.parametrize(
+    ("rule", "scenario"),
+    [
+        (" or type(request) in _CHANGED_IN_V6", sequences.succession),
+        (" or type(request) in _CHANGED_IN_V7", grants.replaced_limit),
+        (" or is_ban", grants.replaced_limit),
+    ],
+)
+def test_command_that_lacks_its_rules_version_is_found(edit, rule, scenario):
+    edit(commands.with_step_limit, rule, "")
+    assert failure_of(scenario) is not None
 
 
 def test_a_closed_account_that_stays_cached_in_its_newest_direct_chat_is_found(edit):
@@ -143,7 +157,7 @@ def test_both_sides_agree_on_arguments_that_the_api_never_sends(scenario):
 
 def test_a_crash_of_the_state_machine_is_invalid_and_shrunk(edit):
     edit(chats.join, "if membership.is_member:", "if False:")
-    failure = counterexample.shrink(failure_of(partial(walks.walk, seed="1")))
+    failure = counterexample.shrink(failure_of(*(partial(walks.walk, seed=seed) for seed in "123")))
     assert len(failure.trace) <= 5
     assert "specification: Unchanged(" in failure.text()
     assert "state machine: raises IntegrityError" in failure.text()
