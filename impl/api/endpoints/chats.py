@@ -169,7 +169,9 @@ class ChatEndpoints(EndpointGroup):
     @Operation("PUT", "/v1/chats/{chat}/bans/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def ban(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
         """Remove a user, and keep them from joining or being invited. Owner and moderators only."""
-        return await self._change_chat(commands.Manage(actor, chat, txn_id, "ban", user_id))
+        change = await self._change_chat(commands.Manage(actor, chat, txn_id, "ban", user_id))
+        self._warn_if_grants_stay(user_id, f"revoke its invitations to chat {chat}, or ban it again after the upgrade")
+        return change
 
     @Operation("DELETE", "/v1/chats/{chat}/bans/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def unban(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:

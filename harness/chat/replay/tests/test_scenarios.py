@@ -9,6 +9,7 @@ from harness.chat.replay import specified_log
 from harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
 from harness.chat.run import coverage_rows
 from impl.api.endpoints import webhooks
+from impl.chat.rules import accounts, admission, chats, reset_codes
 from impl.chat.store import reactions
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
@@ -80,3 +81,23 @@ def test_webhook_that_drops_its_attachments_is_invalid(tmp_path, monkeypatch):
     monkeypatch.setattr(webhooks, "message_text", lambda payload: payload.text)
     record(tmp_path, play_scenarios)
     assert checked(tmp_path).verdict == "invalid"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("module", "rule", "wrong_result", "explanation"),
+    [
+        (accounts, "_permits_write", True, "out-of-scope"),
+        (admission, "invitees_of", [], "invitations"),
+        (chats, "_may_moderate", True, "not-allowed"),
+        (reset_codes, "end_for_issuer", None, "wrong-reset-code"),
+    ],
+)
+def test_right_that_is_too_wide_or_outlives_its_grantor_is_invalid(
+    tmp_path, monkeypatch, module, rule, wrong_result, explanation
+):
+    monkeypatch.setattr(module, rule, lambda *_: wrong_result)
+    record(tmp_path, play_scenarios, needs_login=True)
+    result = checked(tmp_path)
+    assert result.verdict == "invalid"
+    assert explanation in result.reason

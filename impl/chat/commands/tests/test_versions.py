@@ -134,3 +134,14 @@ def test_commands_that_some_readers_of_batch_entries_do_not_know_have_their_own(
     assert can_batch([plain, plain])
     assert not can_batch([plain, WriteInSession(7, SetRegistration(1, True))])
     assert BATCH_SCHEMA == 3
+
+
+def test_token_with_a_released_scope_is_exchanged_with_earlier_releases():
+    fields = ["actor", "secret", "label", "may_write", "only_chat", "lasts_ms", "proposed_id"]
+    earlier = msgspec.defstruct("MakeToken", fields, array_like=True, tag=30)
+    values = 1, "s", "bot", True, 2, 3, 4
+    payload = encode_command(commands.MakeToken(*values))
+    assert payload[0] == 2
+    assert msgspec.msgpack.decode(payload[1:], type=earlier) == earlier(*values)
+    written_by_ae9908a0 = bytes.fromhex("02981e01a173a3626f74c3020304")
+    assert decode_command(written_by_ae9908a0) == commands.MakeToken(*values)
