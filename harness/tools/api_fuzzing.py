@@ -103,7 +103,7 @@ class ExistingIds(NamedTuple):
                     "include-operation-id": "delete_message",
                     "parameters": {"path.seq": int(self.message[0]), "path.chat": {"dictionary": "chat"}},
                 },
-                {"include-operation-id": "post_to_webhook", "parameters": {"path.token": {"dictionary": "webhook"}}},
+                {"include-operation-id": "post_to_webhook", "parameters": {"path.token": self.webhook[0]}},
                 {"include-operation-id": "send", "parameters": {"path.chat": {"dictionary": "chat"}}},
                 {"include-operation-id": "close_account", "parameters": {"path.user": {"dictionary": "closed"}}},
                 {"include-operation-id": "delete_chat", "parameters": {"path.chat": {"dictionary": "deletable"}}},

@@ -26,7 +26,7 @@ _WORD_END: Final = re.compile(
 )
 
 # A single marker is also an operator, a wildcard or part of a name, so the text inside must look like prose.
-_PROSE_START: Final = re.compile(r"""[a-zA-Z0-9@#$"'(\[<`]|[^\x00-\x7f\s]|\*\*|~~""")
+_PROSE_START: Final = re.compile(r"""[a-zA-Z0-9@#$"'(\[<`]|[^\x00-\x7f\s]|\*\*|~~|:[a-z_]+:""")
 _PROSE_END: Final = re.compile(r"""[a-zA-Z0-9.,:!?%"')\]>`]|[^\x00-\x7f\s]|(?<=\*)\*|(?<=~)~""")
 
 # A longer marker may also touch a quotation mark, a suffix, an emoji, or a script without spaces between its words.

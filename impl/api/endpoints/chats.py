@@ -293,8 +293,8 @@ class ChatEndpoints(EndpointGroup):
                 return reply
             end = reply.as_of
 
-    # This precedes the routes with a transaction id, which may contain slashes.
-    @Operation("DELETE", "/v1/chats/{chat}/messages/by-seq/{seq}", problems=_DELETE_PROBLEMS)
+    # Every path below /messages/ names a transaction, because its id may contain slashes.
+    @Operation("DELETE", "/v1/chats/{chat}/messages-by-seq/{seq}", problems=_DELETE_PROBLEMS)
     async def delete_message(
         self, actor: Caller, chat: ChatId, seq: MessageSeq, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
@@ -335,7 +335,7 @@ class ChatEndpoints(EndpointGroup):
     ) -> Annotated[bytes, schemas.Sent]:
         """Deprecated: delete a message by its sequence number, which goes in place of `txn_id`.
 
-        Use `DELETE /v1/chats/{chat}/messages/by-seq/{seq}`, which does the same, unless a node is older than 0.3.0.
+        Use `DELETE /v1/chats/{chat}/messages-by-seq/{seq}`, which does the same, unless a node is older than 0.3.0.
         """
         return await self.delete_message(actor, chat, seq, txn_id)
 

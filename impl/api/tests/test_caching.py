@@ -99,7 +99,7 @@ WRITES = {
     "PUT /v1/chats/{chat}/members/{user}/role": ("/v1/chats/9/members/8/role", {"role": "member"}),
     "PUT /v1/chats/{chat}/messages/{txn_id}": ("/v1/chats/9/messages/t", {"text": "hello"}),
     "DELETE /v1/chats/{chat}/messages/{txn_id}": ("/v1/chats/9/messages/2", None),
-    "DELETE /v1/chats/{chat}/messages/by-seq/{seq}": ("/v1/chats/9/messages/by-seq/2", None),
+    "DELETE /v1/chats/{chat}/messages-by-seq/{seq}": ("/v1/chats/9/messages-by-seq/2", None),
     "POST /v1/webhooks/{token}": (f"/v1/webhooks/{WEBHOOK_TOKEN}", {"text": "hello"}),
     "POST /v1/markdown": ("/v1/markdown", {"texts": ["*tea*"]}),
     "POST /v1/messages": ("/v1/messages", {"messages": [{"chat_id": "9", "txn_id": "t", "text": "hello"}]}),

@@ -13,7 +13,7 @@ from impl.api.cross_site import UNSAFE_GET_PATHS
 from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import STATUS, FakeService
-from impl.chat.commands import ABOUT, DESCRIBE, MANAGE, Send, SendAbout
+from impl.chat.commands import ABOUT, DESCRIBE, MANAGE, SendAbout
 from impl.http import header_formats, problems
 
 DOCUMENT = json.loads(openapi.document())
@@ -170,11 +170,9 @@ def test_misnamed_delete_route_is_deprecated_and_says_what_it_takes():
     assert "sequence number" in DESCRIBED["delete"]["parameters"][1]["description"]
 
 
-async def test_delete_routes_take_a_sequence_number_and_shadow_no_transaction_id():
+async def test_both_delete_routes_take_a_sequence_number():
     service = FakeService()
     app = create_app(service)
-    for path in ("3", "by-seq/3"):
-        await call(app, "DELETE", f"/v1/chats/9/messages/{path}", headers={"Idempotency-Key": "t"})
-    await call(app, "PUT", "/v1/chats/9/messages/by-seq/3", b'{"text":"a"}')
-    deletion = SendAbout(7, 9, "t", "delete", 3, "")
-    assert service.commands == [deletion, deletion, Send(7, 9, "by-seq/3", "a")]
+    for path in ("messages", "messages-by-seq"):
+        await call(app, "DELETE", f"/v1/chats/9/{path}/3", headers={"Idempotency-Key": "t"})
+    assert service.commands == [SendAbout(7, 9, "t", "delete", 3, "")] * 2

@@ -31,6 +31,7 @@ def group(kind, *elements, **fields):
         ("*<http://a/?b=1&amp;c=(2 3)|run &lt;7&gt;>*", "**[run <7>](http://a/?b=1&c=%282%203%29)**"),
         ("<http://a/*b*> <mailto:a@b.example|Ann>", "<http://a/*b*> [Ann](mailto:a@b.example)"),
         ("<@U1|ann> <@bob> <#C1|ops> <!here> <!date^1^{date}|May 1>", "@ann @bob #ops @here May 1"),
+        ("*:warning: Disk full*", "**:warning: Disk full**"),
         ("&gt; a &amp;lt; &copy; &lt;!here&gt;", "> a &lt; &copy; <!here>"),
         ("1 < 2 || 3 > 2, <nil> <javascript:a|b>", "1 < 2 || 3 > 2, <nil> <javascript:a|b>"),
         ("log:```*a* &lt; b\nc``` done", "log:\n```\n*a* < b\nc\n```\ndone"),
