@@ -79,22 +79,21 @@ async def _delete_by_seq(client: Client, a: Arguments) -> object:
     """Delete a message through the route that the client does not use, because the previous release lacks it."""
     txn_id = a.txn.get("txn_id", f"delete-{a.seq}")
     request = request_of(commands.SendAbout(client.user_id or 0, a.chat, txn_id, "delete", a.seq, ""))
-    return await client._fetch(commands.Posted, request._replace(path=f"/v1/chats/{a.chat}/messages/by-seq/{a.seq}"))
+    return await client._fetch(commands.Posted, request._replace(path=f"/v1/chats/{a.chat}/messages-by-seq/{a.seq}"))
 
 
-async def _post_to_webhook(client: Client, a: Arguments, token: str, txn_id: str = "") -> None:
+async def _post_to_webhook(client: Client, a: Arguments, token: str) -> None:
+    """Post with a transaction id. The response has nothing else by which a check could find the write."""
     body = msgspec.json.encode({"text": a.text, "attachments": [{"text": a.word}], "username": a.username})
-    headers = {TXN_HEADER: txn_id} if txn_id else {}
+    headers = {TXN_HEADER: a.txn.get("txn_id", f"webhook-{a.seq}")}
     path = f"/v1/webhooks/{token}"
-    await client._send(
-        Request("POST", path, body, headers, None, is_write=True, decode=ignore_body, has_txn_id=bool(txn_id))
-    )
+    await client._send(Request("POST", path, body, headers, None, is_write=True, decode=ignore_body, has_txn_id=True))
 
 
 async def _use_webhook(client: Client, a: Arguments) -> None:
-    """Create a webhook, post with and without a transaction id, revoke it, and post again."""
+    """Create a webhook, post, retry, revoke it, and retry again."""
     token = await client.make_token(a.word, scope="webhook", chat_id=a.chat)
-    await _post_to_webhook(client, a, token, a.txn.get("txn_id", f"webhook-{a.seq}"))
+    await _post_to_webhook(client, a, token)
     await _post_to_webhook(client, a, token)
     await client.end_session(session_of(token))
     await _post_to_webhook(client, a, token)
@@ -168,7 +167,7 @@ CALLS: Final[dict[str, Call]] = {
     "edit": Call(f"PUT {MESSAGE}", lambda c, a: c.edit(a.chat, a.seq, a.text, **a.txn), "read_around"),
     "react": Call(f"PUT {MESSAGE}", lambda c, a: c.react(a.chat, a.seq, "+", **a.txn), "timeline"),
     "delete": Call(f"DELETE {MESSAGE}", lambda c, a: c.delete(a.chat, a.seq, **a.txn), "search"),
-    "delete_by_seq": Call(f"DELETE {CHAT}/messages/by-seq/{{seq}}", _delete_by_seq, "search"),
+    "delete_by_seq": Call(f"DELETE {CHAT}/messages-by-seq/{{seq}}", _delete_by_seq, "search"),
     "use_webhook": Call("POST /v1/tokens", _use_webhook, "read"),
     "post_to_webhook": Call("POST /v1/webhooks/{token}", lambda c, a: _post_to_webhook(c, a, c.token or "0"), "read"),
     "read": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, consistency=a.consistency)),

@@ -299,7 +299,7 @@ def chat_cases(data, config):
         case("PUT /v1/chats/{chat}/members/me", caller="cid", **big),
         case("DELETE /v1/chats/{chat}/members/{user}", user=other, **big),
         case("POST /v1/webhooks/{token}", "", {"text": longest * 30}, token=data.tokens["webhook"]),
-        case("DELETE /v1/chats/{chat}/messages/by-seq/{seq}", caller="dan", chat=data.quiet, seq=data.last_seq),
+        case("DELETE /v1/chats/{chat}/messages-by-seq/{seq}", caller="dan", chat=data.quiet, seq=data.last_seq),
         case("DELETE /v1/chats/{chat}/messages/{txn_id}", txn_id=data.edited, is_large=True, **big),
         case("PUT /v1/chats/{chat}/members/{user}/role", "", {"role": "owner"}, user=data.bob, **big),
         case("DELETE /v1/sessions/{session}", session=data.session),

@@ -29,7 +29,7 @@ ELSEWHERE = {
     "GET /v1/state-machine/digests": "telegraft doctor compares those of all nodes",
     "GET /v1/users/{user}": "clients that look up one user; ours looks up several at once",
     "POST /v1/webhooks/{token}": "tools that send Slack's format",
-    "DELETE /v1/chats/{chat}/messages/by-seq/{seq}": "generated clients; ours must also work with the previous release",
+    "DELETE /v1/chats/{chat}/messages-by-seq/{seq}": "generated clients; ours must also work with the previous release",
     "GET /v1/socket": "clients that cannot read a stream; ours has events() and send_many()",
 }
 """Requests that the client does not make, and what makes them."""
