@@ -69,3 +69,15 @@ def test_a_direct_chat_follows_the_other_users_name_and_becomes_read_only_when_t
 def test_a_name_that_another_view_has_looked_up_is_shown_in_messages_and_quotes(tab):
     tab.do("all.names.remember({ user_id: '8', username: 'bob', name: 'Robert' })")
     assert tab.shown.count("Robert (bob)") == 2
+
+
+def test_a_new_moderator_is_offered_to_delete_the_messages_of_members_but_not_of_the_owner():
+    tab = FakeChat(1)
+    tab.post(author=CY)
+    tab.roles["owner"] = str(BOB)
+    deletable = f"{CHAT}.messages.all.filter((one) => one.value === 'Delete').map((one) => one.closest('[id]').id)"
+    assert tab.open().value(deletable) == []
+    tab.roles["moderators"] = [str(ANN)]
+    tab.post(str(ANN), kind="moderator")
+    tab.deliver()
+    assert tab.value(deletable) == ["m2"]
