@@ -196,7 +196,7 @@ def chat(
 @app.command()
 def send(
     chat_id: Annotated[int, typer.Argument(metavar="CHAT", min=1, help="The chat's id: the number in its link.")],
-    text: Annotated[str | None, typer.Argument(metavar="[TEXT]", help="Default, or `-`: standard input.")] = None,
+    text: Annotated[str | None, typer.Argument(metavar="TEXT", help="Default, or `-`: standard input.")] = None,
     cluster: ClusterOption = None,
     username: Annotated[
         str | None, typer.Option("--user", metavar="USERNAME", help="The sender, if login is not required.")

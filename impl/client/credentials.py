@@ -12,7 +12,7 @@ import msgspec
 from impl.http.header_formats import USER_HEADER, read_token
 
 _TOKEN_SECRET = re.compile(r"(tgs_\d+_)[\w-]+")
-_URL_PASSWORD = re.compile(r"(//[^/\s:@]*:)[^/\s]*(?=@)")
+_URL_PASSWORD = re.compile(r"(//[^/\s:]*:)[^/\s]*(?=@)")
 
 
 class OpenSession(msgspec.Struct, frozen=True):

@@ -31,14 +31,14 @@ class NodeSelector:
         """Take a list of base URLs, or a mapping from node id to base URL. Raises ``ValueError`` if it is empty or
         invalid."""
         if isinstance(nodes, str):
-            raise Unsendable(f"pass the nodes as a list of URLs, not as the string {nodes!r}")
+            raise Unsendable(f"pass the nodes as a list of URLs, not as the string {_without_login(nodes)!r}")
         self._url_of = {node_id: _base(url) for node_id, url in nodes.items()} if isinstance(nodes, Mapping) else {}
         self._ids_given = bool(self._url_of)
         given = self._url_of.values() if isinstance(nodes, Mapping) else map(_base, nodes)
         self.urls = tuple(dict.fromkeys(given))
         for url in self.urls:
             if not _is_address(url):
-                raise Unsendable(f"{url!r} is not a node URL; expected the form http://127.0.0.1:8101")
+                raise Unsendable(f"{_without_login(url)!r} is not a node URL; expected the form http://127.0.0.1:8101")
         if not self.urls:
             raise Unsendable("a client needs the URL of at least one node, such as http://127.0.0.1:8101")
         self.current = self.urls[0]
@@ -91,6 +91,11 @@ class ReaderSelector(NodeSelector):
         if now >= self._return_at:
             self.current = self.urls[0]
             self._return_at = now + READER_RETURN_S
+
+
+def _without_login(url: str) -> str:
+    """Mask all that may be a password in a malformed URL."""
+    return "***@" + url.rpartition("@")[2] if "@" in url else url
 
 
 def _base(url: str) -> str:

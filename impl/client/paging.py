@@ -41,9 +41,10 @@ class PagedItems(Generic[Item]):
             if cursor is None:
                 raise StopAsyncIteration
             page = await self._fetch(cursor)
+            items = self._items_of(page)
             if cursor == self._cursor:  # otherwise another task has fetched this page meanwhile
                 self._cursor = self._next_of(page)
-                self._items.extend(self._items_of(page))
+                self._items.extend(items)
         return self._items.popleft()
 
 

@@ -15,7 +15,7 @@ async def test_the_bot_answers_each_ping_once_and_goes_on_at_its_position(tmp_pa
     code = next(code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "bot.position" in code)
     assert 15 <= len([line for line in code.splitlines() if line.strip()]) <= 25
     program, _, begins = code.partition("\nwith suppress(KeyboardInterrupt):\n")
-    assert begins.strip() == "trio.run(main, int(sys.argv[1]))"
+    assert begins.strip() == "asyncio.run(main(int(sys.argv[1])))"
     names = {}
     exec(program, names)
 

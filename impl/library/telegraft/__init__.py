@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     from impl.client.retry_loop import Answer, ClientStatistics, SendOutcome
     from impl.client.subscriptions import Events, Link
     from impl.client.sync import SyncClient, SyncEvents
-    from impl.node.service import NodeStatus
+    from impl.node.service import LastComparison, NodeStatus
 
 __all__ = [
     "Activity",
@@ -84,6 +84,7 @@ __all__ = [
     "FoundMessages",
     "Invitation",
     "Invitations",
+    "LastComparison",
     "Link",
     "MarkdownNode",
     "MarkerMoved",
@@ -141,7 +142,7 @@ _NAMES_BY_MODULE = {
     "impl.client.retry_loop": ("Answer", "ClientStatistics", "SendOutcome"),
     "impl.client.subscriptions": ("Events", "Link"),
     "impl.client.sync": ("SyncClient", "SyncEvents"),
-    "impl.node.service": ("NodeStatus",),
+    "impl.node.service": ("LastComparison", "NodeStatus"),
 }
 """Where names are imported from at their first use. All others are replies of the chat."""
 

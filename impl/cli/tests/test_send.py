@@ -1,0 +1,95 @@
+"""``telegraft send``: its input, its output and its exit codes."""
+
+import json
+
+import pytest
+import typer
+from typer.testing import CliRunner
+
+from impl.cli import operator_commands
+from impl.cli.send import decode_text
+from impl.client.tests.addresses import refusing_address
+from impl.client.tests.threaded import raw_server, threaded_nodes
+from impl.http.header_formats import token_of
+from telegraft import SyncClient, Unsendable
+
+TEXT = "  Zürich \N{GRINNING FACE}\n\nsecond line"
+UNKNOWN_TOKEN = token_of(3, "a" * 43)
+
+
+def send(url, *arguments, token=None, stdin=None):
+    app = typer.Typer(rich_markup_mode=None)
+    app.command()(operator_commands.send)
+    return CliRunner().invoke(
+        app, ["--cluster", url, *map(str, arguments)], stdin, {"TELEGRAFT_TOKEN": token}, catch_exceptions=False
+    )
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le"])
+def test_saved_file_gives_the_same_text(encoding):
+    for newline in ("\n", "\r\n", "\r", "\r\r\n"):
+        assert decode_text(f"\ufeff{TEXT}\n\n".replace("\n", newline).encode(encoding)) == TEXT
+
+
+UNUSABLE = {
+    "not valid UTF-8 at byte 2": "Zürich".encode("latin-1"),
+    "truncated": "ü".encode()[:1],
+    "UTF-16 without": "hi".encode("utf-16-le"),
+    "empty": b"\xef\xbb\xbf \r\n",
+    "longer than 4,000": b"x" * 4001,
+}
+
+
+@pytest.mark.parametrize("cause", UNUSABLE)
+def test_unusable_input_names_its_cause(cause):
+    with pytest.raises(Unsendable, match=cause):
+        decode_text(UNUSABLE[cause])
+
+
+def test_argument_and_standard_input_are_posted_once_per_transaction_id():
+    with threaded_nodes() as nodes, SyncClient(nodes.urls, user_id=nodes.service.ann) as ann:
+        (url,) = nodes.urls
+        token = ann.make_token("ci", scope="write") + "\r\n"
+        assert send(url, nodes.chat, TEXT, "--user", "ann").stdout == "3\n"
+        for _ in range(2):
+            result = send(url, nodes.chat, "--txn-id", "build-7", "--json", token=token, stdin="passed\n")
+            assert result.exit_code == 0
+            assert json.loads(result.stdout).items() >= {"outcome": "ok", "seq": 4, "txn_id": "build-7"}.items()
+        assert nodes.texts() == [TEXT, "passed"]
+
+
+def test_failure_has_its_exit_code_and_posts_nothing():
+    with threaded_nodes() as nodes, refusing_address() as down:
+        (url,) = nodes.urls
+        message = nodes.chat, "hello"
+        results = {
+            (1, "unknown-chat"): send(url, 5, "hello", "--user", "ann"),
+            (1, "valid token"): send(url, *message, token=UNKNOWN_TOKEN),
+            (1, "TELEGRAFT_TOKEN"): send(url, *message, token="nonsense"),
+            (1, down): send(f"http://{down}", *message, "--timeout", 0.05, token=UNKNOWN_TOKEN),
+            (2, "set TELEGRAFT_TOKEN"): send(url, *message),
+            (2, "only one"): send(url, *message, "--user", "ann", token=UNKNOWN_TOKEN),
+            (2, "no user"): send(url, *message, "--user", "nobody"),
+            (2, "transaction id"): send(url, *message, "--user", "ann", "--txn-id", ""),
+            (2, "not a node URL"): send("node", *message, "--user", "ann"),
+            (2, "positive"): send(url, *message, "--user", "ann", "--timeout", "nan"),
+        }
+        for (code, cause), result in results.items():
+            assert (result.exit_code, result.stdout) == (code, ""), cause
+            assert cause in result.stderr
+        assert nodes.texts() == []
+
+
+def test_unknown_outcome_prints_the_transaction_id_that_was_sent():
+    requests = []
+
+    def hang_up(connection, request):
+        requests.append(request.decode())
+        connection.close()
+
+    with raw_server(hang_up) as url:
+        result = send(url, 9, "hello", "--timeout", 0.3, "--json", token=UNKNOWN_TOKEN)
+    txn_id = json.loads(result.stdout)["txn_id"]
+    assert result.exit_code == 3
+    assert f"--txn-id {txn_id}" in result.stderr
+    assert requests[0].startswith(f"PUT /v1/chats/9/messages/{txn_id} ")

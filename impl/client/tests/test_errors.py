@@ -1,0 +1,114 @@
+"""Errors have one base class, survive pickling, carry the transaction id, and contain no secret."""
+
+import pickle
+import traceback
+
+import httpx2
+import pytest
+
+from impl.client import errors
+from impl.client.tests.scripted import LOST, REFUSED, ScriptedTransport, fails, posted, problem
+from impl.client.tests.test_client import INVALID, REJECTED, client
+from impl.client.tests.test_directories_and_settings import team
+from impl.http.header_formats import token_of
+from telegraft import Client, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
+
+SECRET = "s3cr-t_" * 6 + "x"
+TOKEN = token_of(3, SECRET)
+
+FAILURES = {NotDone: REFUSED, OutcomeUnknown: LOST, RequestInvalid: INVALID, RequestRejected: REJECTED}
+
+WRITES = {
+    "send": lambda ann: ann.send(9, "hello"),
+    "join": lambda ann: ann.join(9),
+    "register": lambda ann: ann.create_user("bob", password="a long password"),
+    "command": lambda ann: ann.command({}),
+}
+
+
+def assert_pickles(error):
+    copy = pickle.loads(pickle.dumps(error))
+    assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
+
+
+def assert_no_secret(error):
+    assert error.__cause__ is None
+    assert error.__context__ is None
+    assert SECRET not in repr((error, vars(error), traceback.format_exception(error)))
+
+
+@pytest.mark.parametrize("write", WRITES)
+@pytest.mark.parametrize("kind", FAILURES)
+async def test_error_carries_the_transaction_id_that_was_sent(kind, write, autojump_clock):
+    ann, transport = client(FAILURES[kind], timeout_s=0.05)
+    with pytest.raises(TelegraftError) as caught:
+        await WRITES[write](ann)
+    sent = transport.seen[0]
+    assert type(caught.value) is kind
+    assert caught.value.txn_id == sent.headers.get("idempotency-key", sent.target.rpartition("/")[2])
+    assert_pickles(caught.value)
+
+
+@pytest.mark.parametrize("kind", FAILURES)
+async def test_each_message_of_a_failed_batch_has_its_own_transaction_id(kind, autojump_clock):
+    ann, _ = client(FAILURES[kind], timeout_s=0.05)
+    results = await ann.send_many([(9, "one"), (9, "two")], txn_ids=["a", "b"])
+    assert [(type(error), error.txn_id) for error in results] == [(kind, "a"), (kind, "b")]
+
+
+@pytest.mark.parametrize("kind", [Unsendable, errors.ClientClosed, errors.CertificateUnusable])
+def test_local_error_pickles_and_has_no_transaction_id(kind):
+    assert_pickles(kind("why"))
+    assert kind("why").txn_id is None
+
+
+@pytest.mark.parametrize("saved", ["{}\n", "\ufeff{}\r\n", " {} "])
+async def test_token_from_a_file_is_trimmed(saved):
+    ann, transport = client(posted(), token=saved.format(TOKEN))
+    await ann.send(9, "hello")
+    await ann.in_session(saved.format(TOKEN)).send(9, "hello")
+    assert {seen.headers["authorization"] for seen in transport.seen} == {f"Bearer {TOKEN}"}
+
+
+@pytest.mark.parametrize("damaged", [f"{SECRET}\nmore", f"“{SECRET}”", f"{SECRET}\0"])
+@pytest.mark.parametrize("call", [WRITES["send"], lambda ann: ann.events().begin()], ids=["send", "subscribe"])
+async def test_malformed_credentials_are_neither_sent_nor_quoted(damaged, call):
+    for options in ({"token": damaged}, {"credentials": lambda _: {"X-Key": damaged}}):
+        ann, transport = client(posted(), **options)
+        with pytest.raises(Unsendable) as caught:
+            await call(ann)
+        assert_no_secret(caught.value)
+        assert transport.seen == []
+
+
+ECHOES = [
+    problem(400, "proxy", detail=f"bad header Bearer {TOKEN}", request={"headers": [TOKEN]}),
+    problem(403, "proxy", detail=TOKEN, reason="not-allowed", as_of=1),
+    fails(httpx2.RemoteProtocolError(f"illegal status line {TOKEN!r}")),
+    REFUSED,
+]
+
+
+@pytest.mark.parametrize("step", ECHOES)
+async def test_echoed_token_and_password_of_a_url_are_masked(step, autojump_clock):
+    ann = Client([f"http://me:{SECRET}@a"], token=TOKEN, transport=ScriptedTransport([step]), timeout_s=0.05)
+    with pytest.raises(TelegraftError, match=r"\*\*\*") as caught:
+        await ann.send(9, "hello")
+    assert_no_secret(caught.value)
+
+
+@pytest.mark.parametrize("url", [TOKEN, f"htp://me:{SECRET}@a", f"me:{SECRET}@a", f"http://me:x/{SECRET}@a"])
+def test_invalid_url_is_quoted_without_its_secret(url):
+    for nodes in (url, [url]):
+        with pytest.raises(ValueError, match="URL") as caught:
+            Client(nodes)
+        assert_no_secret(caught.value)
+
+
+async def test_refused_password_is_not_quoted():
+    async with team() as (_, nobody, ann, _):
+        for password in (SECRET * 40, SECRET + "\ud800"):
+            for call in (nobody.log_in, ann.set_password, lambda name, new: ann.create_user(name, password=new)):
+                with pytest.raises(TelegraftError) as caught:
+                    await call("ann", password)
+                assert_no_secret(caught.value)
