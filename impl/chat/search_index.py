@@ -195,6 +195,7 @@ class SearchIndex:
                 self._old_at_s = self._timer_s() + MAX_AGE_S
                 log.info("replaced the search index", reason="erasure" if must_erase else "age")
         except (sqlite3.Error, OSError):
+            self._old_at_s = self._timer_s() + MAX_AGE_S  # each attempt may fill the disk, and pauses indexing
             self._next.remove()
             if must_erase:
                 self._current.remove()  # there may be no space for both, and erasure comes before searching

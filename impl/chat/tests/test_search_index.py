@@ -191,6 +191,22 @@ def test_a_changed_word_in_the_file_is_repaired(indexed, cause):
     assert both.search("oolong") == [1]
 
 
+def test_old_file_without_space_for_a_replacement_keeps_indexing(indexed, monkeypatch):
+    both = indexed(["tea"] * 3, search_index_batch=2)
+    both.search("tea")
+    both.index._timer_s = lambda: search_index.MAX_AGE_S
+    monkeypatch.setattr(search_index, "MIN_FREE_BYTES", 1 << 62)
+    with pytest.raises(sqlite3.OperationalError, match="free"):
+        both.step()
+
+    both.add(["oolong"])
+    assert both.step()[1] == IndexStatus(4, 0, None)
+
+    monkeypatch.undo()
+    both.index._timer_s = lambda: 2 * search_index.MAX_AGE_S
+    assert both.step()[1].is_old
+
+
 def test_a_deleted_index_takes_its_replacement_along(indexed):
     both = indexed(["xylophone", "quagmire", *["tea"] * 8], search_index_batch=3)
     both.search("tea")
