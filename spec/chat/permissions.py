@@ -86,12 +86,25 @@ def initial(c: Constants) -> Iterator[State]:
 
 
 def actions(c: Constants, state: State) -> Iterator[Action]:
+    return iter(_enabled(c, state))
+
+
+@lru_cache(CACHED_STEPS)  # a search asks twice: for the next states, and for the properties of steps
+def _enabled(c: Constants, state: State) -> Sequence[Action]:
+    enabled = []
     for action in _possible(c):
         try:
             if step(c, state, action) != state:
-                yield action
+                enabled.append(action)
         except Disabled:
             continue
+    return enabled
+
+
+def clear_caches() -> None:
+    """Forget the results of the rules, after a test has changed them."""
+    for function in (_enabled, _execute, _shown_owner):
+        function.cache_clear()
 
 
 @cache
@@ -188,6 +201,7 @@ def _execute(state: State, action: Action) -> tuple[State, Reply]:
     return State(state.rules_version, users, state.told, *fields, invitations, replaced, state.told_by), reply
 
 
+@lru_cache(CACHED_STEPS)
 def command_of(action: Action, chat_id: int = CHAT_ID, txn_id: str = "") -> chat.WriteOnChat | CloseAccount:
     """Return the command of any action but ``Upgrade``."""
     name, actor, user = action
@@ -257,6 +271,7 @@ def _can_delete(state: State, actor: int, author: int) -> bool:
     return isinstance(chat.apply(service, deletion, state.rules_version)[1], chat.Posted)
 
 
+@lru_cache(CACHED_STEPS)
 def _shown_owner(state: State) -> int:
     """Return the owner that members see; without members, the stored owner."""
     if not state.members:

@@ -210,7 +210,8 @@ def current_text(message: Message, changes: Changes) -> str:
     """Return the text of a message's last version. An erasure in steps reaches the message before its edits."""
     if chat.is_deleted(message):
         return ""
-    *_, last = message, *(change for change in changes[message.seq] if change.kind == "edit")
+    edits = [change for change in changes[message.seq] if change.kind == "edit"]
+    last = edits[-1] if edits else message
     return last.text.removeprefix(chat.without_text(last.kind, last.text))
 
 

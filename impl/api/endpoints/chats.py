@@ -298,7 +298,7 @@ class ChatEndpoints(EndpointGroup):
     async def delete_message(
         self, actor: Caller, chat: ChatId, seq: MessageSeq, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
-        """Delete a message or a reaction by its sequence number. Author, owner and moderators only.
+        """Delete a message or a reaction by its sequence number. Its author and higher roles only.
 
         The message keeps its position, but its text and that of its edits are erased. The response describes the new
         entry that records the deletion.

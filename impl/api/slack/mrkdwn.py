@@ -18,6 +18,7 @@ _CODE_URL_OR_RUN: Final = re.compile(
     rf"`[^`\n]+`|://[^\s<>\[\]`]*[^\s<>\[\]`*_~.,;:!?)]|(?P<run>{emphasis.RUN.pattern})"
 )
 _URL_DELIMITER: Final = re.compile(r"[\s()<>`]")
+_LABEL: Final = re.compile(r"(?:[^\[\]\n]|\[[^\[\]\n]*\])+(?<!\\)")  # what can stand between a link's brackets
 _BROADCASTS: Final = ("!here", "!channel", "!everyone")
 
 
@@ -52,7 +53,9 @@ def link(label: str, url: str) -> str:
     if not SAFE_URL.match(url):
         return f"{label} ({url})" if label and url else label or url
     target = _URL_DELIMITER.sub(lambda found: quote(found[0]), url)
-    return f"[{label}]({target})" if label else f"<{target}>"
+    if _LABEL.fullmatch(label):
+        return f"[{label}]({target})"
+    return f"{label} <{target}>" if label else f"<{target}>"
 
 
 def styled(text: str, marker: str) -> str:
@@ -68,7 +71,8 @@ def _reference(found: re.Match[str]) -> str:
     target = found["target"] or ""
     label = found["label"] or ""
     if SAFE_URL.match(target):
-        return link(label, target)
+        needs_space = found.string.endswith(("!", "\\"), 0, found.start())  # or it is an image, or escaped
+        return (" " if needs_space else "") + link(label, target)
     if target.startswith(("@", "#")):
         return target[0] + (label or target).removeprefix(target[0])
     if target in _BROADCASTS:

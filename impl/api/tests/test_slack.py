@@ -41,6 +41,15 @@ def test_mrkdwn_becomes_markdown(sent, stored):
     assert text_of(text=sent) == stored
 
 
+@pytest.mark.parametrize(
+    "sent", ["Failed!<http://a|log>", "<http://a|0 to 1]>", "<http://a|C:\\>", "<http://a|b\n\nc>"]
+)
+def test_link_next_to_markdown_syntax_stays_a_link(sent):
+    link = parse(text_of(text=sent))[0][-1].children[-1]
+    assert isinstance(link, MarkdownNode)
+    assert link.href == "http://a"
+
+
 def test_technical_texts_are_stored_as_sent():
     for text in (*WORDS, *AS_TYPED):
         assert text_of(text=text.replace("&", "&amp;")) == text

@@ -10,7 +10,7 @@ import msgspec
 from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
 
 ABOUT = ("reply", "edit", "delete", "react")
-"""The kinds of messages that refer to another message. Only its author may edit it; moderators may also delete it."""
+"""The kinds of messages that refer to another message. Only its author may edit it; higher roles may delete it too."""
 
 CHANGES = ("edit", "delete", "react")
 """The kinds of messages that a timeline applies to another message instead of listing them."""

@@ -85,8 +85,8 @@ BUGS = {
 @pytest.mark.parametrize("name", BUGS)
 def test_an_injected_bug_violates(name, monkeypatch, request):
     monkeypatch.setattr(chat, "post", posting(*BUGS[name]))
-    permissions._execute.cache_clear()
-    request.addfinalizer(permissions._execute.cache_clear)
+    permissions.clear_caches()
+    request.addfinalizer(permissions.clear_caches)
     assert counterexample(Constants(users=2), name)
 
 
@@ -116,6 +116,6 @@ ALLOWS_ALL_WRITES = sessions, "allows_write", lambda *_: True
 def test_wrong_end_of_a_grant_violates_a_property(name, bug, steps, monkeypatch, request):
     assert holds_after(CURRENT, name, ("Upgrade",), *steps)
     monkeypatch.setattr(*bug)
-    permissions._execute.cache_clear()
-    request.addfinalizer(permissions._execute.cache_clear)
+    permissions.clear_caches()
+    request.addfinalizer(permissions.clear_caches)
     assert not holds_after(CURRENT, name, ("Upgrade",), *steps)
