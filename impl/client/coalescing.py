@@ -84,6 +84,7 @@ class SendCoalescer:
         if deadline - self._scheduler.now() < MIN_TIMEOUT_S:
             return await exchange([request], deadline)
 
+        key = key, self._scheduler.loop_thread()  # tasks of different event loops cannot wait for each other
         member = _Member(request)
         thread = self._scheduler.blocked_thread()
         with self._lock:

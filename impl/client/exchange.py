@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+import threading
 from base64 import b64encode
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
@@ -18,6 +19,7 @@ import anyio
 import httpx2
 
 from impl.client.connections import Transport
+from impl.client.errors import Unsendable
 
 STREAM_READ_TIMEOUT_S = 15.0
 """The read timeout of a stream. A healthy node sends data more often than this."""
@@ -96,24 +98,30 @@ def by_name(headers: list[tuple[bytes, bytes]]) -> dict[str, str]:
     return {name.decode("latin-1").lower(): value.decode("latin-1") for name, value in headers}
 
 
+class _LoopConnections(threading.local):
+    """The connections of the calling thread's event loop, which no other loop can use."""
+
+    transport: Transport | None = None
+    loop: asyncio.AbstractEventLoop | None = None
+
+
 class AsyncHttp:
     """Makes requests under asyncio or trio. ``transport`` replaces the network."""
 
     def __init__(self, transport: httpx2.AsyncBaseTransport | None, tls: ssl.SSLContext | None) -> None:
         self._given = transport
         self._tls = tls
-        self._own: Transport | None = None
-        self._loop: asyncio.AbstractEventLoop | None = None
+        self._own = _LoopConnections()
 
     def _transport(self) -> httpx2.AsyncBaseTransport:
         if self._given is not None:
             return self._given
-        # The connections of asyncio belong to one loop, and a program may call ``asyncio.run`` repeatedly.
+        own = self._own
         loop = _asyncio_loop()
-        if self._own is None or loop is not self._loop:
-            self._own = Transport(self._tls)
-            self._loop = loop
-        return self._own
+        if own.transport is None or loop is not own.loop:  # a program may call ``asyncio.run`` repeatedly
+            own.transport = Transport(self._tls)
+            own.loop = loop
+        return own.transport
 
     async def send(self, request: HttpRequest) -> HttpResponse:
         with anyio.CancelScope(deadline=request.deadline):
@@ -121,6 +129,8 @@ class AsyncHttp:
                 return await self._exchange(request)
             except ssl.SSLError as error:  # under asyncio, httpx2 translates it only during the handshake
                 raise httpx2.ReadError(str(error)) from error
+            except httpx2.InvalidURL as error:
+                raise Unsendable(f"the arguments do not fit into a URL: {error}") from None
         raise DeadlinePassed
 
     async def _exchange(self, request: HttpRequest) -> HttpResponse:

@@ -110,7 +110,15 @@ class _Placeholders:
         value = self._fields[name]
         if name == "page":
             return "" if value is None else f"&after={value.after}&limit={value.limit}"
-        return ",".join(map(str, value)) if isinstance(value, tuple) else quote(str(value), safe="")
+        return ",".join(map(str, value)) if isinstance(value, tuple) else url_encoded(str(value))
+
+
+def url_encoded(text: str) -> str:
+    """Encode a path segment or a query parameter. Raises ``Unsendable``."""
+    try:
+        return quote(text, safe="")
+    except UnicodeEncodeError:
+        raise Unsendable("an argument contains a lone surrogate: check how it was decoded") from None
 
 
 def get(path: str, actor: int | None, decode: Decode) -> Request:
@@ -154,8 +162,11 @@ def _batch_request(messages: list[bytes], actor: int) -> Request:
 
 
 def plugin_body(**value: Any) -> bytes:
-    """Encode a plug-in command or query. Raises ``TypeError`` or ``ValueError`` for a value that is not valid JSON."""
-    return json.dumps(value, allow_nan=False).encode("ascii")
+    """Encode a plug-in command or query. Raises ``TypeError`` or ``Unsendable`` for a value that is not valid JSON."""
+    try:
+        return json.dumps(value, allow_nan=False).encode("ascii")
+    except ValueError as error:
+        raise Unsendable(str(error)) from None
 
 
 def json_body(body: Mapping[str, Any]) -> bytes:

@@ -40,6 +40,9 @@ class Scheduler(Protocol):
 
     def new_latch(self) -> Latch: ...
 
+    def loop_thread(self) -> int | None:
+        """Return the id of the only thread that may use a new latch, or None if any thread may."""
+
     def blocked_thread(self) -> int | None:
         """Return the id of the thread that a wait would block, or None if it would only suspend a task."""
 
@@ -58,6 +61,9 @@ class AsyncScheduler:
 
     def new_latch(self) -> Latch:
         return _AsyncLatch()
+
+    def loop_thread(self) -> int:
+        return threading.get_ident()
 
     def blocked_thread(self) -> None:
         return None
@@ -89,6 +95,9 @@ class BlockingScheduler:
 
     def new_latch(self) -> Latch:
         return _BlockingLatch()
+
+    def loop_thread(self) -> None:
+        return None
 
     def blocked_thread(self) -> int:
         return threading.get_ident()

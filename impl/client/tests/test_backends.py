@@ -4,6 +4,7 @@ import asyncio
 import gc
 import socket
 import ssl
+import threading
 import time
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
@@ -226,6 +227,28 @@ def test_one_client_serves_successive_event_loops(nodes):
 
     with pytest.warns(ResourceWarning):  # a closed loop cannot close its connections
         assert use() == 3
+
+
+@EVENT_LOOPS
+def test_event_loops_on_different_threads_share_no_request_or_connection(backend, nodes, monkeypatch):
+    def meeting(self, url, requests, deadline, exchange=Client._exchange):
+        all_sending.wait()
+        return exchange(self, url, requests, deadline)
+
+    async def program(text):
+        transport = ann._http.get()._transport()
+        async with transport:
+            await ann.send(nodes.chat, text)
+            assert ann._http.get()._transport() is transport
+        return transport
+
+    all_sending = threading.Barrier(3, timeout=PATIENCE_S)
+    monkeypatch.setattr(Client, "_exchange", meeting)
+    ann = Client(nodes.urls, user_id=nodes.service.ann, **PATIENT)
+    with ThreadPoolExecutor(3) as pool:
+        transports = set(pool.map(lambda text: anyio.run(program, text, backend=backend), "abc"))
+    assert len(transports) == 3
+    assert sorted(nodes.texts()) == list("abc")
 
 
 async def cancel_after(steps, task):

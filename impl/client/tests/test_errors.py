@@ -105,6 +105,23 @@ def test_invalid_url_is_quoted_without_its_secret(url):
         assert_no_secret(caught.value)
 
 
+UNSENDABLE = {
+    "log out without a session": lambda ann: ann.log_out(),
+    "too few transaction ids": lambda ann: ann.send_many([(9, "hello")], txn_ids=[]),
+    "surrogate in a name": lambda ann: ann.find_user("\udce4"),
+    "surrogate in a search": lambda ann: ann.search("\udce4"),
+    "overlong URL": lambda ann: ann.search("x" * 70_000),
+    "not a number": lambda ann: ann.command(float("nan")),
+}
+
+
+@pytest.mark.parametrize("call", UNSENDABLE.values(), ids=UNSENDABLE)
+async def test_argument_that_makes_no_request_raises_a_client_error(call):
+    transport = httpx2.MockTransport(lambda _: pytest.fail("a request was sent"))
+    with pytest.raises(Unsendable):
+        await call(Client(["http://node"], user_id=1, transport=transport))
+
+
 async def test_refused_password_is_not_quoted():
     async with team() as (_, nobody, ann, _):
         for password in (SECRET * 40, SECRET + "\ud800"):

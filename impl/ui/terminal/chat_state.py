@@ -61,6 +61,7 @@ class Chat:
         self.name = self.topic = ""
         self.read = self.unread = self.mentions = 0
         self.as_of = 0  # the last sequence number that the counts cover
+        self.last_sent = 0  # the sequence number of the last entry that this terminal wrote
         self.window = TimelineWindow()
         self.seen = SeenMessages()
         self.first_unread = 0  # the message at which the read marker last stopped

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import trio
 
-from impl.chat.commands import DESCRIBE, TimelineItem
+from impl.chat.commands import DESCRIBE, Posted, TimelineItem
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.http.header_formats import ID_MAX
@@ -40,8 +40,11 @@ STATUS_TIMEOUT_S = 3.0
 NO_RESPONSE = "no node responds, retrying"
 
 TYPING_INTERVAL_S = 3.0
-EXIT_TIMEOUT_S = 2.0
-"""How long to wait for unsent messages on exit."""
+PENDING_TIMEOUT_S = 2.0
+"""How long to wait for unsent messages on exit, and before editing or deleting the last one."""
+
+MAX_SEARCHED_PAGES = 20
+"""How far back to look for the message that ``/reply``, ``/edit`` or ``/delete`` refers to."""
 
 NAMES_SHOWN = 3
 """The maximum number of present users listed by name; more are shown as a count."""
@@ -100,6 +103,14 @@ def parse_line(line: str) -> tuple[str | None, str]:
     return None, line[1:] if re.match(r"//\w", line) else line
 
 
+async def _wait_for_pending(is_pending: Callable[[], bool]) -> bool:
+    """Wait for messages to be sent. Return False if that takes longer than ``PENDING_TIMEOUT_S``."""
+    with trio.move_on_after(PENDING_TIMEOUT_S):
+        while is_pending():  # noqa: ASYNC110 - a brief, bounded wait
+            await trio.sleep(0.02)
+    return not is_pending()
+
+
 class PendingMessage(NamedTuple):
     """A message or other change to a chat that the user has entered and no node has acknowledged yet."""
 
@@ -143,9 +154,7 @@ class Controller:
             nursery.start_soon(self._send_pending)
             nursery.start_soon(self._report_typing)
             await self.has_ended.wait()
-            with trio.move_on_after(EXIT_TIMEOUT_S):
-                while self.unsent():  # noqa: ASYNC110 - a brief, bounded wait
-                    await trio.sleep(0.02)
+            await _wait_for_pending(lambda: bool(self.unsent()))
             nursery.cancel_scope.cancel()
 
     def unsent(self) -> list[str]:
@@ -226,18 +235,25 @@ class Controller:
         while True:
             await self._has_pending.wait()
             while self._pending:
-                one, txn_id = self._pending[0], secrets.token_hex(16)
+                one = self._pending[0]
+                send = partial(self._send, one, secrets.token_hex(16))
                 quoted = shorten(one.text, QUOTE_CELLS)
                 try:
                     if one.restores is None:
-                        await self.chats.retry(one.send, txn_id=txn_id)
-                    elif not await self.chats.retry_unless_restored(one.restores, partial(one.send, txn_id=txn_id)):
+                        await self.chats.retry(send)
+                    elif not await self.chats.retry_unless_restored(one.restores, send):
                         self.notify(f"'{quoted}' was dropped: the message that it refers to may be lost.")
                 except (RequestRejected, RequestInvalid) as error:
                     self.notify(f"'{quoted}' was rejected: {error}")
                     await self.chats.update()  # the chat may be deleted, or the user removed
                 self._pending.popleft()
                 self._changed()
+
+    async def _send(self, message: PendingMessage, txn_id: str) -> None:
+        result = await message.send(txn_id=txn_id)
+        chat = self.chats.get(message.chat_id)
+        if chat is not None and isinstance(result, Posted):
+            chat.last_sent = result.seq
 
     async def _command(self, name: str, rest: str) -> None:
         if name.isdecimal():
@@ -374,14 +390,27 @@ class Controller:
     async def _last_message(self, *, mine: bool) -> tuple[int, int] | None:
         """Return the chat id and sequence number of the open chat's last message by this user (``mine``) or by others.
         Notify the user if there is none."""
-        if chat := self.chats.open:
-            page = chat.window.page
-            if page is None or page.next:
-                page = await self._client.timeline(chat.id, limit=PAGE)
+        chat = self.chats.open
+        if chat is None:
+            self.notify(NO_CHAT)
+            return None
+        if mine and not await _wait_for_pending(lambda: any(one.chat_id == chat.id for one in self._pending)):
+            self.notify("Nothing was changed, because your last message is not sent yet. Try again when it is.")
+            return None
+
+        page = chat.window.page
+        if page is None or page.next or (mine and page.as_of < chat.last_sent):
+            page = await self._client.timeline(chat.id, limit=PAGE)
+        for _ in range(MAX_SEARCHED_PAGES):
+            if self.chats.get(chat.id) is not chat:  # a restore has meanwhile given its numbers to other messages
+                break
             for one in reversed(page.items):
                 if one.kind in TEXTS and not one.deleted and (one.author == self.chats.me) is mine:
                     return chat.id, one.seq
-        self.notify("There is no such message in this chat.")
+            if not page.previous:
+                break
+            page = await self._client.timeline(chat.id, before=page.previous, limit=PAGE)
+        self.notify("There is no such message among the recent ones of this chat.")
         return None
 
     # --- Display ---
@@ -411,6 +440,7 @@ class Controller:
             hint=self._input_hint(),
             has_newer=self._window.has_newer,
             note=self._note(chat) if chat else "",
+            problem=self._load_problem() if chat else "",
         )
 
     def _rows(self, chat: Chat | None) -> list[Row]:
@@ -429,9 +459,11 @@ class Controller:
         # Not sorted: after a correction of the clock, a later message may have an earlier time.
         return [*heapq.merge(messages, notices, key=lambda row: row.at), *pending]
 
+    def _load_problem(self) -> str:
+        problem = self.chats.load_problem
+        return f"cannot load messages: {shorten(problem, QUOTE_CELLS)}" if problem else ""
+
     def _note(self, chat: Chat) -> str:
-        if self.chats.load_problem:
-            return f"cannot load messages: {shorten(self.chats.load_problem, QUOTE_CELLS)}"
         if chat.window.page is None or chat.window.has_newer:
             return "loading messages"
         return "unread above: /unread or /read" if chat.has_skipped_messages else ""

@@ -46,6 +46,7 @@ class View(NamedTuple):
     hint: str = ""  # about the input line
     has_newer: bool = False  # whether the chat continues after the rows
     note: str = ""  # about the rows
+    problem: str = ""  # why the rows may be out of date
 
 
 class Screen:
@@ -144,8 +145,10 @@ class Screen:
 
 def _note(view: View, scroll: ScrollPosition) -> str:
     """Return the text that precedes the tabs."""
+    if urgent := view.hint or view.problem:
+        return urgent
     if scroll.follows:
-        return view.hint or view.note
+        return view.note
     return "more below, Page Down" if view.has_newer else f"{scroll.scrolled} lines below, Page Down"
 
 

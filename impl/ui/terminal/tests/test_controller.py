@@ -171,6 +171,7 @@ async def test_the_client_keeps_running_during_an_outage():
             await bob.sees("bob joined")
             ann.types("one")
             await bob.sees("one")
+            await ann.waits_until(lambda screen: "one" in screen and not ann.controller.unsent())
 
             nodes.stop(0)
             nodes.stop(1)

@@ -6,7 +6,7 @@ import pytest
 
 from impl.chat import commands
 from impl.client.client import Client
-from impl.ui.terminal import chat_state
+from impl.ui.terminal import chat_state, controller
 from impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
 from impl.ui.terminal.timeline_window import SPARE_ROWS
 from impl.ui.terminal.tty import handle_key
@@ -155,3 +155,49 @@ async def test_an_old_message_keeps_its_edit_and_reactions_in_quotes_and_search_
         await bob.sees("we meet at five (edited)  🐙 1")
         await ann.delete(tea, old)
         await bob.sees("[ann: (deleted)] still true?")
+
+
+async def test_delete_right_after_a_message_deletes_that_message():
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        await ann.as_user(bob.service.bob).send(tea, "keep this")
+        await bob.sees("keep this")
+        bob.types("wrong chat")
+        bob.types("/delete")
+        await bob.sees("(deleted)")
+        assert [item.text for item in (await ann.timeline(tea, limit=2)).items] == ["keep this", ""]
+
+
+async def test_delete_after_an_unsent_message_is_refused(monkeypatch):
+    monkeypatch.setattr(controller, "PENDING_TIMEOUT_S", 0.0)
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        await ann.as_user(bob.service.bob).send(tea, "keep this")
+        await bob.sees("keep this")
+        bob.nodes.stop(0)
+        await bob.sees("reconnecting")
+        bob.types("wrong chat")
+        bob.types("/delete")
+        await bob.sees("not sent yet")
+        assert bob.controller.unsent() == ["wrong chat"]
+
+
+async def test_edit_finds_an_own_message_before_the_loaded_page():
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        seq = (await ann.as_user(bob.service.bob).send(tea, "at three")).seq
+        await send_lines(ann, tea, 90)
+        await ann.reply(tea, seq, "really?")
+        await bob.sees("[bob: at three] really?")
+        bob.types("/edit at five")
+        await bob.sees("[bob: at five] really?")
+
+
+async def test_a_failed_load_and_an_overlong_text_are_reported_while_scrolled_up(monkeypatch):
+    timeline = Client.timeline
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        await send_lines(ann, tea, 40)
+        await bob.sees("line 39.")
+        await scroll(bob, "page-up")
+        monkeypatch.setattr(Client, "timeline", lambda client, chat, **_: timeline(client, chat, limit=10**6))
+        await ann.send(tea, "hello")
+        await bob.sees("cannot load messages")
+        bob.types("x" * 4002)
+        assert "2 characters too many" in bob.screen()
