@@ -24,6 +24,7 @@ from impl.node.snapshots import SNAPSHOT_LOST
 from impl.storage.codec import FRAME_MAGIC, first_sequence_of
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.log_replacement import FOLDER_PREFIX
+from impl.storage.sync_marker import SYNC_MARKER_FILE
 
 if TYPE_CHECKING:
     from harness.simulation.cluster.faults import Injection
@@ -68,6 +69,10 @@ def flip_last_write(disk: SimulatedDisk, random: Random) -> str:
 
 def erase_log_end(disk: SimulatedDisk, random: Random) -> str:
     """Remove the newest segment or zero its last frames, which leaves a well-formed shorter log, and describe that."""
+    # The operating system has written the marker back. If a power loss takes that too, nothing shows the damage.
+    disk.open_file(DATA_DIR / SYNC_MARKER_FILE).sync()
+    disk.sync_directory(DATA_DIR)
+
     path = segments_of(disk)[-1]
     data = disk.read_file(path).rstrip(b"\0")
     frame_offsets = [found.start() for found in re.finditer(re.escape(FRAME_MAGIC), data)]
