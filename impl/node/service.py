@@ -37,6 +37,9 @@ class NotDone(Exception):
         self.reason = reason
         self.detail = detail
 
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.reason, self.detail)
+
 
 class OutcomeUnknown(Exception):
     """The command may have been applied, or still may be. Retry with the same transaction id. HTTP 504."""

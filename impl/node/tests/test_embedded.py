@@ -2,6 +2,7 @@
 
 import json
 import os
+import pickle
 import socket
 import subprocess
 import sys
@@ -398,3 +399,9 @@ async def test_node_with_a_damaged_file_is_repaired_by_its_peers(tmp_path, files
         assert items == await retried(cluster.nodes[2].query)
         assert set(items) == {"quince"}
         assert any((tmp_path / "1").rglob("*damaged*"))
+
+
+@pytest.mark.parametrize("error", [NotDone("no-leader", "try again"), OutcomeUnknown("timed out"), Refused("no")])
+def test_error_of_a_request_survives_pickling(error):
+    copy = pickle.loads(pickle.dumps(error))
+    assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
