@@ -23,8 +23,8 @@ import trio
 import typer
 
 from harness.campaign.cli import choose_seeds
-from harness.tools.browser.bugs import BUGS
 from harness.tools.browser.nodes import Nodes, run_with_nodes
+from harness.tools.browser.patches import BUGS
 from harness.tools.browser.walkthrough import run_scenario
 from harness.tools.browser_user import inspect_layout
 from linearizability.verdict import EXIT_CODES, Verdict

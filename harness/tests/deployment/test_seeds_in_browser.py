@@ -5,7 +5,7 @@ import re
 import pytest
 
 from harness.tests.deployment.programs import program
-from harness.tools.browser.bugs import BUGS
+from harness.tools.browser.patches import BUGS
 from harness.tools.browser_check import main
 
 pytestmark = pytest.mark.deploy

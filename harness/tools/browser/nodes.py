@@ -16,6 +16,8 @@ from impl.cli.dev_cluster import node_command
 
 T = TypeVar("T")
 
+SCRIPT_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Type: text/javascript; charset=utf-8\r\nContent-Length: %d\r\n\r\n%b"
+
 
 class Nodes:
     def __init__(self, cluster: Cluster) -> None:
@@ -24,7 +26,18 @@ class Nodes:
         self.direct_urls = {node_id: cluster.direct_url(node_id) for node_id in cluster.nodes}
         self.faults = FaultFeed()
         self._cluster = cluster
-        cluster.links.intercept_clients(self.faults.answer_to)
+        self._scripts: dict[bytes, bytes] = {}  # by request line
+        cluster.links.intercept_clients(self._answer_to)
+
+    def replace_script(self, name: str, script: str) -> None:
+        """Have the proxies serve this script in place of the nodes'. Playwright's routes would slow every request."""
+        self._scripts[f"GET /page/{name} HTTP/1.1".encode()] = script.encode()
+
+    def _answer_to(self, request: bytes) -> bytes | None:
+        script = self._scripts.get(request.partition(b"\r\n")[0])
+        if script is None:
+            return self.faults.answer_to(request)
+        return SCRIPT_RESPONSE % (len(script), script)
 
     def is_up(self, node_id: int) -> bool:
         return self._cluster.nodes[node_id].state == "up"

@@ -8,22 +8,20 @@
 
   // --- Time ---
 
-  const POLL_MS = 15_000; // such timers never fire, so that no poll can hide a missed update
-  const real = { setTimeout: setTimeout.bind(window), clearTimeout: clearTimeout.bind(window), setInterval: setInterval.bind(window), now: Date.now };
-  const timers = new Map(); // callbacks by id
+  const real = { setTimeout: setTimeout.bind(window), clearTimeout: clearTimeout.bind(window), now: Date.now };
+  const timers = new Map(); // {ms, run} by id
   let skipped_ms = 0;
 
   function fire(id) {
-    const callback = timers.get(id);
+    const timer = timers.get(id);
     clearTimeout(id);
-    callback?.();
+    timer?.run();
   }
 
   Date.now = () => real.now() + skipped_ms;
-  window.setInterval = (callback, ms) => real.setInterval(ms >= POLL_MS ? () => {} : callback, ms);
   window.setTimeout = (callback, ms = 0, ...values) => {
     const id = real.setTimeout(() => fire(id), ms);
-    if (ms < POLL_MS) timers.set(id, () => callback(...values));
+    timers.set(id, { ms, run: () => callback(...values) });
     return id;
   };
   window.clearTimeout = (id) => {
@@ -31,10 +29,10 @@
     real.clearTimeout(id);
   };
 
-  /** Act as if ``ms`` had passed, which must exceed the delay of every timer. */
+  /** Advance the clock, and fire the timers with a shorter delay. */
   function skipTime(ms) {
     skipped_ms += ms;
-    [...timers.keys()].forEach(fire);
+    for (const [id, timer] of [...timers]) if (timer.ms <= ms) fire(id);
   }
 
   // --- What has been on screen, as the browser reports it for each frame ---

@@ -15,9 +15,9 @@ from playwright.sync_api import Error as BrowserError
 from harness.cluster.fault_interface import NodeFailed
 from harness.tools.browser import oracle
 from harness.tools.browser.bot import Bot
-from harness.tools.browser.bugs import inject
 from harness.tools.browser.model import Model, Violation
 from harness.tools.browser.nodes import Nodes
+from harness.tools.browser.patches import BUGS, NO_POLLS
 from harness.tools.browser.person import Person, Window
 from harness.tools.browser.plan import BOT, CHATS, CLUSTER, PEOPLE, Action, Plan, draw_plan
 from harness.tools.browser_user import WAIT_MS, User
@@ -48,6 +48,9 @@ def run_seeds(
     browser: Any, nodes: Nodes, seeds: Iterable[int], *, bug: str | None, pictures: Path | None
 ) -> Iterator[SeedResult]:
     """Yield the result of each seed. Stop after an unknown one, because the browser or the cluster may be broken."""
+    for patch in [NO_POLLS, BUGS[bug]] if bug else [NO_POLLS]:
+        nodes.replace_script(patch.script, patch.apply())
+
     with SyncClient(nodes.direct_urls, timeout_s=WAIT_MS / 1000) as client:
         bot = client.as_user(client.create_user(BOT).user_id)
         windows = []
@@ -57,8 +60,6 @@ def run_seeds(
             windows.append(Window(user, node_id, client.as_user(client.in_session(user.token()).me().user_id)))
             user.page.add_init_script(files(__package__).joinpath("probe.js").read_text(encoding="utf-8"))
             windows[-1].reset(nodes)
-            if bug:
-                inject(user.page, bug)
 
         for seed in seeds:
             session = Session(seed, nodes, bot, windows)

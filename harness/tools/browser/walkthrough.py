@@ -105,10 +105,11 @@ def run_scenario(browser: Any, nodes: Nodes, screenshot: Screenshot) -> tuple[li
     screenshot(ann.page, "people")
     ann.page.select_option("[aria-label='Role of bob']", "moderator")
     ann.page.wait_for_selector("text=ann made bob a moderator")
-    bob.page.wait_for_selector("article:has-text('three') button[title=Delete]", state="attached")
     bob.page.click("header >> text=Members")
     bob.sees("moderator", "dialog")
     bob.press("Close")
+    if bob.page.locator("article:has-text('three') button[title=Delete]").count():
+        raise AssertionError("a moderator must not be offered to delete the owner's messages")
     ann.press("Message bob")
     ann.page.wait_for_selector("h2 >> text=bob")
     ann.send("between us")

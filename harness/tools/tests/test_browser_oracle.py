@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from harness.tools.browser.bugs import BUGS, faulty_script
 from harness.tools.browser.model import Model, Violation
 from harness.tools.browser.oracle import ListEntry, Observation, Row, check_marker, differences
+from harness.tools.browser.patches import BUGS, NO_POLLS
 from harness.tools.browser.plan import BOT_ACTIONS, PERSON_ACTIONS, draw_plan
 from impl.chat.commands import Message
 
@@ -110,6 +110,6 @@ def test_every_plan_kills_a_node_and_a_few_have_every_action():
     assert kinds == {*BOT_ACTIONS, *PERSON_ACTIONS, "offline", "online", "kill", "restart"}
 
 
-@pytest.mark.parametrize("name", BUGS)
-def test_each_bug_applies_to_the_current_scripts(name):
-    assert BUGS[name].faulty in faulty_script(name)
+@pytest.mark.parametrize("patch", [NO_POLLS, *BUGS.values()])
+def test_each_patch_applies_to_the_current_scripts(patch):
+    assert patch.new in patch.apply()
