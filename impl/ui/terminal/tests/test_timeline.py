@@ -90,7 +90,11 @@ async def test_a_mention_below_the_screen_stays_unread_until_it_is_shown():
         await scroll(bob, "page-up")
         await ann.send(tea, "@bob the database is down")
         await shows_tabs(bob, "11 lines below, Page Down 1 tea (1) @ 2 milk")
-        assert await unread_at_node(bob, tea) == 1
+        # That count may precede the redraw. Later ones follow any move of the marker that the redraw has caused.
+        for unread in (2, 3):
+            await ann.send(tea, "hello?")
+            await bob.sees(f"tea ({unread}) @")
+        assert await unread_at_node(bob, tea) == 3
         bob.types("")
         await shows_tabs(bob, "1 tea 2 milk")
         assert await unread_at_node(bob, tea) == 0
