@@ -45,6 +45,7 @@ async def test_bots_answer_every_ping_once_across_a_leader_kill(tmp_path, monkey
         while len(await pongs()) < len(pings) * len(BOTS):
             await trio.sleep(0.1)
 
+    monkeypatch.delenv("TELEGRAFT_TOKEN", raising=False)
     pings = []
     positions = tmp_path / "positions"
     positions.mkdir()

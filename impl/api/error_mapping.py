@@ -28,8 +28,9 @@ REJECTIONS: Mapping[str, str] = {
     "session-needed": "Log in first: POST /v1/sessions creates a token. Send it in the header 'Authorization: Bearer "
     "<token>'.",
     "session-ended": "The session has ended, or the token was never valid: log in with POST /v1/sessions.",
-    "out-of-scope": "This API token's scope does not allow the request. GET /v1/sessions lists scopes, and POST "
-    "/v1/tokens creates another token.",
+    "out-of-scope": "This API token's scope does not allow the request. Joining, editing and deleting need the scope "
+    "write. A token for one chat must name it to subscribe: ?chat=<id>, or events(chat_id=...) in Python. After "
+    "logging in, GET /v1/sessions lists scopes, and POST /v1/tokens creates another token.",
     "too-many-tokens": "The account has reached its token limit. List tokens with GET /v1/sessions, and revoke one "
     "with DELETE /v1/sessions/<id>.",
     "password-changed": "The password was changed concurrently: log in again.",
@@ -60,6 +61,14 @@ REJECTIONS: Mapping[str, str] = {
     "transaction-reused": "This transaction id was already used with another body: choose a new id for a new request.",
 }
 """Rejection reason -> detail message. Each reason is also the name of its problem type, except those about sessions."""
+
+WEBHOOK_REJECTIONS: Mapping[str, str] = {
+    "session-ended": "This webhook URL is wrong, has expired or was revoked. Create another in the web UI's settings, "
+    "or with `telegraft auth token --webhook`.",
+    "not-a-member": "The account that created this webhook is not a member of its chat, and must join it.",
+    "unknown-chat": "This webhook's chat does not exist. Create a webhook for another chat.",
+}
+"""The details for a webhook's sender, which has only a URL and cannot follow the usual advice."""
 
 _KINDS = {kind.type.removeprefix(header_formats.PROBLEM_PREFIX): kind for kind in problems.KINDS}
 _KINDS |= dict.fromkeys(("session-needed", "session-ended"), problems.UNAUTHENTICATED)
@@ -109,6 +118,11 @@ def problem_of(error: ApiError, *, is_cluster_change: bool = False) -> Problem:
     if error.reason in REFUSED_CHANGES:
         return Problem(problems.CHANGE_REFUSED, _sentence(f"Not done: {error.detail}"), members=members)
     return Problem(problems.NOT_DONE, detail, members=members)
+
+
+def for_webhook(problem: Problem) -> Problem:
+    detail = WEBHOOK_REJECTIONS.get(problem.members.get("reason", ""), problem.detail)
+    return Problem(problem.kind, detail, members=problem.members, headers=problem.headers)
 
 
 def unexpected(request_id: bytes, method: str, path: str) -> Problem:

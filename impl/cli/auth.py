@@ -183,6 +183,11 @@ def make_token(
     body |= {} if chat is None else {"chat_id": str(chat)}
     body |= {} if days is None else {"lasts_s": days * 24 * 60 * 60}
     print(operate(cluster, lambda api: api.request("POST", "/v1/tokens", body))["token"])
+    if scopes:
+        _confirm(
+            "This token posts in your name, so its messages never notify you. "
+            "To be notified, create it from a separate account that has joined the chat."
+        )
 
 
 @app.command("sessions")

@@ -18,8 +18,10 @@ from impl.cli.options import (
     ConfigOption,
     JsonOption,
     PlainGroup,
+    TextCommand,
     node_urls,
     operate,
+    parse_chat_link,
 )
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result
@@ -184,18 +186,13 @@ def chat(
     """Chat in the terminal."""
     from impl.cli import chat as command
 
-    url, _, number = (link or "").rpartition("#")
-    if link is not None and not number.isdecimal():
-        raise typer.BadParameter(
-            f"{link!r} is not a chat link, such as {DEFAULT_CLUSTER}/#1234567", param_hint="--join"
-        )
-    urls = node_urls(cluster, url.rstrip("/") or DEFAULT_CLUSTER)
-    raise typer.Exit(command.main(urls, username, int(number) if number else None))
+    url, chat_id = (DEFAULT_CLUSTER, None) if link is None else parse_chat_link(link, "--join")
+    raise typer.Exit(command.main(node_urls(cluster, url), username, chat_id))
 
 
-@app.command()
+@app.command(cls=TextCommand)
 def send(
-    chat_id: Annotated[int, typer.Argument(metavar="CHAT", min=1, help="The chat's id: the number in its link.")],
+    chat_id: Annotated[str, typer.Argument(metavar="CHAT", help="The chat's id, or a link that also names a node.")],
     text: Annotated[str | None, typer.Argument(metavar="TEXT", help="Default, or `-`: standard input.")] = None,
     cluster: ClusterOption = None,
     username: Annotated[
@@ -215,9 +212,10 @@ def send(
 
     if not timeout_s > 0:  # also true for NaN
         raise typer.BadParameter("expected a positive number", param_hint="--timeout")
-    urls = node_urls(cluster)
+    url, number = parse_chat_link(chat_id, "CHAT")
+    urls = node_urls(cluster, url)
     with sigterm_as_interrupt():
-        code = command.main(urls, chat_id, text, username=username, txn_id=txn_id, timeout_s=timeout_s, as_json=as_json)
+        code = command.main(urls, number, text, username=username, txn_id=txn_id, timeout_s=timeout_s, as_json=as_json)
     raise typer.Exit(code)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import os
 import shlex
 import sys
@@ -10,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
-from typer.core import TyperGroup
+from typer.core import TyperCommand, TyperGroup
 
 from impl.runtime.output import EXIT_FAILED, leaf_exceptions, print_error
 
@@ -54,7 +55,24 @@ NO_SESSION = {
 
 def token() -> str:
     """Return the operator's session token, or an empty string."""
-    return os.environ.get(TOKEN_VARIABLE, "").strip()
+    return os.environ.get(TOKEN_VARIABLE, "").lstrip("\ufeff").strip()
+
+
+def token_encoding_problem() -> str:
+    """Return a message if the token comes from a UTF-16 file. A shell drops the NUL bytes, but not the mark."""
+    if os.fsencode(token()).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return f"{TOKEN_VARIABLE} was read from a UTF-16 or UTF-32 file: save the file as UTF-8"
+    return ""
+
+
+def parse_chat_link(link: str, param_hint: str) -> tuple[str, int]:
+    """Return the node's URL and the chat's id in a link. A bare id is on the default node."""
+    url, _, number = link.strip().rpartition("#")
+    if not number.isdecimal() or not int(number):
+        raise typer.BadParameter(
+            f"{link!r} is not a chat link, such as {DEFAULT_CLUSTER}/#1234567, or a chat's id", param_hint=param_hint
+        )
+    return url.rstrip("/") or DEFAULT_CLUSTER, int(number)
 
 
 def node_urls(cluster: str | Sequence[str] | None, default: str = DEFAULT_CLUSTER) -> list[str]:
@@ -77,6 +95,9 @@ def operate(
     from impl.client.connections import open_http
     from impl.client.operator import REQUEST_TIMEOUT_S, InvalidUrl, NodeApi, OperatorError
     from impl.transport.tls.certificates import CertificateUnusable
+
+    if in_session and (problem := token_encoding_problem()):
+        raise typer.Exit(print_error(problem))
 
     urls = node_urls(cluster)
     bearer = quote(os.fsencode(token())) if in_session else ""  # a valid token is unchanged; any other fits in a header
@@ -116,3 +137,15 @@ class PlainGroup(TyperGroup):
         commands = ((name, self.get_command(ctx, name)) for name in self.list_commands(ctx))
         with formatter.section("Commands"):
             formatter.write_dl([(name, one.get_short_help_str(sys.maxsize)) for name, one in commands if one])
+
+
+class TextCommand(TyperCommand):
+    """A command that takes free text, which the parser may mistake for an option."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        try:
+            return super().parse_args(ctx, args)
+        except typer.TyperException as error:
+            if hasattr(error, "possibilities"):  # an unknown option; Typer does not export that class
+                ctx.fail(f"{error.format_message()}\nIf the text begins with '-', put it last, after '--'.")
+            raise

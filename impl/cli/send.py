@@ -9,7 +9,7 @@ import shlex
 import sys
 
 from impl.chat.commands import Posted
-from impl.cli.options import NO_SESSION, TOKEN_VARIABLE, token
+from impl.cli.options import NO_SESSION, TOKEN_VARIABLE, token, token_encoding_problem
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
 from impl.client.requests import checked_txn_id
 from impl.client.sync import SyncClient
@@ -40,11 +40,18 @@ def main(
     as_json: bool,
 ) -> int:
     """Run ``telegraft send`` and return the exit code."""
+    txn_id = random_txn_id() if txn_id is None else txn_id
+
+    def print_json_error(outcome: str, error: object) -> None:
+        if as_json:
+            print_confirmation(json.dumps({"outcome": outcome, "txn_id": txn_id, "error": str(error)}))
+
     try:
         _check_sender(username)
-        txn_id = random_txn_id() if txn_id is None else checked_txn_id(txn_id)
+        checked_txn_id(txn_id)
         text = decode_text(_read_input(argument))
     except Unsendable as error:
+        print_json_error("fail", error)
         return print_error(error)
 
     retry = f"The message may have been posted. To post it exactly once, retry with --txn-id {shlex.quote(txn_id)}"
@@ -52,12 +59,11 @@ def main(
         with SyncClient(urls, token=token(), timeout_s=timeout_s) as client:
             posted = _sender(client, username).send(chat_id, text, txn_id=txn_id)
     except KeyboardInterrupt:
+        print_json_error("unknown", "interrupted")
         return print_error(f"interrupted. {retry}", EXIT_INTERRUPTED)
     except TelegraftError as error:
         is_unknown = isinstance(error, OutcomeUnknown)
-        if as_json:
-            outcome = "unknown" if is_unknown else "fail"
-            print_confirmation(json.dumps({"outcome": outcome, "txn_id": txn_id, "error": str(error)}))
+        print_json_error("unknown" if is_unknown else "fail", error)
         return print_error(f"{error}. {retry}", EXIT_UNKNOWN) if is_unknown else _report_failure(error)
     print_confirmation(_json_of(posted, txn_id) if as_json else str(posted.seq))
     return 0
@@ -68,6 +74,9 @@ def _check_sender(username: str | None) -> None:
         raise Unsendable(f"set {TOKEN_VARIABLE} to an API token, or pass --user if the cluster does not require login")
     if username is not None and token():
         raise Unsendable(f"both --user and {TOKEN_VARIABLE} name a sender: use only one")
+    if not (token().isascii() and token().isprintable()):
+        invalid = f"{TOKEN_VARIABLE} contains a line break or another invalid character: check how it was copied"
+        raise Unsendable(token_encoding_problem() or invalid)
 
 
 def _sender(client: SyncClient, username: str | None) -> SyncClient:

@@ -171,11 +171,20 @@ def plugin_body(**value: Any) -> bytes:
 
 def json_body(body: Mapping[str, Any]) -> bytes:
     """Encode a body as ASCII JSON, so that even a lone surrogate reaches the server, which reports the error."""
-    return json.dumps(body).encode("ascii")
+    try:
+        return json.dumps(body).encode("ascii")
+    except TypeError:
+        for name, value in body.items():
+            if not isinstance(value, str | int | float | list | tuple | dict | None):
+                advice = ": decode it to a str" if isinstance(value, bytes | bytearray) else ""
+                raise TypeError(f"{name} cannot be of type {type(value).__name__}{advice}") from None
+        raise
 
 
-def checked_txn_id(txn_id: str) -> str:
+def checked_txn_id(txn_id: object) -> str:
     """Return the transaction id, or raise ``Unsendable`` if it is invalid."""
+    if not isinstance(txn_id, str):
+        raise TypeError(f"txn_id must be a str, not {type(txn_id).__name__}")
     if _TXN_ID.fullmatch(txn_id) is None or txn_id in (".", ".."):
         raise Unsendable(
             f"{txn_id[:64]!r} cannot be a transaction id: use 1 to 128 visible ASCII characters, "

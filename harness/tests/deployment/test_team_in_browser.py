@@ -367,6 +367,7 @@ def post_with_a_token(team):
     posting = create_token(team, "builds", "Read and post")
     reading = create_token(team, "archive", "Read only")
     team.expect(ann.page.locator(".settings .summary > span")).to_have_text(["builds", "archive"])
+    team.expect(ann.page.locator(".settings .note", has_text="never notify you")).to_have_count(2)
     team.look(ann, "tokens")
     assert [team.run_example(example) for example in (posting, posting, reading)] == [201, 201, 200]
     bob.wait_for_message("The build passed")

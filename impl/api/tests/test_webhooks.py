@@ -85,6 +85,20 @@ async def test_revoked_url_stops_working_although_its_token_is_cached(team):
     assert await team.texts() == ["up"]
 
 
+@pytest.mark.parametrize("is_cached", [False, True])
+@pytest.mark.parametrize(
+    ("deleted", "cause"),
+    [("sessions/{session_id}", "revoked"), ("chats/{chat}/members/me", "not a member"), ("chats/{chat}", "not exist")],
+)
+async def test_rejection_names_its_cause_and_no_route_that_needs_a_login(team, deleted, cause, is_cached):
+    if is_cached:
+        await team.post(TEXT)
+    await team.ask("DELETE", "/v1/" + deleted.format(chat=team.chat, **team.webhook))
+    detail = (await team.post(TEXT)).json["detail"]
+    assert cause in detail
+    assert "/v1/" not in detail
+
+
 async def test_other_tokens_are_refused_in_a_url(team):
     for token in ((await team.make_token("write"))["token"], team.webhook["token"][:-5] + "wrong", "é"):
         assert (await call(team.app, "POST", f"/v1/webhooks/{token}", TEXT, user=team.user)).status == 401

@@ -90,7 +90,9 @@ def test_a_program_gets_a_token_of_its_own(auth, monkeypatch):
     session, mine = auth("sessions").splitlines()[1], auth("sessions").splitlines()[0]
     assert session.endswith("write in chat 12, idle 0 days  weather bot")
     assert mine.endswith("all, idle 0 days  telegraft auth (this one)")
-    monkeypatch.setenv("TELEGRAFT_TOKEN", made)
+    monkeypatch.setenv("TELEGRAFT_TOKEN", f"\udcff\udcfe{own}")
+    assert "TELEGRAFT_TOKEN was read from a UTF-16" in auth("sessions")
+    monkeypatch.setenv("TELEGRAFT_TOKEN", f"\ufeff{made}")
     assert "This API token's scope does not allow the request" in auth("token", "another")
     monkeypatch.setenv("TELEGRAFT_TOKEN", own)
     assert auth("end", session.split()[0]) == ""
@@ -185,3 +187,10 @@ def test_request_for_a_claim_is_withdrawn_if_no_node_answers(tmp_path):
     result = CliRunner().invoke(app, command)
     assert (result.exit_code, result.stdout) == (1, "")
     assert [file.name for file in tmp_path.iterdir()] == ["identity"]
+
+
+def test_a_new_webhook_comes_with_a_note_about_notifications(auth, monkeypatch):
+    auth("register", "ann", typed=OLD)
+    monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
+    assert re.fullmatch(r"tgs_\S+", auth("token", "alerts", "--webhook", "--chat", "12"))
+    assert "never notify you" in auth.stderr

@@ -3,10 +3,9 @@
 import json
 
 import pytest
-import typer
 from typer.testing import CliRunner
 
-from impl.cli import operator_commands
+from impl.cli.app import app
 from impl.cli.send import decode_text
 from impl.client.tests.addresses import refusing_address
 from impl.client.tests.threaded import raw_server, threaded_nodes
@@ -18,11 +17,9 @@ UNKNOWN_TOKEN = token_of(3, "a" * 43)
 
 
 def send(url, *arguments, token=None, stdin=None):
-    app = typer.Typer(rich_markup_mode=None)
-    app.command()(operator_commands.send)
-    return CliRunner().invoke(
-        app, ["--cluster", url, *map(str, arguments)], stdin, {"TELEGRAFT_TOKEN": token}, catch_exceptions=False
-    )
+    cluster = ["--cluster", url] if url else []
+    environment = {"TELEGRAFT_TOKEN": token, "TELEGRAFT_URL": None}
+    return CliRunner().invoke(app, ["send", *cluster, *map(str, arguments)], stdin, environment, catch_exceptions=False)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le"])
@@ -68,6 +65,10 @@ def test_failure_has_its_exit_code_and_posts_nothing():
             (1, "TELEGRAFT_TOKEN"): send(url, *message, token="nonsense"),
             (1, down): send(f"http://{down}", *message, "--timeout", 0.05, token=UNKNOWN_TOKEN),
             (2, "set TELEGRAFT_TOKEN"): send(url, *message),
+            (2, "TELEGRAFT_TOKEN was read from a UTF-16"): send(url, *message, token=f"\udcff\udcfe{UNKNOWN_TOKEN}"),
+            (2, "TELEGRAFT_TOKEN contains"): send(url, *message, token="two\nlines"),
+            (2, "after '--'"): send(url, nodes.chat, "- item", "--user", "ann"),
+            (2, "not a chat link"): send(url, "tea", "hello", "--user", "ann"),
             (2, "only one"): send(url, *message, "--user", "ann", token=UNKNOWN_TOKEN),
             (2, "no user"): send(url, *message, "--user", "nobody"),
             (2, "transaction id"): send(url, *message, "--user", "ann", "--txn-id", ""),
@@ -93,3 +94,19 @@ def test_unknown_outcome_prints_the_transaction_id_that_was_sent():
     assert result.exit_code == 3
     assert f"--txn-id {txn_id}" in result.stderr
     assert requests[0].startswith(f"PUT /v1/chats/9/messages/{txn_id} ")
+
+
+def test_link_names_the_chat_and_the_node_unless_a_cluster_is_given():
+    with threaded_nodes() as nodes, refusing_address() as down:
+        (url,) = nodes.urls
+        send(None, f"{url}/#{nodes.chat}", "--user", "ann", "--", "- one")
+        send(url, f"http://{down}/#{nodes.chat}", "--user", "ann", "two")
+        assert nodes.texts() == ["- one", "two"]
+
+
+def test_unusable_input_is_reported_as_json():
+    with refusing_address() as down:
+        result = send(f"http://{down}", 9, "--json", token=UNKNOWN_TOKEN, stdin="x" * 4001)
+    report = json.loads(result.stdout)
+    assert (result.exit_code, report["outcome"]) == (2, "fail")
+    assert "longer than" in report["error"]

@@ -129,3 +129,20 @@ async def test_refused_password_is_not_quoted():
                 with pytest.raises(TelegraftError) as caught:
                     await call("ann", password)
                 assert_no_secret(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("message", "write"),
+    [
+        ("txn_id .* int", lambda ann: ann.send(9, "x", txn_id=17)),
+        ("txn_id .* int", lambda ann: ann.send_many([(9, "x")], txn_ids=[17])),
+        ("text .* bytes", lambda ann: ann.send(9, b"x")),
+        ("text .* OSError", lambda ann: ann.reply(9, 2, OSError())),
+        ("name .* bytes", lambda ann: ann.create_chat(b"x")),
+    ],
+)
+async def test_argument_of_a_wrong_type_is_named(message, write):
+    ann, transport = client(REFUSED)
+    with pytest.raises(TypeError, match=message):
+        await write(ann)
+    assert not transport.seen

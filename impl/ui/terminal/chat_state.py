@@ -96,6 +96,7 @@ class ChatList:
         self.link: Link | None = None  # the subscription's state; None until first connected
         self.presence: dict[int, ChatPresence] = {}  # present and typing users, by chat
         self.restores = 0  # how often the cluster was restored while this client ran
+        self.is_processing_input = False  # an entered line may be about to replace what is on screen
         self.invitations_changed = Wakeup()
         self._connected = trio.Event()  # set while the subscription has a node
         self._while_connected: set[trio.CancelScope] = set()
@@ -163,7 +164,8 @@ class ChatList:
         if chat.window.is_stale:
             self._refresh_needed.notify()
 
-        has_seen_more = chat.seen.add(chat.window.scroll.visible, chat.read)
+        is_transient = chat.window.is_jumping or self.is_processing_input
+        has_seen_more = not is_transient and chat.seen.add(chat.window.scroll.visible, chat.read)
         if has_seen_more or chat.window.page is not self._drawn:
             self._recount_later(chat)
         self._drawn = chat.window.page

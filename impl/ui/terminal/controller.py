@@ -111,6 +111,14 @@ async def _wait_for_pending(is_pending: Callable[[], bool]) -> bool:
     return not is_pending()
 
 
+class EnteredLine(NamedTuple):
+    """A line that is not processed yet, with what the user was looking at when entering it."""
+
+    text: str
+    scrolled_chat: Chat | None  # the open chat, if it was scrolled up
+    on_screen: list[TimelineItem]
+
+
 class PendingMessage(NamedTuple):
     """A message or other change to a chat that the user has entered and no node has acknowledged yet."""
 
@@ -136,7 +144,7 @@ class Controller:
         self._state = "connecting"
         self._empty_window = TimelineWindow()  # shown while no chat is open
         self._notices: deque[Row] = deque(maxlen=NOTICES_KEPT)
-        self._entered: deque[str] = deque()  # lines not yet processed
+        self._entered: deque[EnteredLine] = deque()  # the first is being processed
         self._has_entered = Wakeup()
         self._has_typed = Wakeup()
         self._pending: deque[PendingMessage] = deque()
@@ -159,7 +167,7 @@ class Controller:
 
     def unsent(self) -> list[str]:
         """Return the entered lines that no node has acknowledged."""
-        return [*(one.text for one in self._pending), *self._entered]
+        return [*(one.text for one in self._pending), *(line.text for line in self._entered)]
 
     async def _show_first_steps(self) -> None:
         await self.chats.loaded.wait()
@@ -182,9 +190,14 @@ class Controller:
 
     def enter(self, text: str) -> None:
         """Queue an entered message or command."""
+        scrolled_chat = None if self.scroll.follows else self.chats.open
+        visible = {one.row.seq for one in self.scroll.visible}
+        on_screen = [item for item in self._window.items if item.seq in visible]
+
         self._window.show_end()
         if text and not self.has_ended.is_set():
-            self._entered.append(text)
+            self._entered.append(EnteredLine(text, scrolled_chat, on_screen))
+            self.chats.is_processing_input = True
             self._has_entered.notify()
             self._changed()
 
@@ -211,8 +224,9 @@ class Controller:
         while True:
             await self._has_entered.wait()
             while self._entered:
-                await self._process_line(self._entered[0])
+                await self._process_line(self._entered[0].text)
                 self._entered.popleft()
+                self.chats.is_processing_input = bool(self._entered)
                 self._changed()
 
     async def _process_line(self, line: str) -> None:
@@ -339,15 +353,15 @@ class Controller:
             self.notify(f"Members: {', '.join(sorted(names))}{more}")
 
     async def _reply(self, text: str) -> None:
-        if last := await self._last_message(mine=False):
+        if last := await self._target(mine=False):
             self._enqueue(last[0], text, partial(self._client.reply, *last, text))
 
     async def _edit(self, text: str) -> None:
-        if last := await self._last_message(mine=True):
+        if last := await self._target(mine=True):
             self._enqueue(last[0], f"/edit {text}", partial(self._client.edit, *last, text))
 
     async def _delete(self, _rest: str) -> None:
-        if last := await self._last_message(mine=True):
+        if last := await self._target(mine=True):
             self._enqueue(last[0], "/delete", partial(self._client.delete, *last))
 
     async def _unread(self, _rest: str) -> None:
@@ -387,6 +401,27 @@ class Controller:
             mark = ">" if one.seq == found.message.seq else " "
             self.notify(f"{mark} {row.at:%H:%M} {row.name and row.name + ': '}{row.text}")
 
+    async def _target(self, *, mine: bool) -> tuple[int, int] | None:
+        """Like ``_last_message``, but a command that was entered while scrolled up acts only on what was on screen."""
+        _, chat, on_screen = self._entered[0]
+        if chat is None or chat is not self.chats.open:
+            return await self._last_message(mine=mine)
+
+        shown = [(chat.id, item.seq) for item in on_screen if self._is_candidate(item, mine=mine)]
+        if mine:
+            last = await self._last_message(mine=True)
+            if last is None or last in shown:
+                return last
+            self.notify("Nothing was changed, because your last message was not on screen. Repeat the command here.")
+        elif shown:
+            return shown[-1]
+        else:
+            self.notify("Nothing was sent, because no message of another user was on screen.")
+        return None
+
+    def _is_candidate(self, item: TimelineItem, *, mine: bool) -> bool:
+        return item.kind in TEXTS and not item.deleted and (item.author == self.chats.me) is mine
+
     async def _last_message(self, *, mine: bool) -> tuple[int, int] | None:
         """Return the chat id and sequence number of the open chat's last message by this user (``mine``) or by others.
         Notify the user if there is none."""
@@ -405,7 +440,7 @@ class Controller:
             if self.chats.get(chat.id) is not chat:  # a restore has meanwhile given its numbers to other messages
                 break
             for one in reversed(page.items):
-                if one.kind in TEXTS and not one.deleted and (one.author == self.chats.me) is mine:
+                if self._is_candidate(one, mine=mine):
                     return chat.id, one.seq
             if not page.previous:
                 break
@@ -449,7 +484,8 @@ class Controller:
         messages = [self._row(item) for item in window.items]
         notices = list(self._notices)
         waiting = [one.text for one in self._pending if chat is not None and one.chat_id == chat.id]
-        pending = [Row(now(), self._username, text, is_pending=True) for text in (*waiting, *self._entered)]
+        waiting += [line.text for line in self._entered]
+        pending = [Row(now(), self._username, text, is_pending=True) for text in waiting]
 
         if window.has_older:
             notices = [notice for notice in notices if notice.at >= messages[0].at]

@@ -46,6 +46,11 @@ class TimelineWindow:
     def has_newer(self) -> bool:
         return self.page is not None and bool(self.page.next)
 
+    @property
+    def is_jumping(self) -> bool:
+        """Whether the rows on screen only stand in until the page for a jump arrives."""
+        return self.wants_unread or (self.scroll.follows and self.has_newer)
+
     def show_end(self) -> None:
         self.wants_unread = False
         self.scroll.show_end()

@@ -108,8 +108,8 @@ async def test_a_burst_stays_unread_until_it_is_shown_or_dismissed():
         await bob.sees("tea (69)")
         assert numbers_on(bob.screen()) == list(range(21))
 
-        bob.types("/reply to the newest")
-        await bob.sees("[ann: line 89.] to the newest")
+        bob.types("/reply to the last on screen")
+        await bob.sees("[ann: line 20.] to the last on screen")
         assert await unread_at_node(bob, tea) == 69
         bob.types("/read")
         await shows_tabs(bob, "1 tea 2 milk")
@@ -205,3 +205,34 @@ async def test_a_failed_load_and_an_overlong_text_are_reported_while_scrolled_up
         await bob.sees("cannot load messages")
         bob.types("x" * 4002)
         assert "2 characters too many" in bob.screen()
+
+
+@pytest.mark.parametrize(("count", "line"), [(100, "hello"), (100, ""), (30, "/unread"), (30, "/1")])
+async def test_rows_that_are_drawn_on_the_way_to_a_jumps_target_are_not_seen(count, line):
+    async with bob_in_two_chats() as (ann, bob, _, milk):
+        bob.height = 12
+        await ann.as_user(bob.service.bob).mark_read(milk, 2)
+        await send_lines(ann, milk, count)
+        await bob.controller.chats.update()
+        handle_key(bob.controller, "tab")
+        await bob.sees(f"milk ({count - 9})")
+        chat = bob.controller.chats.open
+        end_of_page = chat.window.items[-1].seq
+
+        bob.types(line)
+        await bob.sees({"/unread": "line 9.", "/1": "bob joined"}.get(line, "line 99."))
+        assert end_of_page > chat.read
+        assert end_of_page not in chat.seen
+
+
+async def test_commands_while_scrolled_up_leave_messages_off_screen_alone():
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        await send_lines(ann.as_user(bob.service.bob), tea, 40)
+        last = await ann.send(tea, "the end")
+        await bob.sees("the end")
+        for line, notice in (("/delete", "Nothing was changed"), ("/reply yes", "Nothing was sent")):
+            await scroll(bob, "page-up")
+            bob.types(line)
+            await bob.sees(notice)
+        assert not bob.controller.unsent()
+        assert (await ann.chat(tea)).as_of == last.seq

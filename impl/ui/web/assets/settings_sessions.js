@@ -12,6 +12,7 @@ const SCOPES = {
   read: { name: "Read only", rights: "It can read messages, and changes nothing." },
   write: { name: "Read, post and manage", rights: "It can also edit and delete messages, join and leave, and use your roles: invite, ban, and give a chat away." },
 };
+const OWN_POSTS = "Its messages count as yours, so they never notify you. To be notified, create it from a separate account that has joined the chat.";
 const LIFETIMES_S = { "In a day": DAY_S, "In 30 days": 30 * DAY_S, "In 90 days": 90 * DAY_S, "In a year": 365 * DAY_S, Never: "" };
 
 function formatDuration(seconds) {
@@ -75,11 +76,11 @@ export async function tokensPage({ chats, cluster, reload }) {
   const webhooks = items.filter(({ scope }) => scope === "webhook");
   return [
     h("h3", null, "Bot tokens"),
-    h("p", { className: "note" }, "A token lets a program use your chats in your name. It cannot change your account."),
+    h("p", { className: "note" }, `A token lets a program use your chats in your name. It cannot change your account. ${OWN_POSTS}`),
     list(tokens, "You have no tokens."),
     h("button", { onclick: () => createToken(cluster, chatOptions(chats), reload) }, "New token"),
     h("h3", null, "Incoming webhooks"),
-    h("p", { className: "note" }, "A webhook is a URL that posts to one of your chats in your name, and reads nothing. It accepts Slack's format."),
+    h("p", { className: "note" }, `A webhook is a URL that posts to one of your chats in your name, and reads nothing. It accepts Slack's format. ${OWN_POSTS}`),
     list(webhooks, "You have no webhooks."),
     h("button", { onclick: () => createWebhook(cluster, chatOptions(chats), reload) }, "New webhook"),
   ];

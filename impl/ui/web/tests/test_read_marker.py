@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.ui.web.tests.fake_chat import ANN, CHAT, MARKER, FakeChat
+from impl.ui.web.tests.fake_chat import ANN, CHAT, MARKER, TIMELINE, FakeChat
 
 ABOVE = ["↑ Unread", "Mark all read"]
 
@@ -24,6 +24,16 @@ def test_messages_that_a_jump_skips_stay_unread_until_they_are_seen(jump):
     assert (tab.on_screen[-1], tab.read, tab.buttons) == (30, 13, ABOVE)
     tab.click("↑ Unread")
     assert (tab.read, tab.buttons, tab.title) == (30, ["↓ Newest"], "Telegraft")
+
+
+@pytest.mark.parametrize("jump", ["list.showEnd()", f"composer.text.value = 'hi'; {CHAT}.composer.send()"])
+def test_the_end_of_the_window_is_not_seen_while_the_end_of_the_chat_loads(jump):
+    tab = FakeChat(200, read=50).open()
+    last = tab.drawn[-1]
+    tab.routes[TIMELINE] = lambda _: None
+    tab.do(f"{CHAT}.{jump}")
+    assert last in tab.on_screen
+    assert not tab.value(f"{CHAT}.marker.isCleared({last})")
 
 
 def test_a_new_member_starts_at_the_end_and_can_mark_all_read():
