@@ -199,7 +199,10 @@ def _values(request: Request, name: bytes) -> list[bytes]:
 async def _handle_problem(request: Request, error: Exception) -> Response:
     assert isinstance(error, error_mapping.ApiError)
     is_cluster_change = request.scope["path"].startswith("/v1/cluster")
-    return error_mapping.problem_of(error, is_cluster_change=is_cluster_change).response()
+    problem = error_mapping.problem_of(error, is_cluster_change=is_cluster_change)
+    if request.scope["path"].startswith("/v1/webhooks/"):
+        problem = error_mapping.for_webhook(problem)
+    return problem.response()
 
 
 async def _handle_http_exception(request: Request, error: Exception) -> Response:
