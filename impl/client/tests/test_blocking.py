@@ -282,6 +282,8 @@ threading.Thread(target=list, args=[ann.events()], daemon=True).start()
 @pytest.mark.long
 def test_program_that_closes_nothing_can_send_at_exit_and_ends_quietly(nodes):
     arguments = [nodes.urls[0].replace("127.0.0.1", "localhost"), str(nodes.service.ann), str(nodes.chat)]
-    done = subprocess.run([sys.executable, "-c", UNTIDY_PROGRAM, *arguments], capture_output=True, timeout=PATIENCE_S)
+    done = subprocess.run(
+        [sys.executable, "-P", "-c", UNTIDY_PROGRAM, *arguments], capture_output=True, timeout=PATIENCE_S
+    )
     assert (done.returncode, done.stderr) == (0, b"")
     assert nodes.texts() == ["goodbye"]

@@ -41,7 +41,8 @@ def test_a_missing_sync_is_found_without_a_power_loss():
 
 
 def test_a_log_that_is_cut_at_a_damaged_frame_is_found():
-    failure = outcome_with(skipped(Recovery, "_check_torn"), duration_s=3.0, segment_bytes=16 * 1024).failure
+    unchecked = skipped(Recovery, "_check_torn"), skipped(Recovery, "check_tail")  # either would refuse the log
+    failure = outcome_with(*unchecked, duration_s=3.0, segment_bytes=16 * 1024).failure
     assert failure.property == "unnoticed-damage"
 
 
