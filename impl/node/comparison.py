@@ -60,8 +60,8 @@ MAX_BACKOFF_S = 60.0
 ASK_S = 0.25
 """The time after which a member repeats its request for a round."""
 
-MIN_PATIENCE_S = 2.0
-PATIENCE_RATIO = 10
+MIN_PEER_TIMEOUT_S = 2.0
+PEER_TIMEOUT_RATIO = 10
 """A member waits for peers that are this many times slower than itself, and longer if they have been late."""
 
 MAX_RUNNING_ROUNDS = 2
@@ -182,9 +182,9 @@ class Comparisons:
         return any(kind != DIVERGED for kind in self.alarms.all_blocking())
 
     @property
-    def patience_s(self) -> float:
+    def peer_timeout_s(self) -> float:
         """How long to wait for a peer to export its state."""
-        return MIN_PATIENCE_S + PATIENCE_RATIO * self._cost_s + 2 * self._peer_delay_s
+        return MIN_PEER_TIMEOUT_S + PEER_TIMEOUT_RATIO * self._cost_s + 2 * self._peer_delay_s
 
     @property
     def min_pause_s(self) -> float:
@@ -231,7 +231,7 @@ class Comparisons:
     async def compare(self, *, is_full: bool, unless: Callable[[], bool] = lambda: False) -> Participation | None:
         """Take part in a new round. Return None if the leader begins none, or if ``unless`` becomes true first."""
         begun = self._begun
-        deadline = trio.current_time() + self.patience_s
+        deadline = trio.current_time() + self.peer_timeout_s
         while True:
             for part in self._rounds.values():
                 if part.number > begun and part.round.is_full >= is_full:
@@ -242,7 +242,7 @@ class Comparisons:
 
             changed = self._changed
             if self._running:
-                deadline = trio.current_time() + self.patience_s
+                deadline = trio.current_time() + self.peer_timeout_s
             if not self._running or is_full:
                 is_asked = self._ask(_Request(is_full))
                 if not is_asked or trio.current_time() >= deadline:
@@ -340,7 +340,7 @@ class Comparisons:
         tally.readings.update(readings)
         if tally.agreeing() and not was_agreed:
             delay_s = max(trio.current_time() - part.reported_s, 0.0)
-            self._peer_delay_s = min(delay_s, self.patience_s)  # one paused peer must not make it wait for hours
+            self._peer_delay_s = min(delay_s, self.peer_timeout_s)  # one paused peer must not make it wait for hours
         self._notify_waiters()
         if part.leader_id == self._node_id and len(tally.readings) > 1:
             for member in sorted(tally.readings.keys() - {self._node_id, *served}):
@@ -351,7 +351,7 @@ class Comparisons:
         self._changed = trio.Event()
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
-        with trio.move_on_after(self.patience_s):
+        with trio.move_on_after(self.peer_timeout_s):
             while not condition():
                 await self._changed.wait()
 
@@ -398,7 +398,7 @@ class Comparisons:
             return trio.current_time() if is_opening else index  # capturing a state in memory may take long
 
         try:
-            part.state = await run_until_stalled(opened, applied_index, MIN_PATIENCE_S)
+            part.state = await run_until_stalled(opened, applied_index, MIN_PEER_TIMEOUT_S)
             await (self.read(part) if part.state is None else self.export(part))
         finally:
             _close(part.state)

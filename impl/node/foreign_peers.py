@@ -82,10 +82,10 @@ class ForeignPeers:
             self._wake.notify()
             if is_witness(ours, hello):
                 self._witnesses[hello.source] = hello
-                await self.weigh_witnesses()
+                await self.check_superseded()
         return why
 
-    async def weigh_witnesses(self) -> None:
+    async def check_superseded(self) -> None:
         """Decide whether this node is superseded. Call it after pinning a peer too, which may refute a witness."""
         if self._pins.is_superseded:
             return

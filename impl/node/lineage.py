@@ -53,7 +53,7 @@ def _pin_for(node: Hello, holder: Hello) -> str:
     return next((pin.directory_id for pin in holder.pins if pin[:2] == (node.source, node.incarnation)), "")
 
 
-def _disowns(holder: Hello, node: Hello) -> bool:
+def _pins_other_directory(holder: Hello, node: Hello) -> bool:
     return _pin_for(node, holder) not in ("", node.directory_id)
 
 
@@ -62,9 +62,9 @@ def _disowns(holder: Hello, node: Hello) -> bool:
 
 def why_foreign(ours: Hello, theirs: Hello) -> str:
     """Return what shows that the peer is from another bootstrap or restore, or an empty string."""
-    if _disowns(ours, theirs):
+    if _pins_other_directory(ours, theirs):
         return "its data directory differs from the recorded one"
-    if _disowns(theirs, ours):
+    if _pins_other_directory(theirs, ours):
         return "it knows another data directory of this node"
     if _initial_members_differ(ours, theirs):
         return "it was initialized with other members, or restored from another backup"
@@ -117,10 +117,10 @@ def _adopts(holder: Hello, node: Hello) -> bool:
 def is_witness(ours: Hello, theirs: Hello) -> bool:
     """Whether a foreign peer testifies that this node stands in the place of another directory. One whose own
     place is taken by another directory here is a stray, and does not count."""
-    if _disowns(ours, theirs):
+    if _pins_other_directory(ours, theirs):
         return False
     lists_another = theirs.expects not in (0, ours.incarnation)
-    return _disowns(theirs, ours) or (ours.incarnation == FIRST_INCARNATION and lists_another)
+    return _pins_other_directory(theirs, ours) or (ours.incarnation == FIRST_INCARNATION and lists_another)
 
 
 def is_superseded_by(ours: Hello, witness: Hello) -> bool:

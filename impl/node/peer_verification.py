@@ -175,7 +175,7 @@ class PeerVerifier:
         for pin in new_pins:
             log.info("peer recorded", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
         if self._foreign:
-            await self._foreign.weigh_witnesses()
+            await self._foreign.check_superseded()
 
     async def _write(self, presented: Pin, write: Awaitable[None]) -> None:
         """Persist information about a peer. Raises ``NotAdmitted`` if the disk is full."""

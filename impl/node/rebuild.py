@@ -192,7 +192,7 @@ class Rebuilder:
         if base is None:
             return None
 
-        with trio.move_on_after(self.comparisons.patience_s):
+        with trio.move_on_after(self.comparisons.peer_timeout_s):
             await self.applier.schedule(lambda _: None, lambda _: None, base.index)()
         if self.applier.applied_index < base.index or core.log.term_at(base.index) != base.term:
             return None
@@ -207,7 +207,7 @@ class Rebuilder:
     async def _fetch(self, source: NodeId, index: int) -> Base | None:
         """Receive a snapshot and return its last entry, or None if the transfer stalls."""
         wanted = _Fetch(index, 0)
-        deadline = trio.current_time() + self.comparisons.patience_s
+        deadline = trio.current_time() + self.comparisons.peer_timeout_s
         while trio.current_time() < deadline:
             self.notify(source, FETCH_KIND, msgspec.msgpack.encode(wanted))
             if (chunk := await self._next_chunk(wanted)) is None:
@@ -218,7 +218,7 @@ class Rebuilder:
             if not stored.bytes:
                 return None  # it arrived damaged
             wanted = _Fetch(chunk.base.index, stored.bytes)
-            deadline = trio.current_time() + self.comparisons.patience_s
+            deadline = trio.current_time() + self.comparisons.peer_timeout_s
         return None
 
     async def _next_chunk(self, wanted: _Fetch) -> _Chunk | None:
