@@ -8,7 +8,7 @@ that no client reads, and that shows wherever the state is copied.
 from __future__ import annotations
 
 import sqlite3
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -102,7 +102,12 @@ async def damage_running_state(it: Injection) -> None:
 def _database_of(process: NodeProcess | None) -> sqlite3.Connection | None:
     if process is None or process.server is None or (process.companion and not process.companion.server.machine):
         return None
-    return process.state_machine.database.conn
+    connection = process.state_machine.database.conn
+    try:
+        connection.cursor().close()
+    except sqlite3.ProgrammingError:
+        return None  # the node has closed its database, and is about to exit
+    return connection
 
 
 def _add_wrong_row(process: NodeProcess | None) -> bool:
@@ -110,13 +115,11 @@ def _add_wrong_row(process: NodeProcess | None) -> bool:
     connection = _database_of(process)
     if process is None or connection is None or process.machine.is_database_full:
         return False
-    with suppress(sqlite3.ProgrammingError):  # the node has closed its database
-        was_open = connection.in_transaction
-        connection.execute("INSERT OR IGNORE INTO closed_names VALUES (?)", (WRONG_ROW,))
-        if not was_open:
-            connection.commit()
-        return True
-    return False
+    was_open = connection.in_transaction
+    connection.execute("INSERT OR IGNORE INTO closed_names VALUES (?)", (WRONG_ROW,))
+    if not was_open:
+        connection.commit()
+    return True
 
 
 def _has_wrong_row(process: NodeProcess | None) -> bool:
@@ -169,7 +172,7 @@ class StateDamage:
         configuration = leader.raft.driver.core.configuration
         members = [cluster.machines[member.node_id] for member in configuration.members]
         for machine in sorted(members, key=lambda machine: machine.node_id != damaged_node(cluster)):
-            if machine.node_id not in cluster.nodes:
+            if _database_of(machine.process) is None:
                 return f"node {machine.node_id} is down"
             alarms = [name for name in cluster.nodes[machine.node_id].raft.alarms.details() if name in ALARMS]
             if _has_wrong_row(machine.process):
