@@ -22,6 +22,17 @@ import msgspec
 import typer
 
 from harness.faults.family import TARGETS
+from harness.run.options import (
+    campaign_command,
+    params_of_seed,
+    parse_fault_duration,
+    parse_faults,
+    parse_targets,
+    run_class,
+    split_names,
+    validated_params,
+    with_schedule_file,
+)
 from harness.run.params import (
     ALL_FAULTS,
     DEFAULT_FAULTS,
@@ -33,17 +44,6 @@ from harness.run.params import (
     RUNS,
     CustomParams,
     RunParams,
-)
-from harness.run_options import (
-    campaign_command,
-    params_of_seed,
-    parse_fault_duration,
-    parse_faults,
-    parse_targets,
-    run_class,
-    split_names,
-    validated_params,
-    with_schedule_file,
 )
 from impl.cli.options import JsonOption, PlainGroup
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
@@ -396,14 +396,14 @@ def simulate_command(
     markdown: Markdown = None,
 ) -> None:
     """Simulate clusters under faults, deterministically. Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown."""
-    from harness.simulation.search.processes import FORK_SERVER
+    from harness.campaign.simulated.processes import FORK_SERVER
 
     if scheduler is None:
         FORK_SERVER.start()  # it warms up during the imports below
     from harness.campaign.cli import choose_seeds
+    from harness.campaign.simulated.campaign import Campaign
+    from harness.campaign.simulated.cli import DEFAULT_BUDGET_S, DEFAULT_SEEDS, simulate
     from harness.simulation.cluster.plugin_clients import program_problem
-    from harness.simulation.search.campaign import Campaign
-    from harness.simulation.search.cli import DEFAULT_BUDGET_S, DEFAULT_SEEDS, simulate
     from model_checks.mutants.node import BUGS
 
     validate_bug(bug, {name: each.effect for name, each in BUGS.items()})
@@ -461,7 +461,7 @@ def replay_command(
     from harness.run.run_folder import NotARunFolder, is_simulated, load_params, load_schedule, single_run
 
     if is_simulated(run_dir):
-        from harness.simulation.search.cli import repeat
+        from harness.campaign.simulated.cli import repeat
 
         raise typer.Exit(repeat(run_dir, out=out, json=json, report=not no_report))
     try:
@@ -492,7 +492,7 @@ def shrink_command(
 
         campaign = recorded_campaign(single_run(run_dir), seconds or REAL_SHRINK_S, report=not no_report)
         raise typer.Exit(execute_campaign(campaign, out=out, json=json, jobs=jobs))
-    from harness.simulation.search.cli import repeat
+    from harness.campaign.simulated.cli import repeat
 
     raise typer.Exit(repeat(run_dir, out=out, json=json, report=not no_report, shrink_s=seconds or SHRINK_S, jobs=jobs))
 
@@ -505,7 +505,7 @@ def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
 
     try:
         if is_simulated(run_dir):
-            from harness.simulation.search import report
+            from harness.campaign.simulated import report
 
             path = report.write_report(run_dir)
         elif os.path.isfile(run_dir / CAMPAIGN_FILE):

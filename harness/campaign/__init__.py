@@ -1,1 +1,4 @@
-"""Runs many seeds in parallel, and shrinks and reports the first failure, for simulated and real clusters alike."""
+"""Runs many seeds in parallel, and shrinks and reports the first failure.
+
+There is one subpackage for each kind of run: ``real`` processes, ``simulated`` clusters, and the bare ``raft_core``.
+"""

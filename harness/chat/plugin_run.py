@@ -22,13 +22,13 @@ from harness.chat.cluster import Cluster
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
 from harness.randomness import substream
-from harness.recorder import Value
 from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import CustomParams, RunParams
 from harness.run.recorded_calls import PINNED_WRITERS, Completion
+from harness.run.recorder import Value
 from harness.run.verdict import NOT_DETERMINISTIC, Findings
 from impl.cli.doctor.plugin_determinism import Comparison, ask, compare, difference
 from impl.client.client import Client

@@ -30,12 +30,12 @@ from harness.chat.workloads.subscribers import Behavior
 from harness.chat.workloads.users import ChatUsers
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import Schedule
-from harness.recorder import Recorder
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.node_status import NodeView, StatusObserver
 from harness.run.params import RunParams
 from harness.run.recorded_calls import PINNED_WRITERS
+from harness.run.recorder import Recorder
 from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow, success_row

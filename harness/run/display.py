@@ -17,9 +17,9 @@ from rich.text import Text
 
 from harness.cluster.node import SupervisedCluster
 from harness.faults.nemesis import Nemesis
-from harness.recorder import Recorder
 from harness.run.node_status import StatusObserver
 from harness.run.params import RunParams
+from harness.run.recorder import Recorder
 
 REFRESH_S = 0.25
 

@@ -14,7 +14,6 @@ from typing import Any
 import trio
 
 from harness.randomness import substream
-from harness.recorder import Recorder
 from harness.run.params import RunParams
 from harness.run.recorded_calls import (
     FINAL_READ_TIMEOUT_S,
@@ -26,6 +25,7 @@ from harness.run.recorded_calls import (
     pinned_nodes,
     repeat_at_rate,
 )
+from harness.run.recorder import Recorder
 from harness.run.workload import FINAL_READ, Client, Request, Workload
 from impl.runtime.supervisor import TimeLimit
 

@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from harness.recorder import Recorder
+from harness.run.recorder import Recorder
 
 
 @dataclass

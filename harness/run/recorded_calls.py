@@ -14,8 +14,8 @@ from typing import Protocol
 
 import trio
 
-from harness.recorder import EndType, Recorder, Value
 from harness.run.params import RunParams
+from harness.run.recorder import EndType, Recorder, Value
 
 PAUSE_CAP = 4.0
 """Maximum pause between operations, as a multiple of the mean. An idle client observes nothing."""

@@ -39,13 +39,13 @@ from harness.cluster.node import CRASH_POLL_S, SupervisedCluster
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.recorder import Recorder
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
 from harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
 from harness.run.node_status import StatusObserver
 from harness.run.params import RunParams
 from harness.run.recorded_calls import SetUpFailed
+from harness.run.recorder import Recorder
 from harness.run.run_folder import RunFolder, create, replay_command
 from harness.run.summary import headline
 from harness.run.verdict import Findings, verdict_record

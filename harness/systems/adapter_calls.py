@@ -18,8 +18,8 @@ from typing import Any
 
 import trio
 
-from harness.recorder import EndType, Value
 from harness.run.recorded_calls import Completion
+from harness.run.recorder import EndType, Value
 from harness.run.workload import FINAL_READ, READS, Request
 from harness.systems.system import NotDone, Site, System
 

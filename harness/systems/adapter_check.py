@@ -20,9 +20,9 @@ import msgspec
 import trio
 
 from harness.randomness import substream
-from harness.recorder import Tally
 from harness.run.params import RUNS, RunParams, SystemParams
 from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S, Completion
+from harness.run.recorder import Tally
 from harness.run.verdict import MIN_SUCCEEDED, Findings
 from harness.run.workload import Client, Request
 from harness.systems.adapter_calls import SystemCaller, call_adapter

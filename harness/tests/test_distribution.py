@@ -62,7 +62,7 @@ def missed_names(source: str) -> Iterator[str]:
         "def f():\n    from spec import raft",
         'run([python, "-m", "impl", "node"])',
         'run([\n    "-m",\n    "impl",\n])',
-        'run(f"python -m harness.simulation.campaigns {seed}")',
+        'run(f"python -m harness.campaign.raft_core {seed}")',
         'run("import sys; from impl.cli.app import main")',
         'load("harness.cli:register")',
         'load(f"model_checks.contracts.{name}")',

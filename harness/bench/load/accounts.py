@@ -22,8 +22,8 @@ import trio
 from harness.bench.framework import BenchmarkError
 from harness.bench.load.generator import Address
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
-from harness.recorder import Value
 from harness.run.recorded_calls import Caller
+from harness.run.recorder import Value
 from impl.chat.secrets import new_secret
 from impl.cli.options import token
 from impl.client.client import Client

@@ -41,9 +41,9 @@ from harness.bench.load.workloads import (
 )
 from harness.chat.oracle.history_records import REQUESTS, reply_record
 from harness.chat.workloads.client_calls import ServiceCaller, failed
-from harness.recorder import EndType, Recorder
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.recorded_calls import Completion, RecordedCaller
+from harness.run.recorder import EndType, Recorder
 from impl.client.client import Client
 from impl.client.outcomes import Attempt, AttemptOutcome, of_response
 from impl.client.requests import request_of

@@ -31,10 +31,10 @@ from harness.campaign.real.processes import RunOutcome, RunPlan
 from harness.campaign.real.shrink import RunShrinker, faults_of
 from harness.campaign.real.suspects import read_timeline, suspects
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
+from harness.run.options import schedule_command
 from harness.run.params import RunParams
 from harness.run.run_folder import COUNTEREXAMPLE, RunFolder, update_symlink
 from harness.run.summary import headline
-from harness.run_options import schedule_command
 from linearizability.report.formatting import plural
 
 WRAP_UP_S = 15.0

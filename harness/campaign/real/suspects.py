@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from harness.campaign.real.processes import RunOutcome
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import draw_schedule
-from harness.recorder import CLUSTER, NEMESIS
 from harness.run.params import RunParams
+from harness.run.recorder import CLUSTER, NEMESIS
 from harness.run.run_folder import RunFolder
 
 MAX_SUSPECTS = 3

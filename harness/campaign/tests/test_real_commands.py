@@ -17,13 +17,13 @@ from typer.testing import CliRunner
 from harness.campaign.processes import NoResult
 from harness.campaign.real import cli as campaign_cli
 from harness.campaign.real.processes import FORK_SERVER, RunPlan, run_plans
+from harness.campaign.simulated.tests.test_dask_cluster import DaskCluster
+from harness.campaign.simulated.tests.test_processes import wait_until
 from harness.campaign.testing import assert_valid_under_faults
 from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
+from harness.run.options import schedule_command
 from harness.run.params import RunParams
-from harness.run_options import schedule_command
-from harness.simulation.search.tests.test_dask_cluster import DaskCluster
-from harness.simulation.search.tests.test_processes import wait_until
 from harness.systems.registry import params_for
 from harness.systems.tests import small_system
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 import trio
 
 from harness.randomness import substream
-from harness.recorder import Value
 from harness.run.recorded_calls import RecordedCaller
+from harness.run.recorder import Value
 from impl.chat import commands
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown

@@ -12,7 +12,7 @@ from harness.chat.cluster import ENTRIES_SUFFIX
 from harness.chat.replay.log_file import merge_copies
 from harness.chat.replay.request_file import USER_AGENT, RecordingTransport
 from harness.chat.replay.run_files import GUESTS_MARK, LOG_FILE, RECORDING_MARK, REQUESTS_FILE, RecordWriter
-from harness.recorder import Recorder
+from harness.run.recorder import Recorder
 
 
 class Recording:

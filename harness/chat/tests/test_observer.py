@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from harness.chat.cluster import Cluster, Node
 from harness.chat.run import Observer
 from harness.cluster.links import Links, dedicated_routes
-from harness.recorder import Recorder
+from harness.run.recorder import Recorder
 from impl.api.tests.fake_service import STATUS
 
 NOWHERE = ("127.0.0.1", 1)

@@ -17,11 +17,11 @@ import trio
 
 from harness.chat.plugin_run import KeyValueCaller
 from harness.faults.schedule import draw_schedule
-from harness.recorder import Recorder, Tally
 from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import CustomParams
+from harness.run.recorder import Recorder, Tally
 from harness.run.run_folder import create, load_params
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows
 from harness.simulation.core.seed_search import seeds_from

@@ -34,7 +34,6 @@ from harness.chat.oracle.commands import BY_NAME
 from harness.chat.oracle.directory_size import OPEN_DIRECTORY
 from harness.chat.oracle.history_records import REQUESTS
 from harness.randomness import substream
-from harness.recorder import Recorder, Value
 from harness.run.params import RunParams
 from harness.run.recorded_calls import (
     FINAL_READ_TIMEOUT_S,
@@ -49,6 +48,7 @@ from harness.run.recorded_calls import (
     pinned_nodes,
     repeat_at_rate,
 )
+from harness.run.recorder import Recorder, Value
 from impl.runtime.supervisor import TimeLimit
 from spec.chat import ABOUT, DESCRIBE, MANAGE
 

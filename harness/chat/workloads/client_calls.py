@@ -20,8 +20,8 @@ import trio
 
 from harness.chat.oracle import history_records
 from harness.randomness import substream
-from harness.recorder import EndType, Value
 from harness.run.recorded_calls import BATCH, Completion
+from harness.run.recorder import EndType, Value
 from impl.chat import commands
 from impl.chat.commands import ChatCommand
 from impl.chat.commands.replies import masks_stored_response

@@ -13,8 +13,8 @@ from itertools import product
 import trio
 
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
-from harness.recorder import Value
 from harness.run.recorded_calls import Caller, Completion
+from harness.run.recorder import Value
 from impl.client.client import Client
 
 MOVED_ONE_IN = 4

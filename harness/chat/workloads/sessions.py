@@ -24,8 +24,8 @@ import trio
 
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller, failed
 from harness.chat.workloads.deletions import DeletionLog, Deletions
-from harness.recorder import Value
 from harness.run.recorded_calls import Completion, RecordedCaller, SetUpFailed
+from harness.run.recorder import Value
 from impl.client.client import Client
 from impl.client.credentials import session_of, user_header
 from impl.client.errors import RequestInvalid, RequestRejected

@@ -25,9 +25,9 @@ from harness.chat.workloads.subscribers import Behavior, Subscribers
 from harness.chat.workloads.subscription import Observer, ignore
 from harness.chat.workloads.visitors import Visitors
 from harness.randomness import substream
-from harness.recorder import Recorder
 from harness.run.params import RunParams
 from harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, Caller, SetUpFailed
+from harness.run.recorder import Recorder
 from impl.client.credentials import user_header
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected
 from impl.runtime.supervisor import TimeLimit

@@ -22,8 +22,8 @@ from harness.chat.workloads.api_calls import ADMINISTRATIVE, CALLS, CLOSING, REV
 from harness.chat.workloads.chat import NO_SUCH_USER
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
 from harness.chat.workloads.sessions import ADMINISTRATOR
-from harness.recorder import Recorder
 from harness.run.recorded_calls import SetUpFailed
+from harness.run.recorder import Recorder
 from impl.api.parameters import CONSISTENCIES
 from impl.chat import commands
 from impl.client.client import Client

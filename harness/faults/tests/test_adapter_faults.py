@@ -18,7 +18,7 @@ from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.tests.test_chosen_faults import system
 from harness.faults.tests.test_nemesis import plan, target
-from harness.recorder import Recorder
+from harness.run.recorder import Recorder
 from harness.run.run_folder import load_params
 from harness.run.runner import Run
 from harness.systems.system_run import SystemRun

@@ -13,9 +13,9 @@ from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.schedule_file import MAX_FILE_BYTES, InvalidSchedule, read_schedule
 from harness.faults.tests.test_nemesis import plan, state, target
 from harness.faults.tests.test_optional_families import cut_pairs, observed
-from harness.recorder import Recorder
 from harness.run.checker_process import HistoryCheck
 from harness.run.params import RunParams, SystemParams
+from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
 from harness.run.tests.test_verdict import findings, verdict
 from harness.run.verdict import sanity_rows

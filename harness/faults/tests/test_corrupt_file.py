@@ -11,7 +11,7 @@ from harness.faults.corrupt_file import BLOCK_BYTES, damage_one
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule
 from harness.faults.tests.test_nemesis import plan, target
-from harness.recorder import Recorder
+from harness.run.recorder import Recorder
 
 DATA = b"record" * 10
 

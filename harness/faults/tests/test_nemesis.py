@@ -22,8 +22,8 @@ from harness.faults.nemesis import RECOVERED_OPERATIONS, Nemesis
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.randomness import substream
-from harness.recorder import Recorder
 from harness.run.params import DEFAULT_FAULTS, OPTIONAL_FAULTS, RunParams
+from harness.run.recorder import Recorder
 from linearizability.report.palette import family_colors
 
 NOWHERE = ("127.0.0.1", 1)

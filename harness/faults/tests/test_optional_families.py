@@ -14,8 +14,8 @@ from harness.cluster.proxy import Direction
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.tests.test_nemesis import plan, state, target
-from harness.recorder import Recorder
 from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS, RunParams
+from harness.run.recorder import Recorder
 from harness.run.tests.test_verdict import findings
 from harness.run.verdict import sanity_rows
 from harness.systems.cluster import prepare

@@ -17,9 +17,9 @@ from harness.faults.registry import FAMILIES
 from harness.faults.schedule import GAP_S, Schedule, draw_schedule, fault_interval
 from harness.faults.tests.test_nemesis import plan, target
 from harness.faults.tests.test_optional_families import params as system_params
-from harness.recorder import Recorder
 from harness.run.display import Display
 from harness.run.params import DEFAULT_FAULTS, SYSTEM_FAULTS, RunParams
+from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
 from harness.run.tests.test_verdict import findings
 from harness.run.verdict import verdict_record

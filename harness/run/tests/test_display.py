@@ -14,9 +14,9 @@ import trio.testing
 from rich.console import Console
 
 from harness.faults.tests.test_nemesis import target
-from harness.recorder import Recorder
 from harness.run.display import FAULT_COLOR, LiveDisplay, PlainLines, View
 from harness.run.params import RunParams, SystemParams
+from harness.run.recorder import Recorder
 from harness.run.summary import show
 
 RECORD: dict[str, Any] = {

@@ -13,10 +13,10 @@ from harness.chat.cluster import Cluster, Node
 from harness.chat.run import ChatRun
 from harness.cluster.links import Links, dedicated_routes
 from harness.faults.schedule import draw_schedule
-from harness.recorder import Recorder
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.params import RunParams
+from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.runner import write_report
 from harness.run.verdict import doubts_about

@@ -9,9 +9,9 @@ import pytest
 
 from harness.chat.run import chat_sanity_rows
 from harness.chat.workloads.chat import KINDS
-from harness.recorder import Tally
 from harness.run.checker_process import HistoryCheck, parse_checker_output
 from harness.run.params import RunParams
+from harness.run.recorder import Tally
 from harness.run.verdict import Findings, anomaly_of, decide, missed_faults, sanity_rows, verdict_record
 
 PARAMS = RunParams(seed=1)

@@ -15,10 +15,10 @@ from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import Service
 from harness.chat.workloads.users import ChatUsers
 from harness.randomness import substream
-from harness.recorder import Recorder
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
+from harness.run.recorder import Recorder
 from harness.simulation.checks.attempts import CheckedClient
 from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.checks.subscriptions import SubscriptionChecks

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from harness.campaign.simulated.replay import load_plan
 from harness.simulation.checks import attempts, liveness
 from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster import nemesis, probes
 from harness.simulation.cluster.run import run_plan
-from harness.simulation.search.replay import load_plan
 from impl.api import costs
 from impl.api.auth import sessions
 from impl.api.endpoints import subscriptions

@@ -7,11 +7,11 @@ import pytest
 from rich.console import Console
 
 from harness.faults.schedule import draw_schedule
-from harness.recorder import Recorder
 from harness.report import write_report
 from harness.run.checker_process import check_history
 from harness.run.display import Display
 from harness.run.params import RunParams
+from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.summary import show
 from harness.run.verdict import verdict_record

@@ -16,12 +16,12 @@ from harness.chat.workloads.tests.spec_service import SpecifiedService
 from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
 from harness.faults.tests.test_nemesis import target
-from harness.recorder import Recorder
 from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.display import Display
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams, SystemParams
+from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.runner import Run
 from harness.run.verdict import decide

@@ -23,13 +23,13 @@ from harness.cli import harness_app
 from harness.faults.adapter_fault import AdapterFault
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import draw_schedule
-from harness.recorder import Recorder
 from harness.report import write_report
 from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.display import Display
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import DEFAULT_FAULTS, RunParams, SystemParams
+from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
 from harness.run.summary import show
 from harness.run.verdict import verdict_record

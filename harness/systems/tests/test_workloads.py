@@ -16,13 +16,13 @@ import trio
 from typer.testing import CliRunner
 
 from harness.cli import harness_app
-from harness.recorder import Recorder
 from harness.report import write_report
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import check_history, check_in_subprocess
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
 from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
+from harness.run.recorder import Recorder
 from harness.systems import NotDone, Request, System, Workload, expected_verdicts
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.adapters.postgresql import PostgreSQL

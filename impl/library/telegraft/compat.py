@@ -20,6 +20,10 @@ if TYPE_CHECKING:
 PACKAGES = ("harness", "impl", "model_checks", "spec")
 
 MOVED = {
+    "harness.recorder": "harness.run.recorder",
+    "harness.run_options": "harness.run.options",
+    "harness.simulation.campaigns": "harness.campaign.raft_core",
+    "harness.simulation.search": "harness.campaign.simulated",
     "harness.systems.adapters.chat": "harness.chat.system",
     "harness.systems.verdicts": "harness.systems.expected_verdicts",
     "harness.tests.public_surface": "harness.tools.public_surface",
@@ -29,9 +33,9 @@ MOVED = {
     "impl.network.security": "impl.transport.peer_tls",
     "impl.operate.members": "impl.cli.members",
     "impl.quick_loop": "impl.runtime.event_loop",
-    "impl.raft.tests.campaigns": "harness.simulation.campaigns",
+    "impl.raft.tests.campaigns": "harness.campaign.raft_core",
     "impl.tls.certificates": "impl.transport.tls.certificates",
-    "model_checks.conformance.tests.lockstep_campaign": "harness.simulation.campaigns.lockstep",
+    "model_checks.conformance.tests.lockstep_campaign": "harness.campaign.raft_core.lockstep",
     "model_checks.models.two_phase": "model_checks.profiles.two_phase",
     "model_checks.story.telling": "model_checks.counterexamples.annotated_trace",
     "model_checks.story.text": "model_checks.counterexamples.text",

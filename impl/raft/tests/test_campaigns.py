@@ -2,7 +2,7 @@
 
 A failure says how to replay it with every action and state printed::
 
-    .venv/bin/python -m harness.simulation.campaigns SEED --nodes N --kind faults|partial|membership|leases
+    .venv/bin/python -m harness.campaign.raft_core SEED --nodes N --kind faults|partial|membership|leases
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections import Counter
 
 import pytest
 
-from harness.simulation.campaigns import CAMPAIGNS, Campaign
+from harness.campaign.raft_core import CAMPAIGNS, Campaign
 from harness.simulation.core.seed_search import first_found, seeds_from
 from impl.raft.invariants import CheckedCore
 from model_checks.mutants import injected
@@ -147,6 +147,6 @@ def test_failure_names_its_replay() -> None:
 
     with injected(BUGS["leader-counts-before-fsync"]):
         replay, actions = first_found(seeds_from(3), not_durable).__notes__
-    assert replay.startswith("replay: .venv/bin/python -m harness.simulation.campaigns ")
+    assert replay.startswith("replay: .venv/bin/python -m harness.campaign.raft_core ")
     assert "--nodes 5 --kind faults" in replay
     assert actions.count("\n") >= 2

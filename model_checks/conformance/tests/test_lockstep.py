@@ -15,8 +15,8 @@ from typing import Any, ClassVar
 
 import pytest
 
-from harness.simulation.campaigns import CAMPAIGNS
-from harness.simulation.campaigns.lockstep import LOCKSTEP_CAMPAIGNS, LockstepWorld
+from harness.campaign.raft_core import CAMPAIGNS
+from harness.campaign.raft_core.lockstep import LOCKSTEP_CAMPAIGNS, LockstepWorld
 from harness.simulation.core.invariants import Violation
 from harness.simulation.core.seed_search import first_found, seeds_from
 from harness.simulation.core.world import World
@@ -252,7 +252,7 @@ def objection(name: str, seed: int) -> str | None:
 def test_lockstep_is_the_first_to_see(name: str) -> None:
     kind, known = SEEN[name]
     replay = first_found(seeds_from(known, MAX_SEEDS), lambda seed: objection(name, seed))
-    command = "replay: .venv/bin/python -m harness.simulation.campaigns.lockstep"
+    command = "replay: .venv/bin/python -m harness.campaign.raft_core.lockstep"
     assert re.fullmatch(rf"{command} \d+ --nodes 3 --kind {kind}", replay)
 
 

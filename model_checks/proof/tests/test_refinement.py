@@ -6,7 +6,7 @@ import sys
 import pytest
 from typer.testing import CliRunner
 
-from harness.simulation.campaigns.lockstep import LOCKSTEP_CAMPAIGNS
+from harness.campaign.raft_core.lockstep import LOCKSTEP_CAMPAIGNS
 from harness.simulation.core.invariants import Violation
 from model_checks.cli import model_app, prove
 from model_checks.mutants import injected

@@ -26,8 +26,8 @@ from harness.bench.load.runner import (
     record_exchanges,
 )
 from harness.bench.tests.small_server import answer
-from harness.recorder import Recorder
 from harness.run.checker_process import HistoryCheck
+from harness.run.recorder import Recorder
 from impl.chat.commands import ReadMessages, Send
 
 runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})

@@ -17,10 +17,10 @@ from harness.chat.day.run import DayRun, PhaseOutcome, longest_gap_s, successful
 from harness.chat.day.script import Phase
 from harness.chat.run import Observer
 from harness.faults.schedule import draw_schedule
-from harness.recorder import EndType, Recorder, Value
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.recorded_calls import Completion, RecordedCaller
+from harness.run.recorder import EndType, Recorder, Value
 from harness.run.run_folder import create
 from harness.run.verdict import VerdictName, decide
 from impl.chat import commands

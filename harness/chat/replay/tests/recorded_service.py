@@ -12,9 +12,9 @@ from harness.chat.replay.recording import Recording
 from harness.chat.workloads.client_calls import PASSWORD, Service
 from harness.chat.workloads.scenarios import Scenarios
 from harness.chat.workloads.sessions import ADMINISTRATOR
-from harness.recorder import Recorder
 from harness.run.checker_process import check_history
 from harness.run.recorded_calls import RecordedCaller
+from harness.run.recorder import Recorder
 from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
 from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeCluster

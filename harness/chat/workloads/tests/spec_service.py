@@ -10,8 +10,8 @@ import trio
 from harness.chat.oracle.commands import QUERIES
 from harness.chat.oracle.history_records import reply_record
 from harness.chat.workloads.client_calls import command_of
-from harness.recorder import Value
 from harness.run.recorded_calls import BATCH, Completion
+from harness.run.recorder import Value
 from impl.chat import commands
 from spec import chat as spec
 

@@ -15,10 +15,10 @@ import trio.testing
 from harness.chat.workloads import chat
 from harness.chat.workloads.chat import KINDS, MIX, ChatWorkload, SetUpFailed
 from harness.chat.workloads.tests.spec_service import SpecifiedService
-from harness.recorder import Recorder, Value
 from harness.run.checker_process import check_history
 from harness.run.params import RunParams
 from harness.run.recorded_calls import Completion, RecordedCaller
+from harness.run.recorder import Recorder, Value
 from harness.simulation.core.seed_search import seeds_from
 from model_checks.mutants import Bug, injected
 from model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY

@@ -14,9 +14,9 @@ import trio.testing
 
 from harness.chat.workloads.client_calls import ServiceCaller
 from harness.chat.workloads.tests.spec_service import SpecifiedService
-from harness.recorder import Recorder
 from harness.run.checker_process import check_history
 from harness.run.recorded_calls import RecordedCaller
+from harness.run.recorder import Recorder
 from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeService
 from impl.client.client import Client

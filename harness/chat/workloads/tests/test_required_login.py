@@ -16,9 +16,9 @@ from harness.chat.workloads.client_calls import ServiceCaller
 from harness.chat.workloads.deletions import DeletionLog
 from harness.chat.workloads.sessions import IDLE_USERS, Accounts, SessionCaller, SessionLog, require_login
 from harness.chat.workloads.subscribers import connect_to
-from harness.recorder import Recorder
 from harness.run.params import RunParams
 from harness.run.recorded_calls import RecordedCaller, SetUpFailed
+from harness.run.recorder import Recorder
 from impl.api.app import create_app
 from impl.api.auth.passwords import Passwords
 from impl.api.tests.in_memory_service import InMemoryService

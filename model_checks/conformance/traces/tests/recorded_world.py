@@ -11,8 +11,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
-from harness.simulation.campaigns import CAMPAIGNS, Campaign
-from harness.simulation.campaigns.lockstep import watched
+from harness.campaign.raft_core import CAMPAIGNS, Campaign
+from harness.campaign.raft_core.lockstep import watched
 from harness.simulation.core.invariants import Violation
 from harness.simulation.core.member import Member
 from harness.simulation.core.seed_search import first_found, seeds_from

@@ -8,10 +8,10 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
+from harness.campaign.simulated.replay import load_plan
 from harness.cli import register
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.validation import check_plan
-from harness.simulation.search.replay import load_plan
 
 app = typer.Typer(rich_markup_mode=None)
 register(app)

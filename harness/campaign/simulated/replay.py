@@ -19,13 +19,7 @@ from pathlib import Path
 import msgspec
 
 from harness.campaign.seeds import load_summary
-from harness.campaign.versions import differences, versions
-from harness.run.run_folder import NotARunFolder, RunFolder
-from harness.simulation.cluster.outcome import Outcome
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.cluster.validation import check_plan
-from harness.simulation.search.campaign import (
+from harness.campaign.simulated.campaign import (
     DIGEST_FILE,
     PLAN_FILE,
     VERSIONS_FILE,
@@ -34,9 +28,15 @@ from harness.simulation.search.campaign import (
     replay_command,
     save_plan,
 )
-from harness.simulation.search.counterexample import Counterexample, as_text, counterexample_of
-from harness.simulation.search.processes import Sandbox, run_plans
-from harness.simulation.search.shrink import Shrinker
+from harness.campaign.simulated.counterexample import Counterexample, as_text, counterexample_of
+from harness.campaign.simulated.processes import Sandbox, run_plans
+from harness.campaign.simulated.shrink import Shrinker
+from harness.campaign.versions import differences, versions
+from harness.run.run_folder import NotARunFolder, RunFolder
+from harness.simulation.cluster.outcome import Outcome
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.run import run_plan
+from harness.simulation.cluster.validation import check_plan
 from linearizability.report.formatting import plural
 
 MAX_PLAN_BYTES = 1024 * 1024

@@ -1,11 +1,11 @@
 """Runs the random simulations of the Raft core, and checks that the specification allows each step of the core.
 
-The seeds and fault profiles are those of ``harness.simulation.campaigns``, in a ``LockstepWorld``. Disks are never
+The seeds and fault profiles are those of ``harness.campaign.raft_core``, in a ``LockstepWorld``. Disks are never
 wiped: to the specification, a node that lost its state is a different server. The plain campaigns cover that case.
 
 A failing run prints the command that replays its seed, with every action and the resulting states::
 
-    .venv/bin/python -m harness.simulation.campaigns.lockstep SEED --nodes 5 --kind membership
+    .venv/bin/python -m harness.campaign.raft_core.lockstep SEED --nodes 5 --kind membership
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from harness.simulation.campaigns import CAMPAIGNS, Campaign
-from harness.simulation.campaigns.__main__ import main
+from harness.campaign.raft_core import CAMPAIGNS, Campaign
+from harness.campaign.raft_core.__main__ import main
 from harness.simulation.core.invariants import Violation
 from harness.simulation.core.member import Member
 from harness.simulation.core.world import World
@@ -100,7 +100,7 @@ def in_lockstep(campaign: type[Campaign]) -> type[Campaign]:
 
     class InLockstep(campaign):  # type: ignore[valid-type, misc]
         world_class = LockstepWorld
-        module = "harness.simulation.campaigns.lockstep"
+        module = "harness.campaign.raft_core.lockstep"
 
         def _wipe(self) -> None:
             """Skip the action that erases a node's disk, which the specification does not model."""

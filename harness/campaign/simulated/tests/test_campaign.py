@@ -14,12 +14,12 @@ from typer.testing import CliRunner
 from harness.campaign import cli as shared_cli
 from harness.campaign import seeds
 from harness.campaign.processes import NoResult, RunnerError
+from harness.campaign.simulated import campaign, cli, replay
+from harness.campaign.simulated.processes import FORK_SERVER
+from harness.campaign.simulated.tests.stand_ins import outcome_of
 from harness.cli import register
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.search import campaign, cli, replay
-from harness.simulation.search.processes import FORK_SERVER
-from harness.simulation.search.tests.stand_ins import outcome_of
 from harness.verify import checks
 
 app = typer.Typer(rich_markup_mode=None)

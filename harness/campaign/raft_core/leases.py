@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from harness.simulation.campaigns.membership import Membership
+from harness.campaign.raft_core.membership import Membership
 from harness.simulation.core.actions import DRIFT, LEASE_SHARE, TICK_MS
 from impl.raft.core import Core
 from impl.raft.messages import RequestVote

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Mapping
 from itertools import product
 
-from harness.simulation.campaigns import CAMPAIGNS, Campaign
+from harness.campaign.raft_core import CAMPAIGNS, Campaign
 from harness.simulation.core.invariants import Violation
 from linearizability.verdict import EXIT_CODES
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from harness.campaign import report
 from harness.campaign.seeds import load_summary
-from harness.simulation.search.campaign import Summary
-from harness.simulation.search.counterexample import Counterexample, as_html
+from harness.campaign.simulated.campaign import Summary
+from harness.campaign.simulated.counterexample import Counterexample, as_html
 from linearizability.report import sections
 from linearizability.report.html_document import (
     block,

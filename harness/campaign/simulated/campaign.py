@@ -6,7 +6,7 @@
       versions.json     the software on which the digest depends
       seed-7/           the plan and digest of each seed that failed or has no result
 
-``harness.simulation.search.replay`` adds the files of the first failure.
+``harness.campaign.simulated.replay`` adds the files of the first failure.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from pathlib import Path
 
 from harness.campaign.processes import NoResult, Runner
 from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
+from harness.campaign.simulated.counterexample import Counterexample
 from harness.campaign.versions import versions
 from harness.run.run_folder import RunFolder
 from harness.simulation.checks.coverage import required_events
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.search.counterexample import Counterexample
 from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
 

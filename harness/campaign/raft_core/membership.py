@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from harness.simulation.campaigns.faults import Campaign
+from harness.campaign.raft_core.faults import Campaign
 from impl.raft.configuration import configuration_of
 from impl.raft.core import Core
 from impl.raft.messages import AppendEntries, Configuration

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from harness.recorder import MalformedHistory, Recorder
+from harness.run.recorder import MalformedHistory, Recorder
 from linearizability.formats import jsonl
 
 

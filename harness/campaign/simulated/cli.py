@@ -17,13 +17,13 @@ from harness.campaign.cli import (
     total_lines,
     usable_cores,
 )
+from harness.campaign.simulated import replay
+from harness.campaign.simulated.campaign import Campaign, Summary, run_campaign
+from harness.campaign.simulated.counterexample import as_text
+from harness.campaign.simulated.processes import run_plans
+from harness.campaign.simulated.report import write_report
 from harness.run.run_folder import NotARunFolder, mark_latest, new_folder
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.search import replay
-from harness.simulation.search.campaign import Campaign, Summary, run_campaign
-from harness.simulation.search.counterexample import as_text
-from harness.simulation.search.processes import run_plans
-from harness.simulation.search.report import write_report
 from impl.runtime.output import ERROR, print_error
 from impl.runtime.shutdown import sigterm_as_interrupt
 from linearizability.report.formatting import plural

@@ -12,14 +12,14 @@ import pytest
 from msgspec.structs import replace
 
 from harness.campaign.processes import NoResult, RunnerError
+from harness.campaign.simulated import campaign
+from harness.campaign.simulated.campaign import Campaign, run_campaign
+from harness.campaign.simulated.processes import DEFAULT_SANDBOX, WARM_UP, Sandbox, run_plans
+from harness.campaign.simulated.tests.stand_ins import act
+from harness.campaign.simulated.tests.test_processes import wait_until
 from harness.cluster.ports import free_ports
 from harness.run.run_folder import new_folder
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.search import campaign
-from harness.simulation.search.campaign import Campaign, run_campaign
-from harness.simulation.search.processes import DEFAULT_SANDBOX, WARM_UP, Sandbox, run_plans
-from harness.simulation.search.tests.stand_ins import act
-from harness.simulation.search.tests.test_processes import wait_until
 
 pytestmark = pytest.mark.long
 

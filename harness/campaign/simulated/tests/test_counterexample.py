@@ -1,10 +1,10 @@
 """The text and the HTML of a counterexample, and the report of a campaign."""
 
 from harness.campaign.seeds import FailedSeed
+from harness.campaign.simulated.campaign import Summary
+from harness.campaign.simulated.counterexample import as_text, counterexample_of
+from harness.campaign.simulated.report import render
 from harness.simulation.cluster.outcome import Event, Failure, Outcome
-from harness.simulation.search.campaign import Summary
-from harness.simulation.search.counterexample import as_text, counterexample_of
-from harness.simulation.search.report import render
 from linearizability.verdict import Verdict
 
 EVENTS = (

@@ -8,7 +8,7 @@ number of ticks to elect a leader, converge on one log and answer every request.
 
 A failing run prints the command that replays its seed, with every action and the resulting states::
 
-    .venv/bin/python -m harness.simulation.campaigns SEED --nodes 5 --kind faults
+    .venv/bin/python -m harness.campaign.raft_core SEED --nodes 5 --kind faults
 
 ``--runs N`` runs N consecutive seeds and prints only counts of the events that they reached.
 """
@@ -130,7 +130,7 @@ class Campaign:
     kind = "faults"
     steps = STEPS
     world_class: type[World] = World
-    module = "harness.simulation.campaigns"  # for the replay command
+    module = "harness.campaign.raft_core"  # for the replay command
 
     def __init__(self, seed: int, nodes: int, core_class: type[Core] = Core, verbose: bool = False) -> None:
         self.seed = seed

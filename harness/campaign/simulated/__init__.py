@@ -1,0 +1,1 @@
+"""Campaigns of simulated clusters: ``telegraft harness simulate``, with its shrinking, replay and reports."""

@@ -1,1 +1,0 @@
-"""Searches many seeds for failures, and shrinks, replays and reports them."""
