@@ -1,4 +1,4 @@
-# Posts alerts to a Telegraft chat. See docs/webhooks.md.
+# Posts alerts to a Telegraft chat. See docs/chat/webhooks.md.
 route:
   receiver: chat
   group_by: [alertname, job]

@@ -77,7 +77,7 @@ tests:
               summary: The leader of telegraft cannot reach node 3
               description: >-
                 The cluster tolerates fewer failures. Start the node, repair the network between the nodes, or replace
-                the node (docs/operating.md).
+                the node (docs/operations/operating.md).
 
   - name: TelegraftQuorumLost, where an election, then one node down, then two
     interval: 10s
@@ -105,7 +105,7 @@ tests:
               summary: telegraft has no leader and accepts no writes
               description: >-
                 No scraped node knows a leader. Start or reconnect a majority of the voters. If a majority is lost for
-                good, follow docs/recovery.md.
+                good, follow docs/operations/recovery.md.
 
   - name: TelegraftQuorumLost, where all nodes are down
     interval: 10s
@@ -124,7 +124,7 @@ tests:
               summary: telegraft has no leader and accepts no writes
               description: >-
                 No scraped node knows a leader. Start or reconnect a majority of the voters. If a majority is lost for
-                good, follow docs/recovery.md.
+                good, follow docs/operations/recovery.md.
 
   - name: TelegraftNodeWithoutLeader, where a is cut off; later the whole cluster has no leader
     interval: 10s
@@ -209,7 +209,7 @@ tests:
             exp_annotations:
               summary: Node 2 of telegraft has lost acknowledged entries
               description: >-
-                Its data directory was rolled back, or its disk ignores syncs. Replace the node (docs/operating.md).
+                Its data directory was rolled back, or its disk ignores syncs. Replace the node (docs/operations/operating.md).
 
   - name: TelegraftNodeSuperseded
     interval: 10s
@@ -248,7 +248,7 @@ tests:
               summary: telegraft refuses a process that claims to be node 2
               description: >-
                 Its data directory is not the one that the cluster knows. Stop that process, or replace the node
-                (docs/operating.md).
+                (docs/operations/operating.md).
 
   - name: TelegraftAlarm, where the alarm of a lasts, that of b ends at once, and that of c recurs
     interval: 10s
@@ -268,12 +268,12 @@ tests:
             exp_annotations:
               summary: Telegraft node a has the alarm fenced
               description: >-
-                Run `telegraft cluster health`, which says what happened and what to do (docs/monitoring.md).
+                Run `telegraft cluster health`, which says what happened and what to do (docs/operations/monitoring.md).
           - exp_labels: {severity: critical, job: telegraft, instance: c, alarm: fenced}
             exp_annotations:
               summary: Telegraft node c has the alarm fenced
               description: >-
-                Run `telegraft cluster health`, which says what happened and what to do (docs/monitoring.md).
+                Run `telegraft cluster health`, which says what happened and what to do (docs/operations/monitoring.md).
 
   - name: TelegraftStateNotCompared, where a stops comparing, b gets no confirmation, and c misses one
     interval: 1m
@@ -337,7 +337,7 @@ tests:
             exp_annotations:
               summary: The disk of Telegraft node a is full
               description: >-
-                The node stores no writes. Free some space (docs/recovery.md); it then resumes by itself.
+                The node stores no writes. Free some space (docs/operations/recovery.md); it then resumes by itself.
 
   - name: TelegraftSlowDisk, where 10% of the syncs are slow on a, and 0.5% on b
     interval: 10s
@@ -459,7 +459,7 @@ tests:
           - exp_labels: {severity: warning, job: telegraft, instance: a}
             exp_annotations:
               summary: A certificate of Telegraft node a expires within 30 days
-              description: Renew it (docs/encryption.md).
+              description: Renew it (docs/operations/encryption.md).
 
   - name: TelegraftCertificateExpiresVerySoon
     interval: 10s
@@ -474,7 +474,7 @@ tests:
           - exp_labels: {severity: critical, job: telegraft, instance: a}
             exp_annotations:
               summary: A certificate of Telegraft node a expires within 7 days, or has expired
-              description: Peers and clients reject an expired certificate. Renew it now (docs/encryption.md).
+              description: Peers and clients reject an expired certificate. Renew it now (docs/operations/encryption.md).
 
   - name: TelegraftWritesRefused, where b refuses a few during a leader change
     interval: 10s

@@ -1,4 +1,4 @@
-# Scrapes a Telegraft cluster that uses TLS. Relative paths start at this file's directory. See docs/monitoring.md.
+# Scrapes a Telegraft cluster that uses TLS. Relative paths start at this file's directory. See docs/operations/monitoring.md.
 global:
   scrape_interval: 10s
   evaluation_interval: 10s

@@ -1,6 +1,6 @@
 """Tests the key-value store of Consul: telegraft harness run --system docs/examples/consul_system.py
 
-Consul can advertise another IP address but not another port, and it gossips over UDP; see docs/networking.md.
+Consul can advertise another IP address but not another port, and it gossips over UDP; see docs/faults/networking.md.
 """
 
 from __future__ import annotations

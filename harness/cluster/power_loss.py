@@ -4,7 +4,7 @@ The node is stopped at each call that syncs (``sync_calls``), and what the call 
 content of the file, and all names in the node's directory. After a kill, the directory is put back to those copies. A
 copy is complete before the call proceeds and replaces the previous one in one step, so a kill may come at any time.
 
-Wherever the harness cannot tell whether something is durable, it keeps it. ``docs/power_loss.md`` has the model.
+Wherever the harness cannot tell whether something is durable, it keeps it. ``docs/faults/power_loss.md`` has the model.
 """
 
 from __future__ import annotations

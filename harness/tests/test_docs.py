@@ -25,7 +25,7 @@ from impl.runtime.config import PREFIX, NodeConfig
 from impl.transport.tcp import NetworkStatistics
 
 ROOT = Path(__file__).parents[2]
-DOCUMENTS = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md")))
+DOCUMENTS = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").rglob("*.md")))
 TEXTS = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in DOCUMENTS}
 
 OF_CLIENTS = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIABLE}
@@ -108,10 +108,10 @@ def test_environment_variables_set_options(name: str) -> None:
 
 
 def test_keys_of_the_configuration_exist_and_have_the_documented_defaults() -> None:
-    text = TEXTS["docs/operating.md"]
+    text = TEXTS["docs/operations/operating.md"]
     (example,) = re.findall(r"```toml\n(.*?)```", text, re.DOTALL)
     assert NodeConfig(**tomllib.loads(example)).node_id == 1
-    text = TEXTS["docs/configuration.md"]
+    text = TEXTS["docs/reference/configuration.md"]
     (table,) = re.findall(r"^\| option \| default \| meaning \|\n(.*?)\n\n", text, re.DOTALL | re.MULTILINE)
     rows = re.findall(r"^\| (`[^|]*) \| ([^|]*) \|", table, re.MULTILINE)
     told = [(key, default) for keys, default in rows for key in re.findall(r"`([a-z_]+)`", keys)]
@@ -124,7 +124,7 @@ def test_keys_of_the_configuration_exist_and_have_the_documented_defaults() -> N
 
 
 def test_the_configuration_of_the_deployment_guide_is_valid() -> None:
-    (example,) = re.findall(r"```toml\n(.*?)```", TEXTS["docs/deployment.md"], re.DOTALL)
+    (example,) = re.findall(r"```toml\n(.*?)```", TEXTS["docs/operations/deployment.md"], re.DOTALL)
     assert NodeConfig(**tomllib.loads(example)).url == "https://10.0.0.1:8101"
 
 

@@ -1,4 +1,4 @@
-"""The bots in docs/subscriptions.md answer every ping once while the leader of a real cluster is killed."""
+"""The bots in docs/chat/subscriptions.md answer every ping once while the leader of a real cluster is killed."""
 
 import random
 import re
@@ -14,7 +14,7 @@ from harness.chat.cluster import SEGMENT_BYTES, prepare_direct
 from impl.client.connections import open_http
 from telegraft import Client
 
-PAGE = (Path(__file__).parents[2] / "docs" / "subscriptions.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/chat/subscriptions.md").read_text(encoding="utf-8")
 ASYNC_BOT, BLOCKING_BOT = (code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "pong" in code)
 TRIO_BOT = ASYNC_BOT.replace("asyncio.run(main(int(sys.argv[1])))", "trio.run(main, int(sys.argv[1]))")
 

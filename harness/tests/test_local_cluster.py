@@ -161,7 +161,7 @@ def test_acknowledged_messages_survive_kill_9_of_the_leader_and_of_all(killed: K
 def test_the_commands_of_the_tutorial_work(running: Cluster) -> None:
     if shutil.which("curl") is None:
         pytest.skip("the tutorial's commands need curl (Debian: apt install curl)")
-    tutorial = (ROOT / "docs" / "getting_started.md").read_text()
+    tutorial = (ROOT / "docs/chat/tutorial.md").read_text()
     block, _with_accounts = re.findall(r"```sh\n(.*?)```", tutorial, re.DOTALL)
     lines = re.sub(r"localhost:810(\d)", lambda found: f"127.0.0.1:{running.first + int(found[1]) - 1}", block)
     assert lines.count("curl ") == 6

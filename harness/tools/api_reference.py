@@ -1,4 +1,4 @@
-"""Generates ``docs/api_reference.md`` from the OpenAPI description: ``python -m harness.tools.api_reference``."""
+"""Generates ``docs/reference/routes.md`` from the OpenAPI description: ``python -m harness.tools.api_reference``."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from impl.api.routing import ALWAYS, BODY_PROBLEMS, WRITE_PROBLEMS, Operation
 from impl.http import header_formats, problems
 from impl.http.problems import KINDS, Kind
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "api_reference.md"
+DOCUMENT = Path(__file__).parents[2] / "docs/reference/routes.md"
 
 PREAMBLE = """\
 # API reference

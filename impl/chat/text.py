@@ -1,4 +1,4 @@
-"""How each kind of user text is normalized and compared. ``docs/text.md`` states the rules.
+"""How each kind of user text is normalized and compared. ``docs/chat/text.md`` states the rules.
 
 Replicas may run Pythons with different Unicode tables. So characters are classified only by fixed ranges, never by
 ``\\w``, ``isalpha`` or the like, and only those of ``unicode_14`` are normalized or case-folded.

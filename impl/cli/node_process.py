@@ -144,7 +144,7 @@ def warn_about_plaintext(config: NodeConfig) -> None:
             log.warning(
                 f"{who} can connect without TLS on a non-loopback address",
                 address=address,
-                do="keep the port on a private network, or use TLS: see docs/operating.md",
+                do="keep the port on a private network, or use TLS: see docs/operations/operating.md",
             )
 
 
@@ -156,7 +156,7 @@ def warn_if_waiting(node: ChatNode) -> None:
             "this node is not a member yet",
             do=f"if it lost its data, run `telegraft member remove {node.config.node_id}` first; then run `telegraft "
             f"member add {shlex.quote(node.config.url)}`. Send both to a member. If a majority lost its data, see "
-            "docs/recovery.md",
+            "docs/operations/recovery.md",
         )
 
 

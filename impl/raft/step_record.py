@@ -1,6 +1,6 @@
 """Encode each step of a core as a line of JSON: the event, its effects and the resulting state.
 
-``seq`` numbers a process's records from 0. The format is documented in docs/trace_validation.md; increment ``FORMAT``
+``seq`` numbers a process's records from 0. See docs/conformance/trace_validation.md; increment ``FORMAT``
 when it changes. Names follow ``messages`` and ``events``, without driver-only fields and default values. Client
 payloads are never written: an entry is ``[index, term, digest]``, with an empty digest for a no-op. Configurations are
 written in full, except for addresses.

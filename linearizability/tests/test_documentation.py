@@ -18,8 +18,8 @@ from hypothesis.stateful import run_state_machine_as_test
 
 from linearizability import Outcome, Verdict, check, formats, models
 
-PAGE = (Path(__file__).parents[2] / "docs" / "checking_your_own_history.md").read_text(encoding="utf-8")
-FORMATS_PAGE = (Path(__file__).parents[2] / "docs" / "history_formats.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/histories/checking.md").read_text(encoding="utf-8")
+FORMATS_PAGE = (Path(__file__).parents[2] / "docs/histories/formats.md").read_text(encoding="utf-8")
 README = (Path(__file__).parents[1] / "README.md").read_text(encoding="utf-8")
 """What those see who have installed this package alone."""
 

@@ -9,7 +9,8 @@ A guard is a condition that decides what a server does. Its name is its function
     unclamped X    one argument of ``min`` or ``max`` is dropped
     ... fsync      a message, an entry or a vote does not wait for the disk
 
-Conditions that only test the model's features are not guards. A test classifies all others (``docs/guards.md``).
+Conditions that only test the model's features are not guards.
+A test classifies all others (``docs/internals/guards.md``).
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from model_checks.cli import model_app
 from model_checks.explorer.explore import describe_bounds
 from model_checks.profiles import PROFILES
 
-PAGE = Path(__file__).parents[2] / "docs" / "models.md"
+PAGE = Path(__file__).parents[2] / "docs/conformance/models.md"
 
 
 def test_a_model_of_your_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 from model_checks.cli import model_app
 
-PAGE = Path(__file__).parents[2] / "docs" / "specification.md"
+PAGE = Path(__file__).parents[2] / "docs/conformance/specification.md"
 
 COMMANDS = re.findall(r"^```console\n\$ telegraft model (.*)\n((?:.*\n)*?)```$", PAGE.read_text("utf-8"), re.MULTILINE)
 

@@ -100,7 +100,7 @@ def displayed_spelling(entries: list[chat.Message]) -> str:
 
 
 def spelling_of(text: str) -> str:
-    """Return a reaction's text as ``docs/text.md`` requires it. Earlier releases stored any text, of any length."""
+    """Return a reaction's text as ``docs/chat/text.md`` requires it. Earlier releases stored any text."""
     composed = re.sub(COMPOSABLE, lambda run: unicodedata.normalize("NFC", run[0]), cleaned(text))
     spelling = cleaned(composed).strip(" ")
     return spelling if len(spelling) <= MAX_CHARACTERS else spelling[: MAX_CHARACTERS - 1] + "\u2026"

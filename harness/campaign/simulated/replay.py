@@ -55,7 +55,9 @@ def load_plan(path: Path) -> Plan:
     except FileNotFoundError:
         raise NotARunFolder(f"{file} does not exist: expected the folder or the plan of a failed simulation") from None
     except (OSError, ValueError, RecursionError) as error:
-        raise NotARunFolder(f"{file} is not a usable plan: {error}. docs/simulation.md describes plans") from None
+        raise NotARunFolder(
+            f"{file} is not a usable plan: {error}. docs/faults/simulation.md describes plans"
+        ) from None
     return plan
 
 

@@ -1,6 +1,6 @@
 """Translates HTTP requests into the specification's commands, and its replies into the JSON that the API must send.
 
-The translation follows ``docs/api.md`` and shares no code with the server's, so it also checks parsing and encoding.
+It follows ``docs/chat/http_api.md`` and shares no code with the server's, so it also checks parsing and encoding.
 """
 
 from __future__ import annotations

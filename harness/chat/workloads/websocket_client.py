@@ -1,4 +1,4 @@
-"""A minimal WebSocket client that exchanges JSON text frames (``docs/api.md``).
+"""A minimal WebSocket client that exchanges JSON text frames (``docs/chat/http_api.md``).
 
 It exposes every frame, so that the harness can check flow control, in which a client grants the server credits to send.
 The client library cannot check that: it uses server-sent events, which have no credits.

@@ -52,7 +52,7 @@ RULES: dict[str, list[Probe]] = {
     "search": [("query", "text", " ".join(map(str, range(32 + over))), 422 * over) for over in (0, 1)],
     "users": [("query", "ids", ",".join("1" * (250 + over)), 422 * over) for over in (0, 1)],
 }
-"""By endpoint, the probes of the rules in ``docs/api.md`` that the description does not express."""
+"""By endpoint, the probes of the rules in ``docs/chat/http_api.md`` that the description does not express."""
 
 
 def _values(schema: Any) -> Iterator[Any]:

@@ -44,7 +44,7 @@ class PySyncObj(System):
         "compact-entries": ("10", "20", "50", "100", "200", "500", "5000"),
         "state-kib": ("0", "64", "128", "256", "512", "1024"),
     }
-    expected: ClassVar[Mapping[str, str]] = {"": "", "local-reads": "invalid"}  # see docs/findings.md
+    expected: ClassVar[Mapping[str, str]] = {"": "", "local-reads": "invalid"}  # see docs/faults/findings.md
     fault_s = (4.0, 6.0)  # the library gives up a silent connection after 3.5 s
     patience_s = 20.0
 

@@ -1,4 +1,4 @@
-"""Runs nginx with the shipped configuration, edited as docs/reverse_proxy.md says, and real nodes behind it."""
+"""Runs real nodes behind nginx, with the shipped configuration edited as docs/operations/reverse_proxy.md says."""
 
 import re
 import socket

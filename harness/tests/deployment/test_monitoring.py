@@ -60,7 +60,10 @@ async def test_every_metric_and_label_of_the_alerts_and_the_dashboard_is_served(
 
 
 def test_every_alert_is_documented_and_has_a_firing_and_a_quiet_case():
-    cases, guide = (PROMETHEUS / "alerts_test.yml").read_text(), (DEPLOY.parent / "docs/monitoring.md").read_text()
+    cases, guide = (
+        (PROMETHEUS / "alerts_test.yml").read_text(),
+        (DEPLOY.parent / "docs/operations/monitoring.md").read_text(),
+    )
     assert len(RULES) == ALERTS.count("- alert:")
     assert set(re.findall(r"- alertname: (\w+)", cases)) == RULES.keys()
     assert set(re.findall(r"\{alertname: (\w+), .* exp_alerts: \[\]", cases)) == RULES.keys()

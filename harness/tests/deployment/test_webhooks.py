@@ -1,4 +1,4 @@
-"""The recipes of docs/webhooks.md, run as written against three nodes: with curl and nginx, and with Alertmanager."""
+"""The recipes of docs/chat/webhooks.md, run as written against three nodes with curl, nginx and Alertmanager."""
 
 import os
 import re
@@ -16,7 +16,7 @@ from impl.client.client import SyncClient
 
 pytestmark = pytest.mark.deploy
 
-PAGE = (DEPLOY.parent / "docs" / "webhooks.md").read_text(encoding="utf-8")
+PAGE = (DEPLOY.parent / "docs/chat/webhooks.md").read_text(encoding="utf-8")
 CREATE, POST = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
 PASSWORD = "kq7 zebra wolke 91"
 

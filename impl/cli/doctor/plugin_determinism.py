@@ -15,7 +15,7 @@ from impl.client.operator import NodeApi, OperatorError
 from impl.runtime.output import print_error, print_result
 
 ADVICE = (
-    "The program is not deterministic: see docs/your_own_state_machine.md for alternatives to clocks and random "
+    "The program is not deterministic: see docs/embedding/plugins.md for alternatives to clocks and random "
     "numbers. Fix it, and restore the cluster from a backup of one node"
 )
 

@@ -1,4 +1,4 @@
-"""The bot in docs/subscriptions.md works as documented."""
+"""The bot in docs/chat/subscriptions.md works as documented."""
 
 import re
 import sys
@@ -11,7 +11,7 @@ from impl.client.tests.nodes import serving
 from impl.client.tests.threaded import threaded_nodes
 from telegraft import RequestRejected, SyncClient
 
-PAGE = (Path(__file__).parents[3] / "docs" / "subscriptions.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[3] / "docs/chat/subscriptions.md").read_text(encoding="utf-8")
 BOTS = [code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "bot.position" in code]
 
 

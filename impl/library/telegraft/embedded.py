@@ -1,4 +1,4 @@
-"""Runs a Raft node inside your own trio program, to replicate your own state machine. See docs/embedding.md.
+"""Runs a Raft node inside your own trio program, to replicate your own state machine. See docs/embedding/library.md.
 
 Theory of operation
 -------------------

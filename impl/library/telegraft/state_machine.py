@@ -1,4 +1,4 @@
-"""Replicate your own deterministic state machine with Telegraft. See docs/your_own_state_machine.md.
+"""Replicate your own deterministic state machine with Telegraft. See docs/embedding/plugins.md.
 
     def apply(state: State, command):
         state["count"] = state.get("count", 0) + command["add"]

@@ -325,7 +325,7 @@ async def test_nodes_replicate_over_tls(tmp_path):
 
 @pytest.mark.long
 def test_the_documented_example_counts_across_runs_without_loading_the_chat(tmp_path):
-    assert (DOCS / "examples/embedded_counter.py").read_text() in (DOCS / "embedding.md").read_text()
+    assert (DOCS / "examples/embedded_counter.py").read_text() in (DOCS / "embedding/library.md").read_text()
     script = f"""
 import sys, trio, embedded_counter as example
 example.PEERS = { ({node_id: f"127.0.0.1:{free_port()}" for node_id in (1, 2, 3)})!r}

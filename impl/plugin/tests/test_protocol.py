@@ -1,4 +1,4 @@
-"""What docs/your_own_state_machine.md tells of the lines between a node and a program in another language."""
+"""What docs/embedding/plugins.md tells of the lines between a node and a program in another language."""
 
 import json
 import os
@@ -20,7 +20,7 @@ from impl.plugin import process, rows
 from impl.plugin.process import ProcessTimedOut
 from impl.raft.messages import Entry
 
-GUIDE = KV.parents[1] / "your_own_state_machine.md"
+GUIDE = KV.parents[1] / "embedding/plugins.md"
 COUNTER = KV.with_name("counter.py")
 
 TELLS_WHO_ASKS = """

@@ -1,4 +1,4 @@
-"""The records of a trace, field by field, as ``docs/trace_validation.md`` describes them."""
+"""The records of a trace, field by field, as ``docs/conformance/trace_validation.md`` describes them."""
 
 import json
 

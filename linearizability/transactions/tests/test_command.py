@@ -52,7 +52,7 @@ def test_a_published_history_has_its_known_verdict(name: str, capsys: Capture) -
 
 
 def test_the_guide_shows_the_real_output_and_every_anomaly(tmp_path: Path, capsys: Capture) -> None:
-    guide = (PROJECT / "docs" / "transactions.md").read_text(encoding="utf-8")
+    guide = (PROJECT / "docs/histories/transactions.md").read_text(encoding="utf-8")
     path = tmp_path / "skew.jsonl"
     path.write_text("\n".join(re.findall(r'^    ({"process".*)', guide, re.MULTILINE)))
     assert run(Arguments(path, "list-append", level="serializable")) is ExitCode.INVALID

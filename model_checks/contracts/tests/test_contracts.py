@@ -23,7 +23,7 @@ from model_checks.contracts.run import Exploration, Finding, check_contracts, ex
 from model_checks.contracts.tests import specimens
 from model_checks.mutants import injected
 
-DOCS = Path(__file__).parents[3] / "docs" / "contracts.md"
+DOCS = Path(__file__).parents[3] / "docs/conformance/contracts.md"
 CONTRACTS = all_contracts()
 
 
@@ -261,7 +261,7 @@ def test_the_page_names_every_contract() -> None:
     page = DOCS.read_text(encoding="utf-8")
     for contract in CONTRACTS:
         row = f"| `{contract.name}` | {contract.claim} | {contract.source} |".replace("``", "`")
-        assert row in page, f"docs/contracts.md has no row for {contract.name}, or another one than: {row}"
+        assert row in page, f"docs/conformance/contracts.md has no row for {contract.name}, or another one than: {row}"
     assert page.count("\n| `") == len(CONTRACTS)
     assert f"All {len(CONTRACTS)} contracts and their injected bugs" in page
 

@@ -25,7 +25,7 @@ CAUGHT = [
     for guard in guards
 ]
 
-PAGE = Path(__file__).parents[3] / "docs" / "guards.md"
+PAGE = Path(__file__).parents[3] / "docs/internals/guards.md"
 
 
 def test_every_guard_is_classified_exactly_once():

@@ -13,7 +13,7 @@ from spec.raft import interactive
 from spec.raft.constants import Constants, Features
 from spec.raft.interactive import Cluster, new_cluster
 
-PAGE = Path(__file__).parents[3] / "docs" / "specification.md"
+PAGE = Path(__file__).parents[3] / "docs/conformance/specification.md"
 
 
 def test_the_page_that_teaches_raft_is_true() -> None:
