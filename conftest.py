@@ -1,4 +1,6 @@
-"""Configures pytest for the whole project: sharding, determinism and signal handling.
+"""Configures pytest for the whole project: tiers, sharding, determinism and signal handling.
+
+The default tier does not import a file whose ``pytestmark`` puts all of its tests into another tier.
 
 ``--share K/N`` runs every Nth selected test, starting with the Kth, in collection order. The shares partition the tests
 and spread the cases of a parametrized test evenly.
@@ -21,6 +23,7 @@ import re
 import signal
 from collections.abc import Iterator
 from functools import cache
+from pathlib import Path
 from types import FrameType
 
 import pytest
@@ -32,6 +35,9 @@ from hypothesis.internal.entropy import deterministic_PRNG
 
 from harness.simulation.runtime.scheduler import VirtualClock
 from impl.tests.cleanup import AFTER_TEST
+
+DEFAULT_TIER = "not long and not smoke and not slow and not deploy"  # as in pyproject.toml
+OTHER_TIER = re.compile(rb"^pytestmark = \[?pytest\.mark\.(long|smoke|slow|deploy)\b", re.MULTILINE)
 
 settings.register_profile("telegraft", derandomize=True, database=None, deadline=None)
 settings.load_profile("telegraft")
@@ -85,6 +91,14 @@ def catch_ignored_signals() -> None:
         if signal.getsignal(number) is signal.SIG_IGN:
             signal.signal(number, ignore)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, stopping)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if config.getoption("markexpr") != DEFAULT_TIER or not collection_path.match("test_*.py"):
+        return None
+    if OTHER_TIER.search(collection_path.read_bytes()):
+        return True
+    return None  # False would override pytest's own rules, such as --ignore
 
 
 @pytest.hookimpl(trylast=True)
