@@ -24,14 +24,11 @@ import typer
 from harness.faults.family import TARGETS
 from harness.run.options import (
     campaign_command,
-    params_of_seed,
     parse_fault_duration,
     parse_faults,
     parse_targets,
-    run_class,
     split_names,
     validated_params,
-    with_schedule_file,
 )
 from harness.run.params import (
     ALL_FAULTS,
@@ -282,6 +279,8 @@ def run_command(
     markdown: Markdown = None,
 ) -> None:
     """Run a fault-injection test. Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown."""
+    from harness.systems.run_setup import params_of_seed, with_schedule_file
+
     if list_systems:
         from harness.systems.registry import describe_systems
 
@@ -556,6 +555,7 @@ def execute_run(
     from harness.run.runner import run
     from harness.run.summary import headline_text, show
     from harness.systems.registry import SystemUnusable
+    from harness.systems.run_setup import run_class
     from linearizability.output import OutputLost, writing_to
 
     started = time.monotonic()

@@ -5,8 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 from pathlib import Path
-from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pydantic
 import typer
@@ -14,11 +13,7 @@ import typer
 from harness.faults.corrupt_file import DamageFamily
 from harness.faults.family import TARGETS, group_sizes
 from harness.faults.registry import FAMILIES
-from harness.faults.schedule_file import InvalidSchedule, read_schedule
-from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RUNS, RunParams, SystemParams
-
-if TYPE_CHECKING:
-    from harness.run.runner import Run
+from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RUNS, RunParams
 
 LINK_FAULTS = frozenset({"partition", "partial-partition", "slow-link", "client-link"})
 
@@ -66,49 +61,29 @@ def validated_params(**fields: Any) -> RunParams:
         ) from None
 
 
-def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
-    """Apply ``--schedule``, if given, and check that the faults suit the other options."""
-    try:
-        params = params.with_schedule(read_schedule(schedule, params)) if schedule else params
-    except InvalidSchedule as error:
-        raise typer.BadParameter(str(error), param_hint="--schedule") from None
-    if schedule and isinstance(params, SystemParams):
-        from harness.systems.registry import load
-
-        on_disk = [name for name in params.faults if params.families[name].requires == "disk"]
-        if on_disk and not load(params.adapter).capabilities.disk_faults:
-            message = f"this system does not support {', '.join(on_disk)}; remove these faults from {schedule}"
-            raise typer.BadParameter(message, param_hint="--schedule")
+def check_faults(params: RunParams, source: str) -> None:
+    """Check that the faults suit the other options. ``source`` is the option that chose them."""
     for name in params.faults:
         family = params.families.get(name)
         if isinstance(family, DamageFamily) and params.nodes < family.min_nodes:
             needed = f"at least {family.min_nodes} nodes, not {params.nodes}"
             raise typer.BadParameter(f"{name} damages only a minority, so it needs {needed}", param_hint="--nodes")
+
     if params.fault_ports and LINK_FAULTS.isdisjoint(params.faults):
         message = f"it affects only link faults; add one of {', '.join(sorted(LINK_FAULTS))}"
         raise typer.BadParameter(message, param_hint="--fault-ports")
     if (params.targets or params.fault_duration_s) and not params.faults:
         raise typer.BadParameter("--targets and --fault-duration require faults", param_hint="--faults")
+
     sizes = group_sizes(params.nodes)
     too_large = [name for name in params.targets if sizes.get(name, 1) > sizes["minority"]]
     if too_large and all(params.families[name].exclusive for name in params.faults):
         message = f"{', '.join(params.faults)} may hit only a minority; remove {too_large[0]}, or add another fault"
         raise typer.BadParameter(message, param_hint="--targets")
+
     if params.lose_unsynced and params.faults and not params.kills_nodes:
-        source = "--schedule" if schedule else "--faults"
         message = f"--lose-unsynced requires the kill fault, but {source} has only {', '.join(params.faults)}"
         raise typer.BadParameter(message, param_hint="--lose-unsynced")
-    return params
-
-
-def params_of_seed(params: RunParams, schedule: Path | None, seed: int) -> RunParams:
-    """Return what ``--seed`` would give: the seed also draws the system's options, and completes the schedule file."""
-    from harness.systems.registry import SystemUnusable, with_seed
-
-    try:
-        return with_schedule_file(with_seed(params, seed), schedule)
-    except SystemUnusable as error:
-        raise typer.BadParameter(str(error), param_hint=error.option) from None
 
 
 def campaign_command(context: typer.Context, seeds: range) -> str:
@@ -132,12 +107,3 @@ def schedule_command(params: RunParams, schedule: Path, seeds: str) -> str:
     }
     options = params.model_copy(update=changes).command_options(["--schedule", str(schedule)], RUNS)
     return shlex.join(["telegraft", "harness", "run", "--seeds", seeds, *options, "--no-shrink"])
-
-
-def run_class(params: RunParams) -> type[Run[Any]]:
-    """Return the ``Run`` subclass for these parameters: the tested system's own if it has one, else ``SystemRun``."""
-    from harness.systems import registry
-
-    runs = registry.load(params.system_name).capabilities.runs
-    run: type[Run[Any]] = resolve_name(runs.get(params.kind, "harness.systems.system_run:SystemRun"))
-    return run

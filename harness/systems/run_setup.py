@@ -1,0 +1,52 @@
+"""The steps between the command line and a run that depend on the system under test."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import TYPE_CHECKING, Any
+
+import typer
+
+from harness.faults.schedule_file import InvalidSchedule, read_schedule
+from harness.run.options import check_faults
+from harness.run.params import RunParams, SystemParams
+from harness.systems.registry import SystemUnusable, load, with_seed
+
+if TYPE_CHECKING:
+    from harness.run.runner import Run
+
+
+def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
+    """Apply ``--schedule``, if given, and check that the faults suit the other options. Raises ``BadParameter``."""
+    if schedule is None:
+        check_faults(params, "--faults")
+        return params
+
+    try:
+        params = params.with_schedule(read_schedule(schedule, params))
+    except InvalidSchedule as error:
+        raise typer.BadParameter(str(error), param_hint="--schedule") from None
+
+    if isinstance(params, SystemParams):
+        on_disk = [name for name in params.faults if params.families[name].requires == "disk"]
+        if on_disk and not load(params.adapter).capabilities.disk_faults:
+            message = f"this system does not support {', '.join(on_disk)}; remove these faults from {schedule}"
+            raise typer.BadParameter(message, param_hint="--schedule")
+    check_faults(params, "--schedule")
+    return params
+
+
+def params_of_seed(params: RunParams, schedule: Path | None, seed: int) -> RunParams:
+    """Return what ``--seed`` would give: the seed also draws the system's options, and completes the schedule file."""
+    try:
+        return with_schedule_file(with_seed(params, seed), schedule)
+    except SystemUnusable as error:
+        raise typer.BadParameter(str(error), param_hint=error.option) from None
+
+
+def run_class(params: RunParams) -> type[Run[Any]]:
+    """Return the ``Run`` subclass for these parameters: the tested system's own if it has one, else ``SystemRun``."""
+    runs = load(params.system_name).capabilities.runs
+    run: type[Run[Any]] = resolve_name(runs.get(params.kind, "harness.systems.system_run:SystemRun"))
+    return run
