@@ -25,10 +25,10 @@ from rich.console import Console
 
 from harness.campaign.processes import ForkServer, Jobs, NoResult, Results, call_in_child, run_in_processes
 from harness.run.display import PlainLines
-from harness.run.options import run_class
 from harness.run.params import RunParams
 from harness.run.runner import run
 from harness.systems.adapters.subreaper import PR_SET_CHILD_SUBREAPER
+from harness.systems.run_setup import run_class
 from impl.runtime.supervisor import children_of
 
 TIMEOUT_S, TIMEOUT_PER_DURATION = 900.0, 60
