@@ -40,6 +40,7 @@ import msgspec
 import structlog
 import trio
 
+from impl.node import reasons
 from impl.node.admission_control import count_within_bytes
 from impl.node.disk_io import RETRY_S, DiskMonitor, RunBlocking
 from impl.node.futures import Future, Futures, Tokens
@@ -47,6 +48,7 @@ from impl.node.service import NotDone
 from impl.node.state_machine import Application, StateMachine
 from impl.raft.events import Token
 from impl.raft.messages import Base, Entry
+from impl.runtime import log_events
 from impl.runtime.event_loop import Wakeup
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
@@ -66,6 +68,7 @@ class ApplierStatistics(msgspec.Struct):
     rebuilds: int = 0  # those of them that replaced a diverged state
     backlog: int = 0  # committed entries not yet applied (gauge)
     waiting_queries: int = 0  # gauge
+    open_requests: int = 0  # queries and jobs that wait or run (gauge)
 
 
 class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
@@ -372,7 +375,7 @@ class Applier(Generic[M]):
         if rebuilt is not None:
             self._counters.rebuilds += 1
             rebuilt.set()
-        log.info("state replaced by a snapshot", index=base.index)
+        log.info(log_events.SNAPSHOT_INSTALLED, index=base.index)
         self._on_restored(base)
 
     async def _retry_while_disk_full(self, attempt: Callable[[], Awaitable[T]]) -> T:
@@ -395,7 +398,7 @@ class Applier(Generic[M]):
             del self._queries[:], self._long_queries[:]
             while queries and queries[-1].index > self.machine.applied_index:
                 queries.pop().future.put(
-                    NotDone("disk-full", "this node's disk is full, so it cannot catch up; try another node")
+                    NotDone(reasons.DISK_FULL, "this node's disk is full, so it cannot catch up; try another node")
                 )
             for waiting in queries:
                 self._deliver_results([waiting], (await self._run_blocking(self._apply_and_query, (), [waiting]))[1])
@@ -420,7 +423,7 @@ class Applier(Generic[M]):
         except self.storage_errors as error:
             if not self._application.is_disk_full(error):
                 raise
-            return NotDone("disk-full", "this node's disk is too full to run the query; try another node")
+            return NotDone(reasons.DISK_FULL, "this node's disk is too full to run the query; try another node")
 
     def close(self) -> None:
         """Close the state machine, flushing all applied entries to its file."""
@@ -428,4 +431,4 @@ class Applier(Generic[M]):
 
     def statistics(self) -> ApplierStatistics:
         backlog = len(self._entries) + max(self._last_index - self._queued_index, 0)
-        return msgspec.structs.replace(self._counters, backlog=backlog)
+        return msgspec.structs.replace(self._counters, backlog=backlog, open_requests=len(self._futures))

@@ -23,12 +23,14 @@ from contextlib import suppress
 
 import msgspec
 
+from impl.node import reasons
 from impl.node.alarms import AlarmKind, Alarms
 from impl.node.environment import Environment
-from impl.node.member_versions import FORMAT_6, MemberVersions
+from impl.node.member_versions import MemberVersions
 from impl.node.service import NotDone
 from impl.raft import Core
 from impl.raft.messages import NodeId
+from impl.runtime.formats import FORMAT_6
 
 TIME_REQUEST_KIND = 110
 TIME_KIND = 111
@@ -121,7 +123,9 @@ class ClusterClock:
         voters = self._core.configuration.voters
         heard = {self._core.node_id, *self._bases, *earlier_releases}.intersection(voters)
         if 2 * len(heard) <= len(voters):
-            raise NotDone("not-ready", "the leader is still comparing its clock with the other nodes'; retry shortly")
+            raise NotDone(
+                reasons.NOT_READY, "the leader is still comparing its clock with the other nodes'; retry shortly"
+            )
 
     def note_logged(self, unix_ms: int) -> None:
         """Record the time of the latest log entry, which helps to decide between two clocks that disagree."""

@@ -27,17 +27,19 @@ import msgspec
 import structlog
 import trio
 
+from impl.node import reasons
 from impl.node.alarms import AlarmKind, Alarms
 from impl.node.applier import Applier
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
 from impl.node.environment import Environment
-from impl.node.member_versions import FORMAT_6, MemberVersions
-from impl.node.service import EARLIER_RELEASE, ComparisonResult, ComparisonView, LastComparison, NotDone
+from impl.node.member_versions import MemberVersions
+from impl.node.service import ComparisonResult, ComparisonView, LastComparison, NotDone
 from impl.node.state_machine import Application, SnapshotAbandoned, SnapshotSource, StateMachine
 from impl.node.tally import TRUSTED, Reading, Round, Tally
 from impl.raft.messages import NOBODY, Configuration, NodeId
 from impl.raft.progress import Progress
+from impl.runtime.formats import FORMAT_6
 from impl.runtime.stall import run_until_stalled
 
 COMPARISON_KIND = 105
@@ -253,7 +255,9 @@ class Comparisons:
     async def compare_all(self) -> ComparisonView:
         """Run a full round, and return the result of every member. Raises ``NotDone``."""
         if not self.versions.supports(FORMAT_6):
-            raise NotDone(EARLIER_RELEASE, "a member runs an earlier release that cannot compare states: upgrade it")
+            raise NotDone(
+                reasons.EARLIER_RELEASE, "a member runs an earlier release that cannot compare states: upgrade it"
+            )
         for _ in range(OPERATOR_ATTEMPTS):
             part = await self._complete_round()
             has_difference = any(part.tally.result(one) in ("diverged", "disputed") for one in part.round.invited)
@@ -267,7 +271,7 @@ class Comparisons:
             self.alarms.check_in_service()
         part = await self.compare(is_full=True)
         if part is None:
-            raise NotDone("no-leader", f"node {self._node_id} found no leader to begin a comparison")
+            raise NotDone(reasons.NO_LEADER, f"node {self._node_id} found no leader to begin a comparison")
         await self._wait_until(lambda: part.is_complete)
         return part
 

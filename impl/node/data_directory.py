@@ -24,6 +24,7 @@ import structlog
 from impl.node.log_repair import LogRepair, OpenState, is_log_damage, no_stored_state
 from impl.node.state_machine import StateMachine
 from impl.raft.messages import NOBODY, Base, Entry, HardState
+from impl.runtime import log_events
 from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import Disk
@@ -106,7 +107,7 @@ def _open(
     )
     try:
         if recovered.torn_bytes:
-            log.warning("torn tail removed from the log: a crash interrupted a write", bytes=recovered.torn_bytes)
+            log.warning(log_events.TORN_TAIL_REMOVED, bytes=recovered.torn_bytes)
         directory_id = ensure_directory_id(disk, config.data_dir)
         pins = Pins(disk, config.data_dir)
         repair_small_files(disk, config)

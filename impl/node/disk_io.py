@@ -15,6 +15,7 @@ import structlog
 import trio
 
 from impl.raft.events import DiskSpace, Event
+from impl.runtime import log_events
 from impl.runtime.event_loop import current_time
 
 RETRY_S = 0.5
@@ -70,7 +71,7 @@ class DiskMonitor:
         if not self._waiting:
             self._post(DiskSpace(True))
         if writer not in self._waiting:
-            log.warning("disk full: writes wait for free space, reads continue", writer=writer, error=str(error))
+            log.warning(log_events.DISK_FULL, writer=writer, error=str(error))
         self._waiting.add(writer)
 
     def report_success(self, writer: str) -> None:

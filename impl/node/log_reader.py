@@ -19,7 +19,7 @@ class LogReader:
     """Gives access to the whole log of one node, in memory or on disk."""
 
     def __init__(self, wal: Wal, driver: Driver, run_blocking: RunBlocking) -> None:
-        self._wal, self._driver, self._run_blocking = wal, driver, run_blocking
+        self.wal, self._driver, self._run_blocking = wal, driver, run_blocking
         self._log = driver.core.log
         self._wanted: dict[NodeId, None] = {}  # the members that wait for entries, in order
         self._wake = Wakeup()
@@ -29,7 +29,7 @@ class LogReader:
         if first > self._log.evicted:
             return self._log.slice(first, last)
         try:
-            entries = await self._run_blocking(self._wal.read, first, min(last, self._log.evicted))
+            entries = await self._run_blocking(self.wal.read, first, min(last, self._log.evicted))
         except StorageFailed:
             if self._log.base.index < first <= self._log.evicted:  # otherwise its segment was removed meanwhile
                 raise
@@ -39,7 +39,7 @@ class LogReader:
     def bytes_between(self, first: int, last: int) -> int:
         """Return the size of the entries from ``first`` to ``last`` that the log holds; of evicted ones, rounded up."""
         log = self._log
-        on_disk = self._wal.bytes_between(max(first, log.base.index + 1), min(last, log.evicted))
+        on_disk = self.wal.bytes_between(max(first, log.base.index + 1), min(last, log.evicted))
         return on_disk + log.bytes_between(first, last)
 
     def load(self, peer: NodeId) -> None:

@@ -20,6 +20,7 @@ from impl.node.state_machine import SnapshotSource
 from impl.raft.configuration import all_voters, initial_configuration
 from impl.raft.log import RaftLog
 from impl.raft.messages import Base, Entry, HardState
+from impl.runtime import log_events
 from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.codec import first_sequence_of
@@ -155,7 +156,9 @@ class LogRepair:
             disk, directory, self._identity, hard_state, base, entries, segment_bytes=self._limits.segment_bytes
         )
         if not self._for_backup:
-            log.warning("damaged log replaced", damage=_summary(damage), last_index=last.index, kept_in=str(folder))
+            log.warning(
+                log_events.DAMAGED_LOG_REPLACED, damage=_summary(damage), last_index=last.index, kept_in=str(folder)
+            )
 
     def _initial_base(self, salvage: Salvage) -> Base:
         """Return the base of this node's empty log. No entry holds the initial members, so no leader will send them."""

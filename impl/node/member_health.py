@@ -20,6 +20,7 @@ import msgspec
 import structlog
 import trio
 
+from impl.node import reasons
 from impl.node.driver import Driver
 from impl.node.service import LastComparison, MemberHealth, NotDone
 from impl.raft.leader import Leader
@@ -142,7 +143,7 @@ class HealthMonitor:
         while trio.current_time() < until and any(is_awaited(*item) for item in leader.progress.items()):
             await trio.sleep(POLL_S)
             if core.leader is not leader:
-                raise NotDone("not-leader", "the leader stepped down while it checked the members")
+                raise NotDone(reasons.NOT_LEADER, "the leader stepped down while it checked the members")
 
     def check(self) -> None:
         """On the leader, check the members once per timeout. Call it when time has passed or leadership has changed."""

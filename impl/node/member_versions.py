@@ -16,14 +16,12 @@ from contextlib import suppress
 
 from impl.node.disk_io import RunBlocking
 from impl.raft.messages import Configuration, NodeId
+from impl.runtime.formats import CHAT_VERSIONS
 from impl.storage.errors import DiskFull
 from impl.storage.peer_pins import PeerVersion, Pins
 from impl.transport.framing import Hello
 
-FORMAT_6 = 6
-"""The format of release 0.3.0, the first that announces its format."""
-
-LAST_UNRECORDED_SCHEMA = 6
+LAST_UNRECORDED_SCHEMA = CHAT_VERSIONS[5].commands
 """The schema version of the last release that did not record its peers' versions."""
 
 ASSUMED = 0

@@ -33,6 +33,7 @@ from impl.node.disk_io import RunBlocking
 from impl.node.foreign_peers import SEPARATE_ADVICE, ForeignPeers
 from impl.node.state_machine import Application
 from impl.raft.messages import Configuration, NodeId
+from impl.runtime import log_events
 from impl.storage.errors import DiskFull
 from impl.storage.identity import Identity
 from impl.storage.peer_pins import Pin, Pins
@@ -183,7 +184,9 @@ class PeerVerifier:
             await write
         except DiskFull as error:
             log.warning(
-                "a peer is refused until its directory can be recorded", peer=presented.node_id, error=str(error)
+                f"{log_events.PEER_REFUSED} until its directory can be recorded",
+                peer=presented.node_id,
+                error=str(error),
             )
             raise NotAdmitted from error
 
@@ -192,7 +195,7 @@ class PeerVerifier:
         if presented not in self._warned and len(self._warned) < MAX_REMEMBERED_WARNINGS:
             self._warned.add(presented)
             log.error(
-                f"a peer is refused: {why}",
+                f"{log_events.PEER_REFUSED}: {why}",
                 peer=presented.node_id,
                 incarnation=presented.incarnation,
                 directory_id=presented.directory_id,

@@ -19,6 +19,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 import trio
 
+from impl.node import reasons
 from impl.node.alarms import Alarms
 from impl.node.applier import Applier
 from impl.node.driver import Driver
@@ -33,10 +34,10 @@ POLL_PAUSES_S: Final = (0.001, 0.004, 0.016)
 NO_MAJORITY: Final = "a majority of the voters may be down, or cut off from this node"
 
 REFUSAL_DETAILS: Final[dict[Reason, str]] = {
-    "not-leader": f"this node has no leader: an election may be in progress, or {NO_MAJORITY}",
-    "lost-leadership": f"the leader was lost: an election may be in progress, or {NO_MAJORITY}",
-    "read-timeout": f"no leader was confirmed in time: {NO_MAJORITY}",
-    "overloaded": "too many requests are waiting for the leader; retry shortly",
+    reasons.NOT_LEADER: f"this node has no leader: an election may be in progress, or {NO_MAJORITY}",
+    reasons.LOST_LEADERSHIP: f"the leader was lost: an election may be in progress, or {NO_MAJORITY}",
+    reasons.READ_TIMEOUT: f"no leader was confirmed in time: {NO_MAJORITY}",
+    reasons.OVERLOADED: "too many requests are waiting for the leader; retry shortly",
 }
 """Why there is no read index. The messages do not mention a read, because a write reads first to check its token."""
 
@@ -81,7 +82,7 @@ class Reads:
             answer = await self._applier.query(query, index, deadline)
         except DeadlineExceeded:
             problem = "this node is behind and did not catch up in time; try another node"
-            raise NotDone("read-timeout", problem) from None
+            raise NotDone(reasons.READ_TIMEOUT, problem) from None
         self._alarms.check_in_service()  # an alarm may have been raised while the query waited
         return answer
 
@@ -93,7 +94,7 @@ class Reads:
             try:
                 return await future.wait()
             except DeadlineExceeded:
-                raise NotDone("read-timeout", REFUSAL_DETAILS["read-timeout"]) from None
+                raise NotDone(reasons.READ_TIMEOUT, REFUSAL_DETAILS[reasons.READ_TIMEOUT]) from None
 
     def poll_soon(self) -> None:
         """Start polling the leader for the commit index, because subscribers wait for newly stored entries."""

@@ -29,14 +29,15 @@ from impl.node.comparison import DIVERGED, Comparisons, Participation
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
 from impl.node.environment import Environment
-from impl.node.member_versions import FORMAT_6
 from impl.node.service import NotDone
 from impl.node.snapshot_transfer import SnapshotTransfers
 from impl.node.snapshots import Snapshotter
 from impl.node.state_marker import DIFFERED, UNVERIFIED, create_marker, read_marker, remove_marker
 from impl.node.tally import TRUSTED
 from impl.raft.messages import Base, NodeId
+from impl.runtime import log_events
 from impl.runtime.event_loop import Wakeup
+from impl.runtime.formats import FORMAT_6
 from impl.storage.errors import DiskFull
 from impl.storage.snapshots import Snapshot, SnapshotStore
 
@@ -50,6 +51,9 @@ RESEND_S = 1.0
 
 
 REMEDY = "it serves again once a majority has confirmed or replaced the state. Check its disk and memory"
+
+UNVERIFIED_DETAIL = f"{UNVERIFIED}; {REMEDY}"
+"""The detail of the alarm of a node whose state is only suspect."""
 
 log = structlog.get_logger()
 
@@ -178,7 +182,7 @@ class Rebuilder:
         with self.snapshotter.held(snapshot):
             self.snapshotter.adopt(snapshot, is_confirmed=True)
             await self.applier.rebuild(snapshot.base)
-        log.warning("state set aside and rebuilt from a peer", peer=source, index=snapshot.base.index)
+        log.warning(log_events.STATE_REBUILT_FROM_PEER, peer=source, index=snapshot.base.index)
 
     async def _copy_snapshot(self, source: NodeId, index: int) -> Snapshot | None:
         """Store a snapshot of ``source`` from ``index`` on, and return it if it can become this node's newest."""

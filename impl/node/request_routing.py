@@ -24,6 +24,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 import msgspec
 import trio
 
+from impl.node import reasons
 from impl.node.driver import Driver
 from impl.node.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
 from impl.node.service import NotDone, OutcomeUnknown
@@ -39,7 +40,16 @@ LEADER_WAIT_S = 1.5
 JOIN_WAIT_S = 0.1
 """How long a node that is not a member retries a request: briefly, because a proxy may keep sending it requests."""
 
-RETRIED = frozenset({"no-leader", "not-leader", "lost-leadership", "transferring", "read-timeout", "not-ready"})
+RETRIED = frozenset(
+    {
+        reasons.NO_LEADER,
+        reasons.NOT_LEADER,
+        reasons.LOST_LEADERSHIP,
+        reasons.TRANSFERRING,
+        reasons.READ_TIMEOUT,
+        reasons.NOT_READY,
+    }
+)
 """Reasons in ``NotDone`` after which another attempt may succeed, at the next leader or at the same one."""
 
 T = TypeVar("T")
@@ -88,6 +98,7 @@ class RequestRouterStatistics(msgspec.Struct):
     failed: int = 0  # client requests that ended as not done or unknown
     repeated: int = 0  # retries after leader changes
     forwarded: int = 0  # attempts that were sent to a leader
+    awaited_replies: int = 0  # those of them that are still tracked (gauge)
 
 
 @dataclass(eq=False, repr=False)
@@ -174,12 +185,12 @@ class RequestRouter:
                 except OutcomeUnknown as error:
                     if has_effect:
                         raise
-                    problem = NotDone("read-timeout", error.detail)  # queries have no effect
+                    problem = NotDone(reasons.READ_TIMEOUT, error.detail)  # queries have no effect
                 except LeaderChanged:
                     if not may_repeat:
                         raise OutcomeUnknown("the leader was lost before it responded") from None
                     maybe_done = has_effect
-                    problem = NotDone("lost-leadership", "the leader stepped down before it responded")
+                    problem = NotDone(reasons.LOST_LEADERSHIP, "the leader stepped down before it responded")
                 else:
                     if maybe_done and hides_outcome and hides_outcome(answer):
                         raise OutcomeUnknown(
@@ -204,7 +215,7 @@ class RequestRouter:
             self.open -= count
 
     def _overloaded(self) -> NotDone:
-        return NotDone("overloaded", f"node {self._node_id} has {self.open} requests in progress")
+        return NotDone(reasons.OVERLOADED, f"node {self._node_id} has {self.open} requests in progress")
 
     def overload(self, count: int) -> NotDone | None:
         """Return an error if ``count`` more requests would exceed the limit on open requests, or else None. Can be
@@ -223,12 +234,12 @@ class RequestRouter:
     async def leader(self, deadline: float) -> NodeId:
         """Return the leader's id, waiting up to ``LEADER_WAIT_S`` for one. Raises ``NotDone``."""
         if detail := self._non_member_detail():
-            raise NotDone("no-leader", detail)
+            raise NotDone(reasons.NO_LEADER, detail)
         if not self._driver.leader_known.is_set():
             with trio.move_on_at(min(deadline, current_time() + LEADER_WAIT_S)):
                 await self._driver.leader_known.wait()
         if self._driver.core.leader_id == NOBODY:
-            raise NotDone("no-leader", f"node {self._node_id} knows of no leader: an election may be in progress")
+            raise NotDone(reasons.NO_LEADER, f"node {self._node_id} knows of no leader: an election may be in progress")
         return self._driver.core.leader_id
 
     # --- to the leader -----------------------------------------------------------------------------------------------
@@ -251,7 +262,7 @@ class RequestRouter:
             try:
                 if not self._send(message):
                     problem = f"node {self._node_id} has no connection to the leader, node {leader}"
-                    raise NotDone("no-leader", problem)
+                    raise NotDone(reasons.NO_LEADER, problem)
                 return kind.decode_response(await future.wait())
             except DeadlineExceeded:
                 raise OutcomeUnknown(f"the leader, node {leader}, did not respond in time") from None
@@ -310,7 +321,7 @@ class RequestRouter:
         pending batch."""
         try:
             if self._driver.core.role != "leader":
-                raise NotDone("not-leader", "the request was forwarded to a node that is not the leader")
+                raise NotDone(reasons.NOT_LEADER, "the request was forwarded to a node that is not the leader")
             if message.kind not in self._kinds:
                 raise ValueError(f"unknown request kind {message.kind}; the sender may run another release")
             kind = self._kinds[message.kind]
@@ -322,7 +333,7 @@ class RequestRouter:
             self._reply(message, "not-done", reason=error.reason, detail=error.detail)
             return None
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-            self._reply(message, "not-done", reason="bad-request", detail=str(error))
+            self._reply(message, "not-done", reason=reasons.BAD_REQUEST, detail=str(error))
             return None
         self.open += size
         taken = _ForwardedRequest(message, kind, request, current_time() + message.timeout_ms / 1000, size)
@@ -372,7 +383,8 @@ class RequestRouter:
             self._reply(message, "unknown", detail=f"the reply cannot be sent: {error}")
 
     def statistics(self) -> RequestRouterStatistics:
-        return msgspec.structs.replace(self._counters, open=self.open)
+        awaited = self._futures.keys() | self._asked.keys()
+        return msgspec.structs.replace(self._counters, open=self.open, awaited_replies=len(awaited))
 
 
 async def _outcome(attempt: Awaitable[A]) -> A | Exception:

@@ -12,6 +12,7 @@ from typing import Literal, NamedTuple, Protocol, TypeAlias
 
 import msgspec
 
+from impl.node import reasons
 from impl.raft.messages import Member, NodeId
 
 Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
@@ -21,7 +22,7 @@ Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
 clock drift stays within the configured bound, and is cheaper on the leader. ``stale`` reflects whatever the queried
 node has applied."""
 
-EARLIER_RELEASE = "earlier-release"
+EARLIER_RELEASE = reasons.EARLIER_RELEASE
 """The ``NotDone`` reason for a command that some member's release cannot apply."""
 
 

@@ -33,6 +33,7 @@ import msgspec
 import structlog
 import trio
 
+from impl.node import reasons
 from impl.node.alarms import AlarmKind
 from impl.node.applier import Applier
 from impl.node.comparison import ASK_S, DISPUTED, DIVERGED, Comparisons, Participation
@@ -47,6 +48,7 @@ from impl.raft.events import Compact
 from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import Base, Entry
 from impl.raft.quorum import has_quorum
+from impl.runtime import log_events
 from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.runtime.stall import run_until_stalled
@@ -83,6 +85,7 @@ class SnapshotStatistics(msgspec.Struct):
     lost: int = 0  # times the newest was found damaged or missing
     last_seconds: float = 0.0  # duration of the last snapshot
     entries_since: int = 0  # applied since the newest
+    held: int = 0  # snapshots that are being read (gauge)
 
 
 class _Draft:
@@ -475,7 +478,7 @@ class Snapshotter:
         async with AsyncExitStack() as stack:
             snapshot = await run_until_stalled(prepare, progress, timeout_s)
             if snapshot is None or not self.may_send(snapshot.base):
-                raise NotDone("no-snapshot", self._why_no_backup(timeout_s))
+                raise NotDone(reasons.NO_SNAPSHOT, self._why_no_backup(timeout_s))
             is_confirmed = snapshot.base == self._confirmed and self._store.owns(snapshot)
             view = BackupView(self._config.cluster, snapshot.base.index, snapshot.size_bytes, is_confirmed)
             with self.held(snapshot):
@@ -521,7 +524,7 @@ class Snapshotter:
         except fatal as error:
             self._backup_failure = self._backup_failure or error
             self._has_backup_failed.set()
-            raise NotDone("snapshot-gone", str(error)) from error
+            raise NotDone(reasons.SNAPSHOT_GONE, str(error)) from error
 
     async def raise_backup_failure(self) -> None:
         """Background task: stop the node with the error of a disk or a state that fails during a backup."""
@@ -555,7 +558,7 @@ class Snapshotter:
                     data, _ = await self._run_blocking(store.read, snapshot.base, offset, limit_bytes, reverify)
         except SnapshotMissing as error:
             self.missing(snapshot.base, error)
-            raise NotDone("snapshot-gone", str(error)) from error
+            raise NotDone(reasons.SNAPSHOT_GONE, str(error)) from error
         return data
 
     def missing(self, base: Base, error: SnapshotMissing) -> None:
@@ -565,7 +568,7 @@ class Snapshotter:
             self._counters.lost += 1
             self._is_lost = True
             self._due.set()
-            log.error("the newest snapshot is lost; taking another one", index=base.index, error=str(error))
+            log.error(log_events.SNAPSHOT_LOST, index=base.index, error=str(error))
 
     async def keep_only_newest(self) -> None:
         """Make the snapshot that was just received and restored the newest one, and remove older ones."""
@@ -580,4 +583,5 @@ class Snapshotter:
             newest_index=self._newest_index,
             newest_bytes=self.newest.size_bytes if self.newest else 0,
             entries_since=self._entries_since,
+            held=len(self._readers),
         )

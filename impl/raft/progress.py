@@ -59,9 +59,14 @@ class Progress:
         return not self.probe_pending and self.snapshot is None
 
     @property
+    def in_flight_sizes(self) -> list[int]:
+        """The payload bytes of each append that is in flight, the oldest first."""
+        return [size_bytes for _, size_bytes in self._in_flight]
+
+    @property
     def adds_up(self) -> bool:
         """Whether the in-flight byte count matches the in-flight appends, and none are tracked unless pipelining."""
-        total = sum(size_bytes for _, size_bytes in self._in_flight)
+        total = sum(self.in_flight_sizes)
         return self._in_flight_bytes == total and (self.replicating or not self._in_flight)
 
     def sent(self, last_index: int, size_bytes: int = 0) -> None:

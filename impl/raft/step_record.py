@@ -19,8 +19,9 @@ from impl.raft.core import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Propose, Receive, Reconfigure, Tick
 from impl.raft.messages import CONFIGURATION, AppendEntries, Base, Configuration, Entry, InstallSnapshot, Message
 from impl.raft.observation import HiddenState, Observed, hidden_state, observed
+from impl.runtime import formats
 
-FORMAT = 1
+FORMAT = formats.TRACE
 
 DIGEST_BYTES = 8
 """Two different payloads among a million have the same digest with a probability below one in ten million."""

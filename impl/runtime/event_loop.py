@@ -41,7 +41,7 @@ import trio
 from outcome import Error, Value
 
 TRIO_RELEASES = ("0.35.",)
-"""Version prefixes of the trio releases whose internals this module supports."""
+"""Version prefixes of the trio releases whose internals this module supports. pyproject.toml allows no others."""
 
 READ_TURN_S = 0.02
 """Time limit for reading pending input, or for resuming woken tasks, before trio runs: a small fraction of an election
@@ -80,13 +80,15 @@ if IS_SUPPORTED:
 
 
 def install() -> bool:
-    """Install the inner loop in the current trio run, and return whether it is supported. Log a warning if the reason
+    """Install the inner loop in the current trio run, and return whether it is supported. Log an error if the reason
     that it is unsupported is the installed trio release."""
     if not trio.__version__.startswith(TRIO_RELEASES):
-        structlog.get_logger().warning(
-            "inner event loop disabled: it does not support the installed trio; throughput may be 15-30% lower",
+        structlog.get_logger().error(
+            "inner event loop disabled: it does not support the installed trio. Heartbeats no longer have priority "
+            "over clients, so heavy load can cause elections, and throughput may be 15-30% lower",
             trio=trio.__version__,
             supported=[f"{release}*" for release in TRIO_RELEASES],
+            do=f"pip install 'trio=={TRIO_RELEASES[-1]}*'",
         )
     elif IS_SUPPORTED and _current_loop() is None:
         _run.inner_loop = InnerLoop()

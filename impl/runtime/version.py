@@ -5,9 +5,6 @@ from __future__ import annotations
 import importlib.metadata
 from functools import cache
 
-FORMAT = 6
-"""The number of everything that this release stores, taken together; see ``docs/compatibility.md``."""
-
 
 @cache
 def version() -> str:

@@ -31,10 +31,11 @@ from typing import NamedTuple
 import msgspec
 
 from impl.raft.messages import Base, Entry, HardState
+from impl.runtime import formats
 from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.identity import Identity
 
-FORMAT_VERSION = 2
+FORMAT_VERSION = formats.LOG_SEGMENT
 
 SEGMENT_MAGIC = b"TELEGRFT"
 FRAME_MAGIC = b"\xf5Tg"  # 0xf5 is never part of UTF-8 text, so chat messages do not look like frames

@@ -23,6 +23,7 @@ from pathlib import Path
 
 import msgspec
 
+from impl.runtime import formats
 from impl.storage.checksummed_file import decode_line, encode_line
 from impl.storage.disk import AlreadyLocked, Disk, DiskLock
 from impl.storage.errors import DirectoryInUse, LogDamaged, NotFormatted, WrongIdentity, disk_operation
@@ -32,8 +33,8 @@ LOCK_FILE = "lock"
 IDENTITY_FILE = "identity"
 IDENTITY_DRAFT = "identity.draft"
 
-IDENTITY_FORMAT = 3
-OLDEST_IDENTITY_FORMAT = 2
+IDENTITY_FORMAT = formats.IDENTITY
+OLDEST_IDENTITY_FORMAT = formats.OLDEST_IDENTITY
 
 DIRECTORY_ID_BYTES = 16
 """128 random bits make collisions negligible."""

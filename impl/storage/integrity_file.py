@@ -7,13 +7,14 @@ from pathlib import Path
 import msgspec
 
 from impl.raft.divergence import Landmark
+from impl.runtime import formats
 from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
 from impl.storage.disk import Disk
 from impl.storage.errors import LogDamaged
 
 INTEGRITY_FILE = "log.integrity"
 INTEGRITY_DRAFT = "log.integrity.draft"
-INTEGRITY_FORMAT = 1
+INTEGRITY_FORMAT = formats.INTEGRITY
 
 
 class Mark(msgspec.Struct, frozen=True, array_like=True):

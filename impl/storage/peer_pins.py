@@ -21,13 +21,14 @@ from typing import NamedTuple
 
 import msgspec
 
+from impl.runtime import formats
 from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
 from impl.storage.disk import Disk
 from impl.storage.spare_copy import read_file_or_copy, replace_file_and_copy
 
 PINS_FILE = "pins"
 PINS_DRAFT = "pins.draft"
-PINS_FORMAT = 1
+PINS_FORMAT = formats.PINS
 
 SUPERSEDED_FILE = "pins.superseded"
 """Exists if a majority of another cluster has pinned a different directory for this node."""

@@ -16,12 +16,13 @@ from pathlib import Path
 import msgspec
 
 from impl.raft.messages import Base
+from impl.runtime import formats
 from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.disk import Disk
 from impl.storage.errors import FormatTooNew, SnapshotDamaged
 
 MAGIC = b"tgrtsnap"
-SNAPSHOT_FORMAT = 1
+SNAPSHOT_FORMAT = formats.SNAPSHOT_FILE
 
 BLOCK_BYTES = 256 * 1024
 """Payload of one block: the part of a snapshot that is held in memory at a time."""

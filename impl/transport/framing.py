@@ -16,10 +16,11 @@ from typing import TypeAlias
 import msgspec
 
 from impl.raft.messages import Message, NodeId
+from impl.runtime import formats
 from impl.runtime.checksum import crc32c
 from impl.storage.peer_pins import PeerVersion, Pin
 
-WIRE_VERSION = 3
+WIRE_VERSION = formats.PEER_PROTOCOL
 
 _HEADER = struct.Struct(">II")
 HEADER_BYTES = _HEADER.size

@@ -39,6 +39,7 @@ import structlog
 import trio
 
 from impl.raft.messages import NodeId
+from impl.runtime import log_events
 from impl.runtime.accept import accept
 from impl.runtime.direct_socket import DirectSocket, direct_socket
 from impl.runtime.event_loop import Wakeup
@@ -127,6 +128,7 @@ class LinkStatistics(msgspec.Struct, frozen=True):
     sent_bytes: int
     dropped_messages: int  # no stream was up, or the queue was full
     queued_bytes: int  # now
+    last_frame_bytes: int = 0  # of the newest queued frame; 0 if there is none
 
 
 class NetworkStatistics(msgspec.Struct, frozen=True):
@@ -222,7 +224,13 @@ class _Link:
 
     def statistics(self) -> LinkStatistics:
         return LinkStatistics(
-            self._up, self._connections, self._sent, self._sent_bytes, self._dropped, self._queued_bytes
+            connected=self._up,
+            connections=self._connections,
+            sent_messages=self._sent,
+            sent_bytes=self._sent_bytes,
+            dropped_messages=self._dropped,
+            queued_bytes=self._queued_bytes,
+            last_frame_bytes=len(self._frames[-1]) if self._frames else 0,
         )
 
     async def run(self, random: Random) -> None:
@@ -588,7 +596,7 @@ class TcpNetwork:
 
     def _refuse(self, error: str, source: NodeId | None) -> None:
         self._refused += 1
-        log.warning("peer stream refused", error=error, source=source)
+        log.warning(log_events.PEER_STREAM_REFUSED, error=error, source=source)
 
     def _check(self, message: WireMessage | Hello) -> Hello:
         """Return the message if it is a valid ``Hello`` for this node; otherwise raise ``BadFrame``."""

@@ -7,9 +7,10 @@ import trio
 from msgspec.structs import replace
 
 from impl.chat.commands import SCHEMA_VERSION
-from impl.node.member_versions import FORMAT_6, LAST_UNRECORDED_SCHEMA, MemberVersions
+from impl.node.member_versions import LAST_UNRECORDED_SCHEMA, MemberVersions
 from impl.node.node import Node
 from impl.node.tests.scripted_cluster import ScriptedCluster
+from impl.runtime.formats import FORMAT_6
 
 
 @pytest.fixture

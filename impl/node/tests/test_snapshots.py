@@ -278,7 +278,7 @@ async def test_chunks_that_arrive_faster_than_a_disk_stores_them_are_dropped(tmp
     async with chatting(tmp_path, 1) as chat:
         chat.cluster.machines[1].disk_delay_s = 0.1
         for _ in range(100):
-            chat.leader.raft._transfers.store_chunk(StoreChunk(Base(1000, 1), 0, b"a", 9))
+            chat.leader.raft.transfers.store_chunk(StoreChunk(Base(1000, 1), 0, b"a", 9))
         await trio.sleep(20.0)
         assert chat.leader.statistics().transfers.received_chunks == DEFAULT_LIMITS.max_queued_chunks
 

@@ -33,7 +33,7 @@ from impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_
 from impl.node.writes import WritesStatistics
 from impl.raft import CheckedCore, Core, ProtocolViolation, Settings
 from impl.raft.messages import Configuration, InstallSnapshot, Member
-from impl.runtime.version import FORMAT
+from impl.runtime.formats import FORMAT
 from impl.storage.identity import Identity
 from impl.storage.peer_pins import Pin
 from impl.tests.cleanup import closed_after_test

@@ -177,5 +177,5 @@ def test_a_node_that_waits_to_be_added_has_quiet_ticks_alone():
     core = QuietCore(Settings(4, election_ticks=ELECTION_TICKS))
     for _ in range(3 * ELECTION_TICKS):
         core.step(Tick(0))
-        assert core.quiet_ticks > 0 or core._ticks_since_contact < ELECTION_TICKS
+        assert core.quiet_ticks > 0 or core.ticks_since_contact < ELECTION_TICKS
     assert core.quiet_ticks == ELECTION_TICKS - 1

@@ -193,7 +193,7 @@ class Runner:
                 core = self.world.core(node_id)
                 if core.role == "leader":
                     raise ValueError(f"node {node_id} leads: it misses nobody")
-                if core._ticks_since_contact < limit:
+                if core.ticks_since_contact < limit:
                     self.world.tick(node_id, entropy=limit - 1)
 
     def _do_campaign(self, command: Command) -> None:
@@ -202,7 +202,7 @@ class Runner:
             raise ValueError(f"node {command.node} leads already")
         for _ in range(2 * self.world.election_ticks):
             self.world.tick(command.node)
-            if core._ticks_since_contact == 0:
+            if core.ticks_since_contact == 0:
                 return
         raise ValueError(f"node {command.node} does not begin an election: it is {words.role(core)}")
 

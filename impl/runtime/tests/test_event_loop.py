@@ -2,11 +2,14 @@
 
 import os
 import socket
+import tomllib
 from collections import Counter
 from importlib.util import find_spec, module_from_spec
+from pathlib import Path
 
 import pytest
 import trio
+from packaging.requirements import Requirement
 from structlog.testing import capture_logs
 from trio.testing import wait_all_tasks_blocked
 
@@ -396,7 +399,14 @@ async def test_a_supported_release_of_trio_logs_nothing():
     assert logs == []
 
 
-async def test_another_release_of_trio_runs_everything_by_itself(monkeypatch, nursery, pipe):
+def test_the_package_allows_only_the_supported_releases_of_trio():
+    project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]
+    (required,) = [library for library in map(Requirement, project["dependencies"]) if library.name == "trio"]
+    releases = [f"{major}.{minor}." for major in (0, 1) for minor in range(100)]
+    assert tuple(release for release in releases if f"{release}0" in required.specifier) == event_loop.TRIO_RELEASES
+
+
+async def test_an_unsupported_trio_logs_an_error_and_runs_all_tasks_itself(monkeypatch, nursery, pipe):
     monkeypatch.setattr(trio, "__version__", "0.99.0")
     specification = find_spec("impl.runtime.event_loop")
     other = module_from_spec(specification)
@@ -404,8 +414,9 @@ async def test_another_release_of_trio_runs_everything_by_itself(monkeypatch, nu
     with capture_logs() as logs:
         assert not other.install()
     (line,) = logs
-    assert line["event"].startswith("inner event loop disabled")
-    assert (line["log_level"], line["trio"]) == ("warning", "0.99.0")
+    assert "Heartbeats" in line["event"]
+    assert (line["log_level"], line["trio"]) == ("error", "0.99.0")
+    assert event_loop.TRIO_RELEASES[-1] in line["do"]
     assert other.current_time is trio.current_time
     monkeypatch.setitem(globals(), "Readable", other.Readable)
     echo = Echo(pipe, trio.lowlevel.checkpoint)
