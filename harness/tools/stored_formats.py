@@ -22,7 +22,7 @@ import msgspec
 
 from impl.chat.commands import SCHEMA_VERSION, Reply, Write, WriteInSteps
 from impl.chat.store.logical_state import LogicalTable
-from impl.runtime.version import FORMAT
+from impl.runtime.formats import FORMAT
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "harness" / "tests" / "formats"
@@ -133,7 +133,7 @@ def problems(now: Release, releases: list[Release]) -> Iterator[str]:
     """Yield each way in which the code or the records break the rule that a new format has a new version."""
     for before, after in pairwise(releases):
         if after.format <= before.format:
-            yield f"format {before.format} is recorded already: raise FORMAT in impl/runtime/version.py"
+            yield f"format {before.format} is recorded already: raise FORMAT in impl/runtime/formats.py"
         if _numbers(after.version) <= _numbers(before.version):
             yield f"format {after.format} needs a version above {before.version}: raise it in pyproject.toml"
 

@@ -58,7 +58,7 @@ def sizes_and_bounds(process: NodeProcess) -> Iterable[tuple[str, int, int]]:
     cache = process.state_machine.cache
     yield "open requests", raft.requests.open, limits.max_open_requests
     yield "pending reads", core.pending_reads, limits.max_pending_reads
-    yield "queued snapshot chunks", len(raft._transfers._received), limits.max_queued_chunks
+    yield "queued snapshot chunks", len(raft.transfers._received), limits.max_queued_chunks
     yield "cached memberships", len(cache._members) + len(cache._lengths), limits.max_cached_members + 1
     yield "cached sessions", len(cache.sessions), limits.max_cached_sessions
     yield "buffered responses", len(cache._new_responses), limits.max_buffered_responses - 1

@@ -113,7 +113,7 @@ class IdleChecker:
             yield "last index of the oldest segment", end, log.base.index + 1, max(end, log.base.index + 1)
         if raft.limits.commit_period_s < 1:  # a longer one is not worth waiting for
             yield "count of uncommitted writes", raft.machine.uncommitted, 0, 0
-        if not snapshots.failed and raft._transfers.sends_until_s() < process.clock.now:
+        if not snapshots.failed and raft.transfers.sends_until_s() < process.clock.now:
             waiting_bytes = 0 if seen["restores"] else seen["applied bytes"] - seen["covered bytes"]
             log_bytes = waiting_bytes + snapshots.entries_since * ENTRY_OVERHEAD_BYTES
             if snapshots.newest_bytes <= max(config.snapshot_bytes, log_bytes // LOG_TO_SNAPSHOT_RATIO):

@@ -69,7 +69,7 @@ class World(Actions):
                 member = self.members[other]
                 if other == node_id:
                     self.tick(other)
-                elif member.up and not member.leads and member.core._ticks_since_contact < self.election_ticks:
+                elif member.up and not member.leads and member.core.ticks_since_contact < self.election_ticks:
                     self.tick(other, entropy=self.election_ticks - 1)
             self.settle(among)
             if self.core(node_id).role == "leader":
@@ -83,7 +83,7 @@ class World(Actions):
         for _ in range(6 * self.election_ticks):
             self.tick(node_id)
             for voter in voters:
-                if self.core(voter)._ticks_since_contact < self.election_ticks:
+                if self.core(voter).ticks_since_contact < self.election_ticks:
                     self.tick(voter, entropy=self.election_ticks - 1)
             for _ in range(2):  # pre-votes, then votes
                 self.flush(node_id)
