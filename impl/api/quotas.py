@@ -15,7 +15,7 @@ from __future__ import annotations
 import math
 from collections import Counter, deque
 from collections.abc import Callable
-from typing import Final, Self
+from typing import Final, NamedTuple, Self
 
 import trio
 
@@ -41,6 +41,21 @@ READ_BURST_S: Final = 1.0
 """The burst size for reads, in seconds' worth. It can be short, because further reads wait instead of failing."""
 
 
+def quota_key(user_id: int, *, has_token: bool) -> int:
+    """Return the key of a user's quota. Anyone can put an id in a header, so requests without a token get a separate
+    quota and cannot exhaust the user's own. Ids are positive, which leaves the negative numbers for it."""
+    return user_id if has_token else -user_id
+
+
+class QuotaStatistics(NamedTuple):
+    """The current use of a ``Quota``."""
+
+    clients_in_flight: int
+    clients_waiting: int  # for their turn
+    clients_paced: int  # that have their turn, and wait for the rate limiter
+    greatest_in_flight: int  # the greatest weight that one client has in flight
+
+
 class Quota:
     """Limits the rate and the work in flight of each client, for one kind of request."""
 
@@ -53,6 +68,18 @@ class Quota:
         self._waiting: dict[Key, deque[Waiter[bool]]] = {}
         self.paced: Counter[Key] = Counter()
         """The number of each client's requests that have their turn and wait for the rate limiter."""
+
+    def statistics(self) -> QuotaStatistics:
+        return QuotaStatistics(
+            clients_in_flight=len(self._in_flight),
+            clients_waiting=len(self._waiting),
+            clients_paced=len(self.paced),
+            greatest_in_flight=max(self._in_flight.values(), default=0),
+        )
+
+    def is_waiting(self, client: Key) -> bool:
+        """Return whether a request of the client waits for its turn or for the rate limiter."""
+        return client in self._waiting or client in self.paced
 
     def try_enter(self, client: Key, units: int, weight: int) -> bool:
         """Admit a request if it need not wait, and return whether it was admitted. If so, call ``leave`` later."""

@@ -46,7 +46,7 @@ from impl.chat.store.database import (
     to_state_error,
 )
 from impl.chat.store.logical_state import (
-    FORMAT_2_TABLES,
+    ADDED_TABLES,
     LOGICAL_TABLES,
     RETENTION_MS,
     LogicalTable,
@@ -256,7 +256,7 @@ def _compare(actual: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:
         if progress_of(actual) != progress_of(rebuilt):
             problems.append(f"its progress is {progress_of(actual)}, but the log gives {progress_of(rebuilt)}")
         known = {name for (name,) in actual.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
-        for table in (*LOGICAL_TABLES, *FORMAT_2_TABLES):
+        for table in (*LOGICAL_TABLES, *ADDED_TABLES):
             expected = _digest_of_table(rebuilt, table, horizon_ms)
             # A file of an earlier release lacks the newer tables.
             found = _digest_of_table(actual, table, horizon_ms) if table.name in known else hashlib.blake2b().digest()

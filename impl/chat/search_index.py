@@ -41,13 +41,14 @@ from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFIX, Connect, make_private
 from impl.chat.text import indexed_text, terms_in
 from impl.chat.text import words_in as words_in
+from impl.runtime import formats
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 SUFFIX: Final = SEARCH_SUFFIX
 NEXT_SUFFIX: Final = "-search-next"
 """The index is ``chat.db-search``, next to ``chat.db``, and its replacement is built in ``chat.db-search-next``."""
 
-VERSION: Final = 4
+VERSION: Final = formats.SEARCH_INDEX
 """``user_version`` of the file. A file with any other is rebuilt: raise it when the rules for words change."""
 
 MAX_WORDS: Final = 32

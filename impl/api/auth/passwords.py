@@ -22,6 +22,7 @@ import trio
 from impl.chat.text import normalize_password, password_forms
 from impl.node.environment import Environment
 from impl.node.service import NotDone
+from impl.runtime.formats import CHAT_VERSIONS
 
 TIME_COST: Final = 2
 MEMORY_KIB: Final = 19 * 1024
@@ -30,7 +31,7 @@ PARALLELISM: Final = 1
 
 SALT_BYTES: Final = 16
 
-NORMALIZED_SINCE: Final = 6
+NORMALIZED_SINCE: Final = CHAT_VERSIONS[5].commands
 """The schema version of the first release that can verify the hash of a normalized password."""
 
 MAX_WAITING: Final = 32

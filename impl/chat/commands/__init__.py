@@ -17,6 +17,7 @@ import msgspec
 
 from impl.chat.commands.declarations import *
 from impl.chat.commands.replies import *
+from impl.runtime.formats import CHAT_VERSIONS
 
 Transaction: TypeAlias = ChatWrite | CustomCommand
 """Commands with a transaction id, whose response is stored for retries."""
@@ -57,13 +58,13 @@ Command: TypeAlias = Write | Query
 
 W = TypeVar("W", bound=Write)
 
-RULES_V6 = 6
+RULES_V6 = CHAT_VERSIONS[5].commands
 """The schema version that changed the rules of membership; see ``spec.chat``, *Rules versions*."""
 
 _CHANGED_IN_V6 = frozenset({Join, Leave, MakePrivate, Invite, Decline, Manage, Describe, DeleteChat, ForgetTexts})
 """The commands that depend on a chat's owner, change its members or erase reactions. So does a message's deletion."""
 
-RULES_V7 = 7
+RULES_V7 = CHAT_VERSIONS[6].commands
 """The schema version since which a ban withdraws invitations, a demotion ends reset codes, and deleting another user's
 message takes a higher role."""
 
@@ -127,7 +128,7 @@ _reply_decoder: msgspec.msgpack.Decoder[Reply] = msgspec.msgpack.Decoder(Reply)
 _SESSIONS_SINCE = 2
 """The schema version that introduced the session wrappers."""
 
-STEPS_SINCE = 5
+STEPS_SINCE = CHAT_VERSIONS[3].commands
 """The schema version that introduced ``WriteInSteps``."""
 
 _VERSION_BY_TYPE = {kind: declared.since for kind, declared in DECLARATIONS.items() if not declared.values}

@@ -7,8 +7,8 @@ entries still decode.
 *Schema versions.* During an upgrade, nodes of two releases apply the same log, so a leader proposes a command only if
 every member knows its version. The type alone is not enough: an older node would decode an unknown ``kind``, or drop an
 unknown field, and diverge without an error. A command's version is therefore the greatest of the versions of its type
-and of its field values (``Values``). To add a write, a kind or a field, raise ``SCHEMA_VERSION`` and declare the
-addition with the new version. Anything undeclared has the version ``UNKNOWN``, which every leader refuses. A released
+and of its field values (``Values``). To add a write, a kind or a field, declare it with a new version from
+``impl.runtime.formats``. Anything undeclared has the version ``UNKNOWN``, which every leader refuses. A released
 version never changes: ``tests/released_commands.txt`` lists what each one contains.
 
 A node that is far behind receives a snapshot instead of entries. If the rules of other commands depend on an addition,
@@ -24,8 +24,9 @@ from typing import Final, Literal, NamedTuple, TypeAlias, TypeVar, get_args
 import msgspec
 
 from impl.chat.commands import replies
+from impl.runtime import formats
 
-SCHEMA_VERSION: Final = 7
+SCHEMA_VERSION: Final = formats.CHAT_VERSIONS[formats.FORMAT].commands
 """The newest version that this release knows. Version 2 added accounts, sessions, private chats and messages about
 other messages, version 3 batch entries, version 4 closed registration, version 5 step limits, version 6 bans,
 pending invitations, muting and password reset codes, and version 7 offered claims, clock corrections, narrow token

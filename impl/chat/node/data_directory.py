@@ -28,6 +28,7 @@ from impl.node.data_directory import OpenDirectory, last_index, open_directory, 
 from impl.node.log_repair import StoredState
 from impl.node.state_marker import UNVERIFIED, create_marker
 from impl.raft.messages import Base, Entry
+from impl.runtime import log_events
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import Disk, RealDisk, full_sync
@@ -89,7 +90,7 @@ def open_chat_directory(
         )
         machine.set_limits(limits)
         if reason is not None:
-            log.warning("rebuilt the state from the snapshot and the log", reason=reason)
+            log.warning(log_events.STATE_REBUILT_FROM_LOG, reason=reason)
         if config.state_machine is not None:
             _start_plugin(machine, config.state_machine)
         return machine

@@ -26,8 +26,9 @@ from impl.chat.store.database import Origin, StateDamaged, StateUnusable
 from impl.chat.store.logical_state import UnusableEntry
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
+from impl.runtime import formats
 
-VERSION: Final = 4
+VERSION: Final = formats.STATE_MACHINE_PROTOCOL
 """Version of the frames and of the state machine's semantics. Both sides must match."""
 
 CREDIT_BYTES: Final = 64 * 1024

@@ -16,7 +16,7 @@ from impl.chat.rules.context import Handlers, State, user_exists
 from impl.chat.snowflake import ID_MAX, TIME_MAX_MS
 from impl.chat.store.cache import AuthMode
 from impl.chat.store.corrections import Correction, save_correction
-from impl.chat.store.database import mark_format_2
+from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress, storable
 
 IDLE_MS: Final = 30 * 24 * 60 * 60 * 1000
@@ -180,7 +180,7 @@ def save_password(state: State, user_id: int, password: str) -> None:
         "INSERT OR REPLACE INTO passwords (user_id, password) VALUES (?, ?)", (user_id, password)
     )
     reset_codes.end_for_user(state, user_id)
-    mark_format_2(state.database.conn)
+    update_user_version(state.database.conn)
 
 
 # --- writes -----------------------------------------------------------------------------------------------------
@@ -213,7 +213,7 @@ def make_token(state: State, progress: Progress, command: commands.MakeToken, _s
     )
     if command.scope:
         state.database.conn.execute("INSERT INTO narrow_scopes VALUES (?, ?)", (opened.session_id, command.scope))
-    mark_format_2(state.database.conn)
+    update_user_version(state.database.conn)
     return opened
 
 
@@ -255,7 +255,7 @@ def correct_clock(state: State, progress: Progress, command: commands.CorrectClo
     ahead_ms = min(max(command.ahead_ms, 0), progress.stamp_ms)
     progress.correction = Correction(progress.last_id, ahead_ms, progress.stamp_ms)
     save_correction(state.database.conn, progress.correction)
-    mark_format_2(state.database.conn)
+    update_user_version(state.database.conn)
     return Done()
 
 
@@ -359,7 +359,7 @@ def set_registration(state: State, _progress: Progress, command: commands.SetReg
         connection.execute("DELETE FROM closed_names WHERE name = ?", (EVERY_NAME,))
     else:
         connection.execute("INSERT OR IGNORE INTO closed_names (name) VALUES (?)", (EVERY_NAME,))
-        mark_format_2(connection)
+        update_user_version(connection)
     return Done()
 
 
@@ -374,7 +374,7 @@ def ask_for_sessions(state: State, progress: Progress, command: commands.AskForS
     connection = state.database.conn
     if command.claim and not progress.last_id and not load_auth_mode(state).needs_sessions:
         connection.execute("INSERT INTO claims (claim) VALUES (?)", (command.claim,))
-        mark_format_2(connection)
+        update_user_version(connection)
         state.cache.auth = None
     return Done() if load_auth_mode(state).claim == command.claim else Rejected("wrong-claim", 0)
 
@@ -387,7 +387,7 @@ def offer_claim(state: State, _progress: Progress, command: commands.OfferClaim,
     if command.is_requested:
         _end_claims(state)
     state.database.conn.execute("INSERT OR IGNORE INTO offered_claims (claim) VALUES (?)", (command.claim,))
-    mark_format_2(state.database.conn)
+    update_user_version(state.database.conn)
     state.cache.auth = None
     return Done()
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from impl.chat import commands
 from impl.chat.rules.context import Handlers, Membership, State
-from impl.chat.store.database import mark_format_2
+from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import bounds_of
 
 OWN_RIGHT: Final = 0
@@ -45,7 +45,7 @@ def add_invitation(state: State, chat_id: int, user_id: int, invited_by: int) ->
     """
     state.database.conn.execute(upsert, (chat_id, user_id, invited_by))
     _forget_replaced(state, chat_id, user_id, invited_by)
-    mark_format_2(state.database.conn)
+    update_user_version(state.database.conn)
     announce(state, [user_id])
 
 
@@ -115,7 +115,7 @@ def revoke(state: State, chat_id: int, user_id: int) -> None:
 def ban(state: State, chat_id: int, user_id: int) -> None:
     revoke(state, chat_id, user_id)
     state.database.conn.execute("INSERT OR IGNORE INTO bans (chat_id, user_id) VALUES (?, ?)", (chat_id, user_id))
-    mark_format_2(state.database.conn)
+    update_user_version(state.database.conn)
 
 
 def unban(state: State, chat_id: int, user_id: int) -> None:

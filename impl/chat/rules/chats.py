@@ -19,7 +19,7 @@ from impl.chat.snowflake import ID_MAX
 from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.catch_up import read_missed
 from impl.chat.store.corrections import ID_AHEAD_MS
-from impl.chat.store.database import mark_format_2
+from impl.chat.store.database import update_user_version
 from impl.chat.store.epochs import is_in_history
 from impl.chat.store.logical_state import Progress, bounds_of, storable
 from impl.chat.store.migration import HAS_TEXT
@@ -77,7 +77,7 @@ def open_direct(state: State, progress: Progress, command: commands.OpenDirect, 
     for user_id in dict.fromkeys(pair):
         _add_member(state, new_id, user_id)
     connection.execute("INSERT INTO direct_chats (chat_id, one, other) VALUES (?, ?, ?)", (new_id, *pair))
-    mark_format_2(connection)
+    update_user_version(connection)
     return commands.ChatCreated(new_id, 1)
 
 
@@ -133,7 +133,7 @@ def describe(
         update = "UPDATE chats SET name = :text WHERE chat_id = :chat AND name != :text"
     elif command.text:
         update = "INSERT INTO topics VALUES (:chat, :text) ON CONFLICT DO UPDATE SET topic = :text WHERE topic != :text"
-        mark_format_2(connection)
+        update_user_version(connection)
     else:
         update = "DELETE FROM topics WHERE chat_id = :chat AND topic != :text"
     if not connection.execute(update, row).rowcount:
@@ -214,7 +214,7 @@ def make_private(
     else:
         connection.execute("INSERT INTO guests SELECT chat_id, user_id FROM members WHERE chat_id = ?", (chat_id,))
     connection.execute("INSERT OR IGNORE INTO guests VALUES (?, ?)", (chat_id, owner_of(state, chat_id)))
-    mark_format_2(connection)
+    update_user_version(connection)
     return _post(state, progress, command, membership, new_id, "private", "")
 
 
@@ -312,7 +312,7 @@ def _give_role(state: State, chat_id: int, user_id: int, role: str) -> None:
     connection.execute("DELETE FROM roles WHERE chat_id = ? AND user_id = ?", (chat_id, user_id))
     if role != "member":
         connection.execute("INSERT INTO roles (chat_id, user_id, role) VALUES (?, ?, ?)", (chat_id, user_id, role))
-        mark_format_2(connection)
+        update_user_version(connection)
 
 
 def _rank_of(state: State, chat_id: int, user_id: int) -> int:

@@ -18,7 +18,7 @@ from impl.chat.rules.idempotency import horizon_ms, scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store import derived
-from impl.chat.store.database import mark_format_2
+from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress, storable
 from impl.chat.store.migration import HAS_TEXT, IS_REACTION, IS_REGISTRATION, PERIOD_SHIFT
 
@@ -97,7 +97,7 @@ def delete_user(state: State, progress: Progress, user_id: int) -> bool:
     if not _delete_responses(state, progress, name):
         return False
     connection.execute("INSERT INTO closed_names (name) VALUES (?)", (digest_of(name),))
-    mark_format_2(connection)
+    update_user_version(connection)
     accounts.end_sessions_except(state, user_id, 0)
     for table in USER_TABLES:
         connection.execute(f"DELETE FROM {table} WHERE user_id = ?", (user_id,))
@@ -149,7 +149,7 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
         _remove_members(state, chat_id)
         and steps.delete_rows(state, "markers WHERE chat_id = ?", "user_id, chat_id", chat_id)
     ):
-        mark_format_2(connection)
+        update_user_version(connection)
         return commands.DoneInPart(0)
 
     if state.step_limit:

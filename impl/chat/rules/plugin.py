@@ -22,7 +22,7 @@ from impl.chat import commands
 from impl.chat.commands import Rejected
 from impl.chat.rules.context import Handlers, State, user_exists
 from impl.chat.snowflake import EPOCH_MS
-from impl.chat.store.database import mark_format_2
+from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress, UnusableEntry
 from impl.plugin.rows import Rows
 
@@ -77,7 +77,7 @@ def custom_command(
         "INSERT OR REPLACE INTO custom_digests (place, log_index, digest, command) VALUES (?, ?, ?, ?)",
         (index % DIGESTS_KEPT, index, rows.digest(error or reply), _abbreviate(command.command)),
     )
-    mark_format_2(connection)
+    update_user_version(connection)
     return commands.CustomError(error) if error else commands.CustomReply(reply)
 
 

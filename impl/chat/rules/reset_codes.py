@@ -13,7 +13,7 @@ from typing import Final
 
 from impl.chat.commands import RULES_V7
 from impl.chat.rules.context import State
-from impl.chat.store.database import mark_format_2
+from impl.chat.store.database import update_user_version
 
 UNKNOWN_ISSUER: Final = 0
 
@@ -47,7 +47,7 @@ def save(state: State, user_id: int, secret: str, ends_ms: int, issuer: int = UN
     (tenure,) = connection.execute("SELECT tenure FROM tenures WHERE issuer = ?", (issuer,)).fetchone() or (0,)
     if issuer or tenure:
         connection.execute("INSERT INTO reset_code_issuers VALUES (?, ?, ?)", (user_id, issuer, tenure))
-    mark_format_2(connection)
+    update_user_version(connection)
 
 
 def end_for_user(state: State, user_id: int) -> None:
@@ -64,4 +64,4 @@ def end_for_issuer(state: State, issuer: int) -> None:
         connection.execute(end_tenure, (issuer,))
     if state.rules_version >= RULES_V7:
         connection.execute(end_tenure, (UNKNOWN_ISSUER,))
-        mark_format_2(connection)
+        update_user_version(connection)

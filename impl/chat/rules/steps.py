@@ -13,7 +13,7 @@ from contextlib import closing
 from typing import Final
 
 from impl.chat.rules.context import State
-from impl.chat.store.database import mark_format_2
+from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress
 from impl.chat.store.mentions import MAX_MENTIONS
 
@@ -64,4 +64,4 @@ def record_erasure(state: State, progress: Progress) -> None:
     connection = state.database.conn
     connection.execute("DELETE FROM forgotten")
     connection.execute("INSERT INTO forgotten (log_index) VALUES (?)", (progress.applied_index,))
-    mark_format_2(connection)
+    update_user_version(connection)

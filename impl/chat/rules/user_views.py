@@ -18,7 +18,7 @@ from impl.chat.rules.timeline import LAST_EDIT
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.change_runs import NEWEST_ITEM
 from impl.chat.store.corrections import ID_AHEAD_MS
-from impl.chat.store.database import mark_format_2
+from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress, bounds_of
 from impl.chat.store.migration import HAS_TEXT, IS_REACTION
 from impl.chat.store.unread import SELECT_UNREAD
@@ -49,7 +49,7 @@ def move_marker(state: State, command: commands.MoveMarker, membership: Membersh
     upsert = "INSERT INTO markers (user_id, chat_id, seq) VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET seq = excluded.seq"
     connection.execute(upsert, (*key, command.seq))
     if row is None:
-        mark_format_2(connection)
+        update_user_version(connection)
     return commands.MarkerMoved(command.seq, membership.as_of)
 
 
@@ -57,7 +57,7 @@ def set_muted(state: State, command: commands.SetMuted, membership: Membership) 
     connection, key = state.database.conn, (command.actor, command.chat_id)
     if command.is_muted:
         connection.execute("INSERT OR IGNORE INTO mutes (user_id, chat_id) VALUES (?, ?)", key)
-        mark_format_2(connection)
+        update_user_version(connection)
     else:
         connection.execute("DELETE FROM mutes WHERE user_id = ? AND chat_id = ?", key)
     return commands.Granted(membership.as_of)
@@ -70,7 +70,7 @@ def set_profile(state: State, progress: Progress, command: commands.SetProfile, 
         "INSERT OR REPLACE INTO profiles (user_id, name, about) VALUES (?, ?, ?)",
         (command.actor, command.name, command.about),
     )
-    mark_format_2(state.database.conn)
+    update_user_version(state.database.conn)
     return commands.Granted(progress.users)
 
 

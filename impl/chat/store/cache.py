@@ -16,7 +16,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterable, Sequence
 from itertools import chain, islice
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -99,6 +99,15 @@ class AuthMode(msgspec.Struct, frozen=True):
     needs_sessions: bool  # if not, the user id in a request is trusted. Once set, it stays set
 
 
+class CacheStatistics(NamedTuple):
+    """The current sizes of a ``TableCache``."""
+
+    memberships: int  # cached memberships and chat lengths, which share one limit
+    page_characters: int
+    buffered_responses: int
+    buffered_bytes: int
+
+
 class TableCache:
     """The row cache and write buffer of one connection."""
 
@@ -121,6 +130,14 @@ class TableCache:
         self._buffered_bytes = 0
         self._new_scopes: set[bytes] = set()  # those of ``_new_responses``
         self._new_responses: list[tuple[int, bytearray, bytearray, bytearray, int]] = []
+
+    def statistics(self) -> CacheStatistics:
+        return CacheStatistics(
+            memberships=len(self._members) + len(self._lengths),
+            page_characters=self._pages_characters,
+            buffered_responses=len(self._new_responses),
+            buffered_bytes=self._buffered_bytes,
+        )
 
     # --- members and lengths -----------------------------------------------------------------------------------
 

@@ -42,6 +42,7 @@ from sqlite_utils import Database
 
 from impl.chat.store import derived, epochs, mentions
 from impl.chat.store.migration import ADDITIONS, migrate
+from impl.runtime import formats
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock
 
@@ -53,37 +54,37 @@ IN_MEMORY: Final = ":memory:"
 APPLICATION_ID: Final = 0x54475254
 """``TGRT`` in ASCII, which identifies the file as Telegraft's (SQLite header, offset 68)."""
 
-DATABASE_VERSION: Final = 3
-"""The file's ``user_version``. Older files are rebuilt: version 1 did not name the node, and version 2 measured log
-time differently."""
+DATABASE_VERSION: Final = formats.CHAT_VERSIONS[1].database
+"""The ``user_version`` of a new file. Older files are rebuilt: version 1 did not name the node, and version 2 measured
+log time differently."""
 
-FORMAT_2_VERSION: Final = 4
-"""The ``user_version`` of a file that holds passwords, private chats, roles, topics, read markers or plug-in rows.
-Releases without these features refuse it."""
+# The ``user_version`` of a file with rows that need each format. Releases that would ignore those rows refuse it.
+FORMAT_2_USER_VERSION: Final = formats.CHAT_VERSIONS[2].database
+FORMAT_3_USER_VERSION: Final = formats.CHAT_VERSIONS[3].database
+FORMAT_4_USER_VERSION: Final = formats.CHAT_VERSIONS[4].database
+FORMAT_5_USER_VERSION: Final = formats.CHAT_VERSIONS[5].database
+LATEST_VERSION: Final = formats.CHAT_VERSIONS[formats.FORMAT].database
 
-FORMAT_3_VERSION: Final = 5
-"""The ``user_version`` of a file that has rows in ``implicit_guests``, which releases of format 2 would ignore."""
-
-FORMAT_4_VERSION: Final = 6
-"""The ``user_version`` of a restored cluster's file. Earlier releases would ignore its ``epochs``."""
-
-FORMAT_5_VERSION: Final = 7
-"""The ``user_version`` of a file with bans, pending invitations, muted chats or reset codes."""
-
-LATEST_VERSION: Final = 8
-"""The ``user_version`` of a file with rows in a replicated table of format 6."""
-
-VERSION_BY_TABLE: Final = {
-    "implicit_guests": FORMAT_3_VERSION,
-    "epochs": FORMAT_4_VERSION,
-    **dict.fromkeys(("bans", "invitations", "mutes", "reset_codes"), FORMAT_5_VERSION),
-    "offered_claims": LATEST_VERSION,
-    "clock_corrections": LATEST_VERSION,
-    **dict.fromkeys(("narrow_scopes", "replaced_invitations", "reset_code_issuers", "tenures"), LATEST_VERSION),
+FORMAT_BY_TABLE: Final = {
+    "implicit_guests": 3,
+    "epochs": 4,
+    "bans": 5,
+    "invitations": 5,
+    "mutes": 5,
+    "reset_codes": 5,
+    "offered_claims": 6,
+    "clock_corrections": 6,
+    "narrow_scopes": 6,
+    "replaced_invitations": 6,
+    "reset_code_issuers": 6,
+    "tenures": 6,
 }
+"""The replicated tables that came after format 2, and the format that added each."""
+
+VERSION_BY_TABLE: Final = {table: formats.CHAT_VERSIONS[added].database for table, added in FORMAT_BY_TABLE.items()}
 """The ``user_version`` that a row in each of these tables requires."""
 
-_SELECT_VERSION: Final = f"SELECT max({FORMAT_2_VERSION}, {{}})".format(
+_SELECT_VERSION: Final = f"SELECT max({FORMAT_2_USER_VERSION}, {{}})".format(
     ", ".join(f"{version} * EXISTS (SELECT 1 FROM {table})" for table, version in VERSION_BY_TABLE.items())
 )
 
@@ -463,8 +464,9 @@ def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
     connection.execute(f"PRAGMA user_version = {DATABASE_VERSION}")
 
 
-def mark_format_2(connection: sqlite3.Connection) -> None:
-    """Mark the file as format 2, or as the later format that its rows need, in the caller's transaction."""
+def update_user_version(connection: sqlite3.Connection) -> None:
+    """Set the ``user_version`` that the file's rows need, in the caller's transaction. Call it after adding a row to
+    any table that format 1 lacks, so that a release which would ignore the row refuses the file."""
     (version,) = connection.execute(_SELECT_VERSION).fetchone()
     connection.execute(f"PRAGMA user_version = {version}")
 
@@ -568,18 +570,24 @@ def is_corruption(error: BaseException) -> bool:
     problem."""
     if type(error) not in (sqlite3.DatabaseError, sqlite3.OperationalError):
         return False
-    # Errors without a code come from this module, or from a text that cannot be decoded.
-    return getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT) & 0xFF in _NOT_A_DATABASE
+    return _primary_code(error) in _NOT_A_DATABASE
+
+
+def _primary_code(error: BaseException) -> int:
+    """Return SQLite's result code without its extension. An error without a code means corruption: it comes from this
+    module's checks, or from a text that cannot be decoded."""
+    return getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT) & 0xFF
 
 
 def to_state_error(path: str | Path, error: sqlite3.Error) -> StateUnusable:
     """Convert an error from opening the file into a ``StateUnusable`` that names the remedy."""
-    if "locked" in str(error):
+    code = _primary_code(error)
+    if code in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED):
         return StateUnusable(
             f"{path} is in use by another process ({error}): stop that one first (`fuser -v {quote(str(path))}` shows "
             "which it is)"
         )
-    if "unable to open" in str(error):
+    if code == sqlite3.SQLITE_CANTOPEN:
         return StateUnusable(f"{path} cannot be opened ({error}): check that its directory exists and is writable")
     if not is_corruption(error):
         return StateUnusable(
@@ -615,6 +623,10 @@ class Checkpoints:
         self._is_closed = False
         self._begun = self._committed = 0  # numbers of commits
         self._begun_before = 0  # the commits that had begun by the end of the last checkpoint
+
+    @property
+    def has_run(self) -> bool:
+        return self._begun_before > 0
 
     def commit_begins(self) -> None:
         self._begun += 1

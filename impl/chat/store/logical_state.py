@@ -85,7 +85,7 @@ LOGICAL_TABLES: Final = (
     _table("answers", 1, "time_ms >= :horizon_ms", log_index=int, scope=bytes, body=bytes, reply=bytes, time_ms=int),
 )
 
-FORMAT_2_TABLES: Final = (
+ADDED_TABLES: Final = (
     _table("passwords", user_id=int, password=str),
     _table("sessions", session_id=int, user_id=int, secret=str, label=str, opened_ms=int, used_ms=int),
     _table("administrators", user_id=int),
@@ -124,9 +124,9 @@ that adding a table does not change existing digests."""
 
 def tables_of(connection: sqlite3.Connection) -> tuple[LogicalTable, ...]:
     """Return the tables that this database's digest and snapshots include. Unused newer tables are left out."""
-    first_rows = (connection.execute(f"SELECT 1 FROM {table.name} LIMIT 1").fetchall() for table in FORMAT_2_TABLES)
+    first_rows = (connection.execute(f"SELECT 1 FROM {table.name} LIMIT 1").fetchall() for table in ADDED_TABLES)
     filled = [number for number, rows in enumerate(first_rows, start=1) if rows]
-    return (*LOGICAL_TABLES, *FORMAT_2_TABLES[: max(*filled, ALWAYS_IN_FORMAT_2)]) if filled else LOGICAL_TABLES
+    return (*LOGICAL_TABLES, *ADDED_TABLES[: max(*filled, ALWAYS_IN_FORMAT_2)]) if filled else LOGICAL_TABLES
 
 
 class Rows(NamedTuple):

@@ -39,6 +39,7 @@ from impl.chat.store import derived, reactions
 from impl.chat.store.cache import Insert
 from impl.chat.store.database import (
     AUXILIARY_SUFFIXES,
+    FORMAT_BY_TABLE,
     IN_MEMORY,
     SEARCH_SUFFIX,
     Connect,
@@ -46,11 +47,11 @@ from impl.chat.store.database import (
     create_tables,
     derived_data_problems,
     make_private,
-    mark_format_2,
+    update_user_version,
 )
 from impl.chat.store.logical_state import (
+    ADDED_TABLES,
     END_OF_TABLE,
-    FORMAT_2_TABLES,
     LOGICAL_TABLES,
     RETENTION_MS,
     ROWS_PER_FETCH,
@@ -66,6 +67,7 @@ from impl.chat.store.logical_state import (
 )
 from impl.chat.store.sorting import sort_in
 from impl.node.state_machine import SnapshotAbandoned
+from impl.runtime import formats
 from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.disk import Disk, DiskFile, RealDisk
 from impl.storage.errors import disk_operation
@@ -74,25 +76,12 @@ from impl.storage.errors import disk_operation
 
 MAGIC: Final = "telegraft chat state"
 
-SNAPSHOT_FORMAT: Final = 2
+SNAPSHOT_FORMAT: Final = formats.CHAT_VERSIONS[1].snapshot
+"""The oldest version in a header that is accepted. The one before, which no release wrote, measured log time
+differently."""
 
-LATEST_FORMAT: Final = 7
-"""The newest snapshot format. A state is written in the earliest one that has all of its non-empty tables.
-
-Raise it when a table or a column is added. Format 1, which no release wrote, is refused because it measures log time
-differently.
-"""
-
-EARLIEST_FORMATS: Final = {
-    "answers": SNAPSHOT_FORMAT,
-    "implicit_guests": 4,
-    "epochs": 5,
-    **dict.fromkeys(("bans", "invitations", "mutes", "reset_codes"), 6),
-    "offered_claims": LATEST_FORMAT,
-    "clock_corrections": LATEST_FORMAT,
-    **dict.fromkeys(("narrow_scopes", "replaced_invitations", "reset_code_issuers", "tenures"), LATEST_FORMAT),
-}
-"""The earliest format that fits a state, by the state's last table; 3 for any other."""
+LATEST_FORMAT: Final = formats.CHAT_VERSIONS[formats.FORMAT].snapshot
+"""The newest version in a header. It must rise when a table or a column is added."""
 
 BLOCK_BYTES: Final = 256 * 1024
 """The size at which a block of rows ends."""
@@ -234,6 +223,14 @@ def rename_cluster(chunks: Iterable[bytes], origin: Origin, cluster: str) -> Ite
 # --- export -----------------------------------------------------------------------------------------------------
 
 
+def _header_version(tables: tuple[LogicalTable, ...]) -> int:
+    """Return the oldest version that can hold these tables, so that as many releases as possible read the snapshot."""
+    if tables == LOGICAL_TABLES:
+        return SNAPSHOT_FORMAT
+    needed_format = FORMAT_BY_TABLE.get(tables[-1].name, 2)
+    return formats.CHAT_VERSIONS[needed_format].snapshot
+
+
 class StateSnapshot:
     """A fixed view of the state at one applied index, which one thread can export once while entries are applied.
 
@@ -299,7 +296,8 @@ class StateSnapshot:
         try:
             if self._must_verify:
                 self._verify()
-            version = EARLIEST_FORMATS.get(self._tables[-1].name, 3)
+
+            version = _header_version(self._tables)
             header = Header(MAGIC, version, self._origin.cluster, self._origin.group, *self.progress)
             yield encode_block(HEADER, msgspec.msgpack.encode(header))
             digest = begin_digest(self.progress)
@@ -575,7 +573,7 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
     progress = ProgressRow(*[getattr(header, name) for name in ProgressRow._fields])
     with _storing("the header"):
         connection.execute(SAVE_PROGRESS, progress)
-    tables = (*LOGICAL_TABLES, *FORMAT_2_TABLES) if header.format > SNAPSHOT_FORMAT else LOGICAL_TABLES
+    tables = (*LOGICAL_TABLES, *ADDED_TABLES) if header.format > SNAPSHOT_FORMAT else LOGICAL_TABLES
     inserts = [Insert(f"{table.name} ({', '.join(table.columns)})", len(table.columns)) for table in tables]
     counts, digest = [0] * len(tables), begin_digest(progress)
     table_number = 0
@@ -611,7 +609,7 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             f"the snapshot has {counts} rows by table, and {footer.rows} were exported: fetch it again"
         )
     if (used := tables_of(connection)) != LOGICAL_TABLES:
-        mark_format_2(connection)
+        update_user_version(connection)
     digest.update(END_OF_TABLE * (len(used) - table_number))
     if footer.digest != digest.hexdigest() or _has_expired_rows(connection, progress.time_ms - RETENTION_MS):
         raise SnapshotUnusable(

@@ -58,6 +58,14 @@ class SubscriptionStatistics(msgspec.Struct, frozen=True):
     fallen_behind: int  # times a live subscriber had to read from the state
 
 
+class QueueStatistics(msgspec.Struct, frozen=True):
+    """The current sizes of a dispatcher's queues."""
+
+    pending_changes: int  # applied and not yet dispatched
+    recent_bytes: int  # of the messages that the subscribers' queues share
+    longest_queue: int  # in messages
+
+
 class Dispatcher:
     """Tracks a node's subscribers and delivers each newly applied message to those who follow its chat."""
 
@@ -353,6 +361,14 @@ class Dispatcher:
 
     def statistics(self) -> SubscriptionStatistics:
         return SubscriptionStatistics(len(self._subscribers), self._delivered, self._fallen_behind)
+
+    def queue_statistics(self) -> QueueStatistics:
+        """Measure the queues. Unlike ``statistics``, this visits every subscriber and every recent message."""
+        return QueueStatistics(
+            pending_changes=len(self._pending),
+            recent_bytes=sum(size_bytes for _, size_bytes in self._recent),
+            longest_queue=max((subscriber.queued_messages for subscriber in self._subscribers), default=0),
+        )
 
 
 def _discard(index: dict[int, dict[Subscriber, None]], key: int, subscriber: Subscriber) -> None:

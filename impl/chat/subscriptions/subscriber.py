@@ -179,6 +179,10 @@ class Subscriber:
         return self._dispatcher.epoch
 
     @property
+    def queued_messages(self) -> int:
+        return len(self._queue)
+
+    @property
     def is_readable(self) -> bool:
         """Whether ``read`` may return something."""
         return bool(self._queue) or not self.is_live or bool(self.end_reason)

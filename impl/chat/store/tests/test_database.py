@@ -187,7 +187,7 @@ def test_a_file_that_says_who_may_do_what_is_refused_by_earlier_releases(command
     copy = prepare_state(":memory:", blocks, machine.origin)
     assert copy.database is not None
     for connection in (machine.database.conn, copy.database):
-        assert connection.execute("PRAGMA user_version").fetchone() == (database.FORMAT_2_VERSION,)
+        assert connection.execute("PRAGMA user_version").fetchone() == (database.FORMAT_2_USER_VERSION,)
     copy.discard()
     machine.close()
 
