@@ -12,7 +12,7 @@ from impl.api.tests.asgi import call
 from impl.chat.commands import CreateChat, CreateUser, DeleteChat, ReadMessages, Send
 from impl.chat.snowflake import decode
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import DATABASE_VERSION, FORMAT_4_VERSION, Origin, read_pragma
+from impl.chat.store.database import DATABASE_VERSION, FORMAT_4_USER_VERSION, Origin, read_pragma
 from impl.cli.backup import save
 from impl.cli.init import format_node
 from impl.cli.restore import restore
@@ -219,7 +219,7 @@ async def test_only_a_restored_cluster_has_files_that_earlier_releases_refuse(tm
         cluster = ClusterOnDisk(tmp_path / "new", 1, backup)
     path = cluster.config(1).data_dir / "chat.db"
     with closing(sqlite3.connect(path)) as connection:
-        assert read_pragma(connection, "user_version") == (FORMAT_4_VERSION if is_restored else DATABASE_VERSION)
+        assert read_pragma(connection, "user_version") == (FORMAT_4_USER_VERSION if is_restored else DATABASE_VERSION)
         origin = connection.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone()
         if not is_restored:
             connection.execute("DROP TABLE epochs")  # as in format 3

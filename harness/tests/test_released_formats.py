@@ -48,7 +48,7 @@ from impl.chat.commands import (
 from impl.chat.node.node import ChatNode
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import derived
-from impl.chat.store.database import FORMAT_3_VERSION, FORMAT_4_VERSION, Origin, open_read_only
+from impl.chat.store.database import FORMAT_3_USER_VERSION, FORMAT_4_USER_VERSION, Origin, open_read_only
 from impl.chat.store.migration import FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, FORMAT_6_SCHEMA
 from impl.chat.store.tests.test_database import copy_of
 from impl.cli.app import build
@@ -170,7 +170,9 @@ async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Pat
         assert len(set(group.digests().values())) == 1
 
 
-@pytest.mark.parametrize(("name", "version"), [("format_3", FORMAT_3_VERSION), ("format_4", FORMAT_4_VERSION)])
+@pytest.mark.parametrize(
+    ("name", "version"), [("format_3", FORMAT_3_USER_VERSION), ("format_4", FORMAT_4_USER_VERSION)]
+)
 def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, version: int, tmp_path: Path):
     unpack(Path(__file__).parent / "released" / name / "group.tar.xz", tmp_path)
     path = tmp_path / "group" / "node-1" / "data" / "chat.db"

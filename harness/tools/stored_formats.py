@@ -39,6 +39,15 @@ STORING_MODULES = (
 CONSTANT_NAME = re.compile(r"(.*_)?(FORMATS?|VERSION|SCHEMA|MAGIC|FILE|FOLDER|NAME|SUFFIX|ALIGNMENT_BYTES)")
 SQL_DEFINITION = re.compile(r"\s*(CREATE|ALTER) ")
 
+RECORDED_NAMES = {
+    "ADDED_TABLES": "FORMAT_2_TABLES",
+    "FORMAT_2_USER_VERSION": "FORMAT_2_VERSION",
+    "FORMAT_3_USER_VERSION": "FORMAT_3_VERSION",
+    "FORMAT_4_USER_VERSION": "FORMAT_4_VERSION",
+    "FORMAT_5_USER_VERSION": "FORMAT_5_VERSION",
+}
+"""The names under which renamed constants are described, because a released description never changes."""
+
 
 class Release(NamedTuple):
     """A format, the first version that wrote it, and the lines of its description."""
@@ -84,7 +93,8 @@ def _is_record(value: Any, module: ModuleType) -> bool:
 
 
 def _describe_module(module: ModuleType, lines: set[str]) -> None:
-    for name, value in vars(module).items():
+    for identifier, value in vars(module).items():
+        name = RECORDED_NAMES.get(identifier, identifier)
         if _is_record(value, module):
             _describe_type(value, lines)
         elif isinstance(value, struct.Struct):

@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from impl.chat.node.data_directory import DATABASE, origin_of
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, mark_format_2
+from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, update_user_version
 from impl.chat.store.epochs import Epoch, save_epoch
 from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state, rename_cluster
 from impl.cli.ownership import advice_for_root, keeping_owner
@@ -197,7 +197,7 @@ def import_state(disk: Disk, directory: Path, backup: Path, header: Header, iden
             machine.database.conn.execute("PRAGMA synchronous = FULL")  # no log entry could replay this write
             with machine.database.conn as connection:
                 save_epoch(connection, Epoch(machine.last_id, 0))
-                mark_format_2(connection)
+                update_user_version(connection)
         store.save(base, machine.export_snapshot)
 
 

@@ -11,7 +11,7 @@ from typing import assert_never
 from impl.chat import commands as impl
 from impl.chat.search_index import SearchIndex
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import IN_MEMORY, mark_format_2
+from impl.chat.store.database import IN_MEMORY, update_user_version
 from impl.chat.store.epochs import Epoch, save_epoch
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, attempt, expect, request_of
@@ -158,7 +158,7 @@ class Executor:
         self._epoch = Epoch(machine.last_id, step.first_id)
         with machine.database.conn as connection:
             save_epoch(connection, self._epoch._replace(first_id=0))
-            mark_format_2(connection)
+            update_user_version(connection)
         self._use(ChatStateMachine(machine.database))
 
         # The first stamp names the epoch, and counts as an assigned id.

@@ -9,8 +9,8 @@ from __future__ import annotations
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import derived
 from impl.chat.store.change_log import Change
-from impl.chat.store.database import FORMAT_2_VERSION, VERSION_BY_TABLE, read_pragma
-from impl.chat.store.logical_state import FORMAT_2_TABLES, LOGICAL_TABLES, Progress
+from impl.chat.store.database import FORMAT_2_USER_VERSION, VERSION_BY_TABLE, read_pragma
+from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES, Progress
 from model_checks.conformance.chat_lockstep import Divergence, check_dates, expect, request_of, to_spec
 from spec import chat
 from spec.chat import account_types
@@ -18,8 +18,8 @@ from spec.chat.account_types import Command, State
 
 _NEEDED_VERSION = "SELECT max({})".format(
     ", ".join(
-        f"{VERSION_BY_TABLE.get(table.name, FORMAT_2_VERSION)} * EXISTS (SELECT 1 FROM {table.name})"
-        for table in FORMAT_2_TABLES
+        f"{VERSION_BY_TABLE.get(table.name, FORMAT_2_USER_VERSION)} * EXISTS (SELECT 1 FROM {table.name})"
+        for table in ADDED_TABLES
     )
 )
 
@@ -31,7 +31,7 @@ _LEFTOVERS = " UNION ".join(
         "SELECT 'reset_code_issuers' FROM reset_code_issuers WHERE user_id NOT IN (SELECT user_id FROM reset_codes)",
         *(
             f"SELECT '{table.name}' FROM {table.name} WHERE chat_id NOT IN (SELECT chat_id FROM chats)"
-            for table in (*LOGICAL_TABLES, *FORMAT_2_TABLES)
+            for table in (*LOGICAL_TABLES, *ADDED_TABLES)
             if "chat_id" in table.columns
         ),
     ]

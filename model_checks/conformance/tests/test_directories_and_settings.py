@@ -192,7 +192,7 @@ def test_only_a_state_that_needs_format_5_is_refused_by_earlier_releases(table):
             with machine.open_snapshot() as snapshot:
                 header = snapshots.decode_header(next(snapshots.read_blocks([*snapshot.blocks()])))
             versions = database.read_pragma(machine.database.conn, "user_version"), header.format
-            assert versions == ((7, 6) if table else (database.FORMAT_2_VERSION, 3))
+            assert versions == ((7, 6) if table else (database.FORMAT_2_USER_VERSION, 3))
             both.move_to_another_replica()
 
 
@@ -209,4 +209,4 @@ def test_code_without_an_issuer_ends_with_any_demotion_under_the_current_rules(d
         is_earlier = demoted_under == spec.RULES_V6
         assert both.redeems("code") == is_earlier
         version = database.read_pragma(both.lockstep.machine.database.conn, "user_version")
-        assert version == (database.FORMAT_5_VERSION if is_earlier else database.LATEST_VERSION)
+        assert version == (database.FORMAT_5_USER_VERSION if is_earlier else database.LATEST_VERSION)

@@ -115,7 +115,7 @@ def test_a_limit_that_is_off_by_one_is_found(module, limit, scenario, error, mon
     [
         (chats._end_membership, "state.cache.forget_member(chat_id, user_id)", "pass", "announced as left"),
         (admission.add_invitation, "announce(state, [user_id])", "pass", "their invitations changed"),
-        (admission.ban, "mark_format_2(state.database.conn)", "pass", "version of the database"),
+        (admission.ban, "update_user_version(state.database.conn)", "pass", "version of the database"),
         (erasure.delete_chat, "steps.record_erasure(state, progress)", "pass", "last erasure"),
         (dispatch.execute, "type(request) is commands.Register", "False", "count of rejections"),
         (idempotency.body_of, "getattr(command, field)", "[getattr(command, field)]", "state of responses"),
