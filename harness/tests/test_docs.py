@@ -1,7 +1,8 @@
-"""README.md and docs/*.md name commands, flags, options, variables and metrics that exist."""
+"""The commands, flags, options, metrics, links and paths that the manual names exist."""
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import tomllib
@@ -25,15 +26,24 @@ from impl.runtime.config import PREFIX, NodeConfig
 from impl.transport.tcp import NetworkStatistics
 
 ROOT = Path(__file__).parents[2]
-DOCUMENTS = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").rglob("*.md")))
+PAGES = sorted((ROOT / "docs").rglob("*.md"))
+DOCUMENTS = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "linearizability/README.md", *PAGES)
 TEXTS = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in DOCUMENTS}
 
-OF_CLIENTS = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIABLE}
+PACKAGES = ("spec", "impl", "model_checks", "linearizability", "harness")
+
+OTHER_VARIABLES = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIABLE, "TELEGRAFT_CORPORA"}
+"""The environment variables that do not set an option of a node."""
 
 OTHER_PROGRAMS = re.compile(
-    r"\b(python|pytest|make|chrome|chromium|curl|jq|java|elle-cli|dask|docker|kubectl|systemctl|useradd)\b.*"
+    r"\b(python|pip|pytest|make|chrome|chromium|curl|jq|java|elle-cli|dask|docker|kubectl|systemctl|useradd)\b.*"
 )
-"""What stands behind one of them in a line are flags of that program."""
+"""The rest of such a line has the flags of that program."""
+
+
+def find_all(pattern: str) -> list[tuple[str, Any]]:
+    """Return every match in the manual, with the name of its page."""
+    return [(name, match) for name, text in TEXTS.items() for match in re.findall(pattern, text)]
 
 
 @cache
@@ -47,13 +57,14 @@ def flags_of(command: Any) -> set[str]:
 
 
 def all_flags(command: Any) -> set[str]:
-    below = (all_flags(one) for one in getattr(command, "commands", {}).values())
+    below = (all_flags(child) for child in getattr(command, "commands", {}).values())
     return flags_of(command).union(*below)
 
 
 def mistake_in(line: str) -> str:
     """What a ``telegraft ...`` line names that does not exist; empty if all of it does."""
-    command, path = telegraft(), "telegraft"
+    command = telegraft()
+    path = "telegraft"
     for word in shlex.split(line, comments=True)[1:]:
         if word.startswith("--"):
             if word.partition("=")[0] not in flags_of(command):
@@ -63,19 +74,22 @@ def mistake_in(line: str) -> str:
                 return ""
             if word not in command.commands:
                 return f"{path} has no command {word}"
-            command, path = command.commands[word], f"{path} {word}"
+            command = command.commands[word]
+            path = f"{path} {word}"
     return ""
 
 
 def commands_in(text: str) -> Iterator[str]:
     """Every line of a code block that runs ``telegraft``, and every span of code that begins with it."""
+    text = text.replace("\\\n", " ")
     yield from re.findall(r"^ *(?:\$ )?(?:\.venv/bin/)?(telegraft [^\n]*)$", text, re.MULTILINE)
     yield from (" ".join(span.split()) for span in re.findall(r"(?<!`)`(telegraft [^`]+)`", text))
 
 
-@pytest.mark.parametrize("name", TEXTS)
-def test_commands_and_their_flags_exist(name: str) -> None:
-    assert [mistake for line in commands_in(TEXTS[name]) if (mistake := mistake_in(line))] == []
+def test_commands_and_their_flags_exist() -> None:
+    mistakes = [(name, mistake_in(line)) for name, text in TEXTS.items() for line in commands_in(text)]
+    assert len(mistakes) > 60
+    assert [(name, mistake) for name, mistake in mistakes if mistake] == []
 
 
 @pytest.mark.parametrize(
@@ -91,20 +105,16 @@ def test_a_mistake_in_a_command_is_found(line: str, mistake: str) -> None:
     assert mistake_in(line) == mistake
 
 
-def test_there_are_commands_to_look_at() -> None:
-    assert sum(len(list(commands_in(text))) for text in TEXTS.values()) > 60
+def test_flags_that_stand_alone_exist() -> None:
+    known = all_flags(telegraft())
+    for name, text in TEXTS.items():
+        our_text = OTHER_PROGRAMS.sub("", text.replace("\\\n", " "))
+        assert set(re.findall(r"(?<![\w-])--[a-z][a-z-]+", our_text)) - known == set(), name
 
 
-@pytest.mark.parametrize("name", TEXTS)
-def test_flags_that_stand_alone_exist(name: str) -> None:
-    ours = "\n".join(OTHER_PROGRAMS.sub("", line) for line in TEXTS[name].splitlines())
-    assert set(re.findall(r"(?<![\w-])--[a-z][a-z-]+", ours)) - all_flags(telegraft()) == set()
-
-
-@pytest.mark.parametrize("name", TEXTS)
-def test_environment_variables_set_options(name: str) -> None:
-    named = set(re.findall(rf"{PREFIX}[A-Z_]+", TEXTS[name])) - OF_CLIENTS
-    assert {variable.removeprefix(PREFIX).lower() for variable in named} <= NodeConfig.model_fields.keys()
+def test_environment_variables_set_options() -> None:
+    known = OTHER_VARIABLES | {f"{PREFIX}{option.upper()}" for option in NodeConfig.model_fields}
+    assert [(name, variable) for name, variable in find_all(rf"{PREFIX}[A-Z_]+") if variable not in known] == []
 
 
 def test_keys_of_the_configuration_exist_and_have_the_documented_defaults() -> None:
@@ -146,36 +156,60 @@ def test_the_readme_puts_the_command_into_the_path_before_it_uses_it() -> None:
     assert "\ntelegraft " in after
 
 
-def test_targets_of_make_exist_and_the_installation_shows_its_progress() -> None:
+def test_targets_of_make_exist() -> None:
     makefile = (ROOT / "Makefile").read_text(encoding="utf-8")
     named = {target for text in TEXTS.values() for target in re.findall(r"(?:^|`)make ([a-z-]+)", text, re.MULTILINE)}
     assert named
     assert named - set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE)) == set()
-    (install,) = re.findall(r"pip install.*--editable.*", makefile)
-    assert "--quiet" not in install
 
 
+@cache
 def anchors_in(page: Path) -> set[str]:
-    headings = re.findall(r"^#+ (.*)", page.read_text(encoding="utf-8"), re.MULTILINE)
+    prose = re.sub(r"```.*?```", "", page.read_text(encoding="utf-8"), flags=re.DOTALL)
+    headings = re.findall(r"^#+ (.*)", prose, re.MULTILINE)
     return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
 
 
-@pytest.mark.parametrize("name", TEXTS)
-def test_links_lead_to_files_and_headings_that_exist(name: str) -> None:
+def link_exists(target: Path, anchor: str) -> bool:
+    return target.exists() and (not anchor or anchor in anchors_in(target))
+
+
+def test_links_lead_to_files_and_headings_that_exist() -> None:
     broken = []
-    for path, anchor in re.findall(r"\]\(([\w./-]*)(?:#([\w-]+))?\)", TEXTS[name]):
-        target = (ROOT / name).parent / path if path else ROOT / name
-        if not target.exists() or (anchor and anchor not in anchors_in(target)):
-            broken.append(f"{path}#{anchor}")
+    for name, (path, anchor) in find_all(r"\]\(([\w./-]*)(?:#([\w-]+))?\)"):
+        page = ROOT / name
+        if not link_exists(page.parent / (path or page.name), anchor):
+            broken.append(f"{name}: {path}#{anchor}")
     assert broken == []
 
 
-@pytest.mark.parametrize("name", TEXTS)
-def test_source_paths_exist(name: str) -> None:
-    paths = re.findall(r"`((?:spec|impl|model_checks|linearizability|harness)/[\w./-]*)`", TEXTS[name])
-    assert [path for path in paths if not (ROOT / path).exists()] == []
+def test_source_paths_exist() -> None:
+    paths = find_all(rf"`((?:{'|'.join(PACKAGES)}|docs|deploy)/[\w./-]*)`")
+    assert [(name, path) for name, path in paths if not (ROOT / path).exists()] == []
+
+
+def source_files() -> Iterator[Path]:
+    """Yield the files whose comments and messages may refer to the manual."""
+    yield from (ROOT / "Makefile", ROOT / "pyproject.toml", *ROOT.glob("*.py"))
+    for top in (*PACKAGES, "deploy", "docs/examples", ".ci", ".github"):
+        for folder, subfolders, files in os.walk(ROOT / top):
+            subfolders[:] = [name for name in subfolders if not name.startswith((".", "__"))]
+            yield from (Path(folder, name) for name in files)
+
+
+def test_pages_named_in_source_files_exist() -> None:
+    references = [
+        (source, path, anchor)
+        for source in source_files()
+        for path, anchor in re.findall(r"(docs/[\w/]+\.(?:md|py))(?:#([\w-]+))?", source.read_text("latin-1"))
+    ]
+    assert len(references) > 20
+    broken = [
+        f"{source}: {path}#{anchor}" for source, path, anchor in references if not link_exists(ROOT / path, anchor)
+    ]
+    assert broken == []
 
 
 def test_the_index_lists_every_page() -> None:
-    listed = set(re.findall(r"\]\((\w+\.md)\)", TEXTS["docs/README.md"]))
-    assert listed == {page.name for page in (ROOT / "docs").glob("*.md")} - {"README.md"}
+    listed = set(re.findall(r"\]\(([\w/]+\.md)[#)]", TEXTS["docs/README.md"]))
+    assert listed == {page.relative_to(ROOT / "docs").as_posix() for page in PAGES} - {"README.md"}

@@ -56,6 +56,12 @@ def steps_of(page):
             yield File(block["file"], block["text"])
 
 
+def is_run_by_a_page(command):
+    """Return whether one of ``PAGES`` runs a command of ``telegraft``, such as "model check"."""
+    steps = (step for page in PAGES for step in steps_of(page.read_text("utf-8")))
+    return any(f"{step.line} ".startswith(f"telegraft {command} ") for step in steps if isinstance(step, Command))
+
+
 def matches(shown, printed):
     parts = "".join(shown.split()).split("...")
     pattern = ".*".join(re.escape(part) for part in parts)

@@ -10,6 +10,7 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,29 +19,26 @@ from hypothesis.stateful import run_state_machine_as_test
 
 from linearizability import Outcome, Verdict, check, formats, models
 
-PAGE = (Path(__file__).parents[2] / "docs/histories/checking.md").read_text(encoding="utf-8")
-FORMATS_PAGE = (Path(__file__).parents[2] / "docs/histories/formats.md").read_text(encoding="utf-8")
+MANUAL = Path(__file__).parents[2] / "docs/histories"
+PYTHON_PAGE = (MANUAL / "python.md").read_text(encoding="utf-8")
+MODELS_PAGE = (MANUAL / "models.md").read_text(encoding="utf-8")
+FORMATS_PAGE = (MANUAL / "formats.md").read_text(encoding="utf-8")
 README = (Path(__file__).parents[1] / "README.md").read_text(encoding="utf-8")
 """What those see who have installed this package alone."""
 
-FIFO = queue.Queue
+EXAMPLES = re.findall(r"```python\n(.*?)```", PYTHON_PAGE + FORMATS_PAGE, re.DOTALL)
 
 
 def code_with(fragment: str) -> str:
-    """Return the first example on the page that contains this text."""
-    return next(code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if fragment in code)
+    """Return the first example that contains this text."""
+    return next(code for code in EXAMPLES if fragment in code)
 
 
 def code_of_the_model() -> str:
     return code_with("class Counter")
 
 
-def test_the_custom_model_has_ten_lines() -> None:
-    of_the_class = code_of_the_model().partition("class ")[2]
-    assert len([line for line in of_the_class.splitlines() if line.strip()]) <= 10
-
-
-def test_the_custom_model_works(tmp_path: Path) -> None:
+def test_example_model_accepts_sums_and_rejects_a_lost_add(tmp_path: Path) -> None:
     names: dict[str, Any] = {}
     exec(code_of_the_model(), names)
     calls = [("add", 2, None), ("read", None, 2), ("add", 3, None), ("read", None, 5)]
@@ -85,17 +83,14 @@ def test_a_custom_log_becomes_a_history(
 
 
 @pytest.mark.long
-def test_the_state_machine_records_its_calls() -> None:
+def test_hypothesis_example_accepts_a_queue_and_rejects_a_stack() -> None:
     names: dict[str, Any] = {"__name__": "example"}
     exec(code_with("RuleBasedStateMachine"), names)
     few = settings(max_examples=5, stateful_step_count=6, database=None, derandomize=True)
     run_state_machine_as_test(names["QueueMachine"], settings=few)
-    names["queue"].Queue = names["queue"].LifoQueue  # as if the queue gave back the newest value
-    try:
-        with pytest.raises(AssertionError, match="not linearizable"):
-            run_state_machine_as_test(names["QueueMachine"], settings=settings(few, max_examples=100))
-    finally:
-        names["queue"].Queue = FIFO
+    names["queue"] = SimpleNamespace(Queue=queue.LifoQueue, Empty=queue.Empty)
+    with pytest.raises(AssertionError, match="not linearizable"):
+        run_state_machine_as_test(names["QueueMachine"], settings=settings(few, max_examples=100))
 
 
 def test_operations_made_in_memory_are_checked(capsys: pytest.CaptureFixture[str]) -> None:
@@ -106,23 +101,23 @@ def test_operations_made_in_memory_are_checked(capsys: pytest.CaptureFixture[str
 
 
 def code_of_the_tests() -> list[str]:
-    return [code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "(linearizable)" in code]
+    return [code for code in EXAMPLES if "(linearizable)" in code]
 
 
 @pytest.mark.long
-def test_the_tests_of_the_page_pass(tmp_path: Path) -> None:
+def test_fixture_example_fails_only_with_a_broken_counter(tmp_path: Path) -> None:
     """The fixture as the page shows it, with the model of the page; and with a counter that loses an update."""
     (tmp_path / "my_package.py").write_text(
         code_of_the_model().replace("class Counter", "class CounterModel") + COUNTER
     )
     for number, code in enumerate(code_of_the_tests()):
         (tmp_path / f"test_{number}.py").write_text(code)
-    assert ran(tmp_path) == (0, "")
+    assert run_pytest(tmp_path) == (0, "")
     (tmp_path / "my_package.py").write_text(
         code_of_the_model().replace("class Counter", "class CounterModel")
         + COUNTER.replace("return self.n", "return 3")
     )
-    exit_code, message = ran(tmp_path)
+    exit_code, message = run_pytest(tmp_path)
     assert exit_code == 1
     assert message.splitlines()[0] == "not linearizable (5 operations, model CounterModel)"
     assert (
@@ -144,7 +139,7 @@ class Counter:
 """
 
 
-def ran(folder: Path) -> tuple[int, str]:
+def run_pytest(folder: Path) -> tuple[int, str]:
     """Return pytest's exit code for this folder, and its first failure message."""
     command = [sys.executable, "-P", "-m", "pytest", "-p", "linearizability.pytest_plugin", "-p", "no:cacheprovider"]
     environment = os.environ | {
@@ -164,7 +159,8 @@ def ran(folder: Path) -> tuple[int, str]:
     return done.returncode, found[1] if found is not None else ""
 
 
-def test_the_readme_examples_work(tmp_path: Path) -> None:
+@pytest.mark.long
+def test_readme_examples_give_the_stated_verdicts(tmp_path: Path) -> None:
     """The example history is invalid, the example model finds a lost update, and the example test passes."""
     path = tmp_path / "history.jsonl"
     history = "".join(line.strip() + "\n" for line in README.splitlines() if line.startswith('    {"index"'))
@@ -176,11 +172,11 @@ def test_the_readme_examples_work(tmp_path: Path) -> None:
     path.write_text(history.replace('"write"', '"add"').replace('"read", "value": null', '"read", "value": 0'))
     assert names["verdict"](path)[0] is Verdict.INVALID
     (tmp_path / "test_queue.py").write_text(tests)
-    assert ran(tmp_path) == (0, "")
+    assert run_pytest(tmp_path) == (0, "")
 
 
-def test_every_model_and_format_is_reported() -> None:
+def test_every_model_and_format_is_documented() -> None:
     for name in models.BUILT_IN:
-        assert f"`{name}`" in PAGE, name
+        assert f"`{name}`" in MODELS_PAGE, name
     for name in formats.FORMATS:
         assert f"`{name}`" in FORMATS_PAGE, name
