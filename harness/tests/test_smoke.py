@@ -1,6 +1,7 @@
 """One short run of every command, in a real process and with fixed seeds: ``make test-smoke``.
 
-The ``smoke`` marker names the commands that a test runs. A test in the default tier fails if a command has none.
+The ``smoke`` marker names the commands that a test runs. A test in the default tier fails if a command is run neither
+here nor by a tutorial (``test_tutorials``).
 """
 
 import json
@@ -24,6 +25,7 @@ import typer.main
 from harness.cluster.ports import free_ports
 from harness.systems.adapters import executables
 from harness.tests.test_local_cluster import contiguous_ports
+from harness.tests.tutorial_runner import is_run_by_a_page
 from impl.cli.app import build
 from telegraft import SyncClient
 
@@ -119,20 +121,13 @@ def commands_of(command, *path):
 def test_every_command_has_a_smoke_test():
     marks = [mark for test in globals().values() for mark in getattr(test, "pytestmark", ())]
     covered = {command for mark in marks if mark.name == "smoke" for command in mark.args}
-    assert covered | RUN_BY_THE_GATE == commands_of(typer.main.get_command(build()))
+    commands = commands_of(typer.main.get_command(build()))
+    assert covered | RUN_BY_THE_GATE | set(filter(is_run_by_a_page, commands)) == commands
 
 
 @pytest.mark.smoke("harness day")
 def test_scripted_day(shell):
     assert shell.json("harness day --seed 2 --duration-scale 0.02")["day_passed"]
-
-
-@pytest.mark.smoke("demo", "check", "harness report", "model trace")
-def test_demo(shell):
-    assert "VALID" in shell.run("demo --seed 1 --duration 12 --trace --no-report")
-    assert shell.json("check runs/latest/history.jsonl --model chat")["operations"] > 100
-    assert (shell.folder / shell.run("harness report runs/latest").strip()).stat().st_size > 0
-    assert shell.json("model trace runs/latest")["committed"] > 100
 
 
 @pytest.mark.smoke("harness run")
@@ -174,14 +169,6 @@ def test_other_systems(shell):
     assert "chat: installed" in shell.run("harness run --list-systems")
     assert "--system mine.py" in shell.run("harness new-system mine.py")
     assert shell.json("harness run --system chat --seed 1 --duration 12 --faults kill")["faults"]["kill"] > 0
-
-
-@pytest.mark.smoke("model check", "model mutants", "model contracts", "model cover")
-def test_model_checks(shell):
-    assert shell.json("model check")["exhaustive"]
-    assert "votes twice" in shell.run("model mutants --name 'votes twice'")
-    assert len(shell.json("model contracts --target up_to_date")["contracts"]) == 1
-    assert shell.json("model cover --model restarts")["models"][0]["covered"] > 0
 
 
 @pytest.mark.smoke("model explore", "model replay", "model why")

@@ -10,7 +10,7 @@ A guard is a condition that decides what a server does. Its name is its function
     ... fsync      a message, an entry or a vote does not wait for the disk
 
 Conditions that only test the model's features are not guards.
-A test classifies all others (``docs/internals/guards.md``).
+A test classifies all others (``docs/internals/mutation.md``).
 """
 
 from __future__ import annotations

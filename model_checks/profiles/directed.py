@@ -1,6 +1,6 @@
 """Directed models of Raft: each starts just before a hard case, and explores every behavior from there.
 
-``spec.raft.prefix`` explains the scripts. ``docs/internals/guards.md`` says how these models are tested.
+``spec.raft.prefix`` explains the scripts. ``docs/internals/mutation.md`` says how these models are tested.
 """
 
 from __future__ import annotations

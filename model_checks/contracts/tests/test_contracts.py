@@ -9,7 +9,6 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from itertools import islice
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -23,7 +22,6 @@ from model_checks.contracts.run import Exploration, Finding, check_contracts, ex
 from model_checks.contracts.tests import specimens
 from model_checks.mutants import injected
 
-DOCS = Path(__file__).parents[3] / "docs/conformance/contracts.md"
 CONTRACTS = all_contracts()
 
 
@@ -255,15 +253,6 @@ def bounds_of(contract: Contract) -> Callable[[dict[str, Any]], bool]:
 def test_a_frame_is_as_long_as_the_contract_has_it() -> None:
     for size in range(70):
         assert len(codec.encode_frame(0, 1, 0, bytes(size))[0]) == codec.frame_bytes(size)
-
-
-def test_the_page_names_every_contract() -> None:
-    page = DOCS.read_text(encoding="utf-8")
-    for contract in CONTRACTS:
-        row = f"| `{contract.name}` | {contract.claim} | {contract.source} |".replace("``", "`")
-        assert row in page, f"docs/conformance/contracts.md has no row for {contract.name}, or another one than: {row}"
-    assert page.count("\n| `") == len(CONTRACTS)
-    assert f"All {len(CONTRACTS)} contracts and their injected bugs" in page
 
 
 # --- the command -----------------------------------------------------------------------------------------------------

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import re
 import tomllib
 from pathlib import Path
 
@@ -25,16 +24,14 @@ CAUGHT = [
     for guard in guards
 ]
 
-PAGE = Path(__file__).parents[3] / "docs/internals/guards.md"
+UNNEEDED = tomllib.loads(Path(__file__).with_name("unneeded_guards.toml").read_text("utf-8"))["group"]
 
 
 def test_every_guard_is_classified_exactly_once():
-    page = PAGE.read_text("utf-8")
-    not_needed = re.findall(r"`(\w+: [^`]+)`", page)
+    assert all(group["reason"] for group in UNNEEDED)
+    not_needed = [guard for group in UNNEEDED for guard in group["guards"]]
     assert sorted([*not_needed, *(guard for guard, _, _ in CAUGHT)]) == sorted(REMOVALS)
     assert {profile for _, profile, _ in CAUGHT} <= set(DEFAULT_PROFILES)
-    assert f"derives {len(REMOVALS)} edits" in page
-    assert f"fails for {len(CAUGHT)} of them" in page
 
 
 def test_every_module_with_a_rule_is_searched_for_guards():
