@@ -14,9 +14,8 @@ import time
 from collections.abc import Mapping
 from contextlib import redirect_stdout, suppress
 from functools import partial
-from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, ClassVar, Literal
 
 import msgspec
 import typer
@@ -24,9 +23,11 @@ import typer
 from harness.faults.family import TARGETS
 from harness.run.options import (
     campaign_command,
+    check_workload,
     parse_fault_duration,
     parse_faults,
     parse_targets,
+    require_system,
     split_names,
     validated_params,
 )
@@ -42,10 +43,12 @@ from harness.run.params import (
     CustomParams,
     RunParams,
 )
-from impl.cli.options import JsonOption, PlainGroup
+from impl.cli.help import Application, PlainCommand, PlainGroup
+from impl.cli.options import JsonOption
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
-from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
+from linearizability.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
+from model_checks.ci_options import Junit, Markdown
 from model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE, IN_SESSIONS
 
 if TYPE_CHECKING:
@@ -61,37 +64,14 @@ REAL_SHRINK_S = 300
 """The default time limit for shrinking the violation of a real run."""
 
 
-def _reset_report(context: typer.Context, option: typer.CallbackParam, path: Path | None) -> Path | None:
-    """Write a placeholder CI report with the verdict ``unknown`` to ``path``, before the other options are parsed.
-
-    A bad path then fails early, and a usage error or a kill cannot leave the report of an earlier run in place.
-    """
-    if path is not None:
-        command = context.command_path
-        result = CheckResult(
-            command, Verdict.UNKNOWN, 0.0, command, "the command ended without a verdict; see its output"
-        )
-        junit, markdown = (path, None) if option.name == "junit" else (None, path)
-        if errors := write_ci_reports(command, [result], junit=junit, markdown=markdown):
-            raise typer.BadParameter(errors[0])
-    return path
-
-
-Junit = Annotated[
-    Path | None, typer.Option("--junit", metavar="FILE", callback=_reset_report, is_eager=True, help=JUNIT_HELP)
-]
-Markdown = Annotated[
-    Path | None, typer.Option("--markdown", metavar="FILE", callback=_reset_report, is_eager=True, help=MARKDOWN_HELP)
-]
-Out = Annotated[Path, typer.Option("--out", help="The parent folder of run folders.")]
-
-
+Out = Annotated[Path, typer.Option("--out", metavar="DIR", help="The parent folder of run folders.")]
 Seed = Annotated[int | None, typer.Option("--seed", min=0, help="Seed of the fault schedule; random by default.")]
 Bug = Annotated[str, typer.Option("--bug", help=f"Run nodes with an injected bug: {', '.join(DEMONSTRATED)}.")]
 Duration = Annotated[
     float,
     typer.Option(
         "--duration",
+        metavar="SECONDS",
         min=MIN_DURATION_S,
         max=MAX_DURATION_S,
         help="Seconds of workload and faults; longer if the machine is busy.",
@@ -110,7 +90,9 @@ Jobs = Annotated[
     int | None,
     typer.Option("--jobs", min=1, max=512, help="Runs to execute in parallel.", show_default="enough for all cores"),
 ]
-Minutes = Annotated[float | None, typer.Option("--minutes", help="Run fresh seeds for this long instead.")]
+Minutes = Annotated[
+    float | None, typer.Option("--minutes", metavar="MINUTES", help="Run fresh seeds for this long instead.")
+]
 Scheduler = Annotated[
     str | None, typer.Option("--scheduler", metavar="ADDRESS", help="Run the seeds on this Dask cluster.")
 ]
@@ -118,9 +100,25 @@ KeepGoing = Annotated[bool, typer.Option("--keep-going", help="Do not stop at th
 NoShrink = Annotated[bool, typer.Option("--no-shrink", help="Do not minimize the first failure.")]
 RunDir = Annotated[Path, typer.Argument(help="The folder of a run, for example runs/latest.")]
 
-harness_app = typer.Typer(
-    cls=PlainGroup, help="Run fault-injection tests on real or simulated clusters.", no_args_is_help=True
-)
+
+class _Commands(PlainGroup):
+    sections: ClassVar = {
+        "Run a test": "run simulate day new-system",
+        "Investigate a run": "replay shrink report",
+    }
+
+
+class _RunOptions(PlainCommand):
+    sections: ClassVar = {
+        "System under test": "--system --option --list-systems --nodes --state-machine --bug",
+        "Workload": "--duration --model --clients --rate --chats --sessions --secured",
+        "Faults": "--seed --faults --targets --fault-duration --fault-ports --schedule --lose-unsynced --unsynced-loss",
+        "Campaign": "--seeds --minutes --jobs --scheduler --keep-going --no-shrink",
+        "Run folder": "--out --name --trace --no-report",
+    }
+
+
+harness_app = Application(cls=_Commands, help="Run fault-injection tests on real or simulated clusters.")
 
 
 def register(app: typer.Typer) -> None:
@@ -140,7 +138,14 @@ def demo(
     no_report: NoReport = False,
     trace: Trace = False,
 ) -> None:
-    """Run a chat workload on a local cluster under random faults, and check its history."""
+    """Run a chat workload on a local cluster under random faults, and check its history.
+
+    Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown.
+
+    Examples:
+        telegraft demo
+        telegraft demo --bug stale-read --seed 1
+    """
     params = RunParams(
         seed=choose_seed(seed),
         bug=validate_bug(bug),
@@ -180,7 +185,14 @@ def verify(
     junit: Junit = None,
     markdown: Markdown = None,
 ) -> None:
-    """Check that the code conforms to the specification. Exit code: 0 valid, 1 invalid, 3 unknown."""
+    """Check that the code conforms to the specification.
+
+    Exit code: 0 valid, 1 invalid, 3 unknown.
+
+    Examples:
+        telegraft verify
+        telegraft verify --full --junit junit.xml --markdown summary.md
+    """
     from harness.verify.checks import stages
     from harness.verify.runner import Results
 
@@ -188,6 +200,7 @@ def verify(
         results = Results("telegraft verify", out / "verify", junit=junit, markdown=markdown)
     except OSError as error:
         raise typer.BadParameter(f"{out} cannot be written: {error.strerror}", param_hint="--out") from None
+
     plan = stages(full=full, seed=seed, folder=results.folder)
     for stage in plan:
         for check in stage:
@@ -197,7 +210,7 @@ def verify(
     raise typer.Exit(results.report(as_json=json))
 
 
-@harness_app.command("run")
+@harness_app.command("run", cls=_RunOptions)
 def run_command(
     context: typer.Context,
     seed: Seed = None,
@@ -237,13 +250,15 @@ def run_command(
         str,
         typer.Option(
             "--faults",
+            metavar="NAME,...",
             help=f"Comma-separated fault families, or none. `all` is {', '.join(DEFAULT_FAULTS)}; with --system, "
             f"without disk faults. Optional: {', '.join(OPTIONAL_FAULTS)}, and the adapter's own. If a named family "
             "does not fire, the verdict is unknown.",
         ),
     ] = ALL_FAULTS,
     targets: Annotated[
-        str | None, typer.Option("--targets", help=f"Whom faults hit; any of {','.join(TARGETS)}.")
+        str | None,
+        typer.Option("--targets", metavar="NAME,...", help=f"The nodes that faults hit: any of {', '.join(TARGETS)}."),
     ] = None,
     fault_duration: Annotated[
         str, typer.Option("--fault-duration", metavar="A..B", help="The shortest and longest fault, in seconds.")
@@ -259,10 +274,13 @@ def run_command(
         str, typer.Option("--model", help="With --state-machine or --system: the model to generate and check.")
     ] = "",
     system: Annotated[
-        str, typer.Option("--system", help="The system to test: its name, or the path of an adapter (.py).")
+        str,
+        typer.Option(
+            "--system", metavar="NAME|FILE", help="The system to test: its name, or the path of an adapter (.py)."
+        ),
     ] = "",
     option: Annotated[
-        list[str] | None, typer.Option("--option", metavar="NAME[=VALUE]", help="An option of the system.")
+        list[str] | None, typer.Option("--option", metavar="NAME[=VALUE]", help="An option of the system; repeatable.")
     ] = None,
     lose_unsynced: Annotated[
         bool,
@@ -278,42 +296,39 @@ def run_command(
     junit: Junit = None,
     markdown: Markdown = None,
 ) -> None:
-    """Run a fault-injection test. Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown."""
-    from harness.systems.run_setup import params_of_seed, with_schedule_file
+    """Run a fault-injection test.
+
+    Starts real processes, runs clients while it injects faults, and checks their history. Without --system, it tests
+    Telegraft's chat.
+
+    Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown.
+
+    Examples:
+        telegraft harness run --faults kill,partition --duration 60
+        telegraft harness run --system etcd --seeds 1..20
+        telegraft harness run --system my_service.py --faults none --duration 5
+    """
+    from harness.systems.run_setup import params_of_seed, with_schedule_file, with_system
 
     if list_systems:
         from harness.systems.registry import describe_systems
 
         typer.echo(describe_systems())
         return
+
     is_campaign = seeds is not None or minutes is not None
     if is_campaign and seed is not None:
         raise typer.BadParameter("--seed cannot be combined with --seeds or --minutes", param_hint="--seed")
     if not is_campaign and (jobs or scheduler is not None or keep_going or no_shrink):
         raise typer.BadParameter("--jobs, --scheduler, --keep-going and --no-shrink require --seeds or --minutes")
-    if state_machine is not None and model not in ("", "kv"):
-        raise typer.BadParameter(f"invalid model {model!r}; --state-machine supports only kv", param_hint="--model")
-    if model not in ("", "chat") and state_machine is None and not system:
-        raise typer.BadParameter(
-            f"model {model!r} requires --state-machine or --system; the default workload always uses the chat model",
-            param_hint="--model",
-        )
-    if state_machine is not None and (sessions or bug in IN_SESSIONS):
-        raise typer.BadParameter(
-            "sessions require the chat workload and cannot be used with --state-machine",
-            param_hint="--sessions" if sessions else "--bug",
-        )
-    if secured and (system or state_machine is not None):
-        raise typer.BadParameter("--secured requires the chat workload", param_hint="--secured")
-    if secured and find_spec("cryptography") is None:
-        message = "generating certificates requires an optional package: pip install cryptography"
-        raise typer.BadParameter(message, param_hint="--secured")
-    if not system and (option or fault_ports):
-        flag = "--option" if option else "--fault-ports"
-        raise typer.BadParameter(f"{flag} requires --system", param_hint=flag)
+    check_workload(
+        model, system=system, has_plugin=state_machine is not None, sessions=sessions, secured=secured, bug=bug
+    )
+    require_system(system, {"--option": option, "--fault-ports": fault_ports})
     if schedule and (faults != ALL_FAULTS or targets or fault_duration):
         message = "the file determines the faults; remove --faults, --targets and --fault-duration"
         raise typer.BadParameter(message, param_hint="--schedule")
+
     wanted, adapter_faults = parse_faults(split_names(faults), has_adapter=bool(system))
     params = validated_params(
         name=name,
@@ -338,23 +353,12 @@ def run_command(
     if state_machine is not None:
         params = CustomParams(**params.model_dump(), state_machine=str(state_machine.resolve()), model="kv")
     if system:
-        from harness.systems.registry import SystemUnusable, params_for
+        params = with_system(params, system, model, option or [], adapter_faults)
 
-        if state_machine is not None or sessions or bug:
-            raise typer.BadParameter(
-                "--system cannot be combined with --state-machine, --sessions or --bug",
-                param_hint="--system",
-            )
-        try:
-            chose_faults = not set(wanted).issuperset(DEFAULT_FAULTS)
-            params = params_for(
-                params, system, model, option or [], chose_faults=chose_faults, adapter_faults=adapter_faults
-            )
-        except SystemUnusable as error:
-            raise typer.BadParameter(str(error), param_hint=error.option) from None
     if not is_campaign:
         params = with_schedule_file(params, schedule)
         raise typer.Exit(execute_run(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
+
     from harness.campaign.cli import choose_seeds
     from harness.campaign.real.campaign import Campaign
     from harness.campaign.real.cli import execute_campaign
@@ -394,7 +398,15 @@ def simulate_command(
     junit: Junit = None,
     markdown: Markdown = None,
 ) -> None:
-    """Simulate clusters under faults, deterministically. Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown."""
+    """Simulate clusters under faults, deterministically.
+
+    Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown.
+
+    Examples:
+        telegraft harness simulate
+        telegraft harness simulate --seeds 1..20 --bug early-ack
+        telegraft harness simulate --minutes 30 --keep-going
+    """
     from harness.campaign.simulated.processes import FORK_SERVER
 
     if scheduler is None:
@@ -410,6 +422,7 @@ def simulate_command(
     with redirect_stdout(sys.stderr):  # a failing program is logged
         if program and (problem := program_problem(Path(program))):
             raise typer.BadParameter(problem, param_hint="--state-machine")
+
     is_default = seeds is None and minutes is None
     chosen = (DEFAULT_SEEDS, DEFAULT_BUDGET_S) if is_default else choose_seeds(seeds, minutes)
     status = simulate(
@@ -430,7 +443,11 @@ def simulate_command(
 def new_system_command(
     path: Annotated[Path, typer.Argument(help="The file to write, for example my_service.py.", dir_okay=False)],
 ) -> None:
-    """Create an adapter template for testing your own service."""
+    """Create an adapter template for testing your own service.
+
+    Examples:
+        telegraft harness new-system my_service.py
+    """
     from importlib.resources import files
 
     if path.suffix != ".py":
@@ -456,7 +473,11 @@ def replay_command(
     out: Out = RUNS,
     no_report: NoReport = False,
 ) -> None:
-    """Repeat a recorded run: a simulated one byte for byte, a real one with the same seed and fault schedule."""
+    """Repeat a recorded run: a simulated one byte for byte, a real one with the same seed and fault schedule.
+
+    Examples:
+        telegraft harness replay runs/latest
+    """
     from harness.run.run_folder import NotARunFolder, is_simulated, load_params, load_schedule, single_run
 
     if is_simulated(run_dir):
@@ -474,31 +495,48 @@ def replay_command(
 @harness_app.command("shrink")
 def shrink_command(
     run_dir: Annotated[Path, typer.Argument(help="The folder of a run that failed, or a simulation's plan.")],
-    seconds: Annotated[
+    deadline_s: Annotated[
         int | None,
-        typer.Option("--seconds", min=1, help=f"The time limit: {SHRINK_S}, or {REAL_SHRINK_S} for a real run."),
+        typer.Option(
+            "--deadline",
+            "--seconds",
+            metavar="SECONDS",
+            min=1,
+            help="The time limit.",
+            show_default=f"{SHRINK_S}, or {REAL_SHRINK_S} for a real run",
+        ),
     ] = None,
     jobs: Jobs = None,
     json: JsonOption = False,
     out: Out = RUNS,
     no_report: NoReport = False,
 ) -> None:
-    """Minimize the faults of a failed run while the same property fails, and show the counterexample."""
+    """Minimize the faults of a failed run while the same property fails, and show the counterexample.
+
+    Examples:
+        telegraft harness shrink runs/latest --deadline 600
+    """
     from harness.run.run_folder import single_run
 
     if os.path.isfile(single_run(run_dir) / "params.json"):
         from harness.campaign.real.cli import execute_campaign, recorded_campaign
 
-        campaign = recorded_campaign(single_run(run_dir), seconds or REAL_SHRINK_S, report=not no_report)
+        campaign = recorded_campaign(single_run(run_dir), deadline_s or REAL_SHRINK_S, report=not no_report)
         raise typer.Exit(execute_campaign(campaign, out=out, json=json, jobs=jobs))
     from harness.campaign.simulated.cli import repeat
 
-    raise typer.Exit(repeat(run_dir, out=out, json=json, report=not no_report, shrink_s=seconds or SHRINK_S, jobs=jobs))
+    raise typer.Exit(
+        repeat(run_dir, out=out, json=json, report=not no_report, shrink_s=deadline_s or SHRINK_S, jobs=jobs)
+    )
 
 
 @harness_app.command("report")
 def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
-    """Regenerate a run's report.html from its history and verdict."""
+    """Regenerate a run's report.html from its history and verdict.
+
+    Examples:
+        telegraft harness report runs/latest
+    """
     from harness.report import ReportError, write_report
     from harness.run.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
 
@@ -525,16 +563,27 @@ def day_command(
     json: JsonOption = False,
     duration_scale: Annotated[
         float,
-        typer.Option("--duration-scale", min=0.02, max=20.0, help="Scales pauses and data size; 1 is 200 MB."),
+        typer.Option(
+            "--duration-scale", metavar="FACTOR", min=0.02, max=20.0, help="Scales pauses and data size; 1 is 200 MB."
+        ),
     ] = 1.0,
     out: Out = RUNS,
     no_report: NoReport = False,
+    junit: Junit = None,
+    markdown: Markdown = None,
 ) -> None:
-    """Run a scripted day under load: membership changes, restarts, full and slow disks, a 200 MB snapshot."""
+    """Run a scripted day under load: membership changes, restarts, full and slow disks, a 200 MB snapshot.
+
+    Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown.
+
+    Examples:
+        telegraft harness day --duration-scale 0.1 --junit junit.xml
+    """
     from harness.chat.day.params import DayParams
 
     params = DayParams(seed=choose_seed(seed), duration_scale=duration_scale)
-    raise typer.Exit(execute_run(params, out, json=json, report=not no_report))
+    status = execute_run(params, out, json=json, report=not no_report, junit=junit, markdown=markdown, command="day")
+    raise typer.Exit(status)
 
 
 def execute_run(
@@ -546,8 +595,9 @@ def execute_run(
     junit: Path | None = None,
     markdown: Path | None = None,
     schedule: Schedule | None = None,
+    command: str = "run",
 ) -> int:
-    """Execute a run, print the verdict, and return the exit code."""
+    """Execute a run, print the verdict, and return the exit code. The CI reports are named after ``command``."""
     import trio
     from rich.console import Console
 
@@ -573,13 +623,16 @@ def execute_run(
         return EXIT_USAGE
     finally:
         display.close()
+
     record = outcome.record
     details = "\n".join([*record.get("contradiction", []), f"Run folder: {record['run_dir']}"])
-    verdict, seconds = Verdict(record["verdict"]), time.monotonic() - started
+    verdict = Verdict(record["verdict"])
+    seconds = time.monotonic() - started
     result = CheckResult(params.name, verdict, seconds, record["replay"], headline_text(record), details)
-    errors = write_ci_reports("telegraft harness run", [result], junit=junit, markdown=markdown)
+    errors = write_ci_reports(f"telegraft harness {command}", [result], junit=junit, markdown=markdown)
     for message in errors:
         typer.echo(f"telegraft: {message}", err=True)
+
     try:
         with writing_to(sys.stdout):
             if json:

@@ -8,6 +8,7 @@ quarter of their startup time. ``impl.cli.app`` handles all others, including in
 
 from __future__ import annotations
 
+import os
 import sys
 
 from impl.cli.startup import run_node, run_state_machine, without_garbage_collection
@@ -17,6 +18,10 @@ from impl.runtime.output import EXIT_INTERRUPTED, crash_guard
 @crash_guard()
 def main() -> None:
     """Run the ``telegraft`` command with the arguments in ``sys.argv``."""
+    if search_path := os.environ.get("PYTHONPATH"):
+        # After `pip install --target`, child processes need it to find Telegraft, and some start in another folder.
+        os.environ["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, search_path.split(os.pathsep)))
+
     try:
         match sys.argv[1:]:
             case ["node", "--config", config] if sys.platform != "win32":

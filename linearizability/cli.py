@@ -10,6 +10,11 @@ import typer
 
 from linearizability.command import DESCRIPTION, HISTORY_HELP, OPTIONS, Arguments, run
 
+EXAMPLES = """Examples:
+    telegraft check history.jsonl --model register --explain
+    telegraft check history.edn --model cas-register --html report.html
+    telegraft check history.jsonl --model list-append --level serializable"""
+
 
 def register(app: typer.Typer) -> None:
     """Add the ``check`` command to ``app``."""
@@ -20,10 +25,10 @@ def register(app: typer.Typer) -> None:
     history = Annotated[Path, typer.Argument(help=HISTORY_HELP, show_default=False)]
     parameters = [Parameter("history", Parameter.KEYWORD_ONLY, annotation=history)]
     defaults = Arguments(Path())
-    for flag, field, kind, metavar, help in OPTIONS:
+    for flag, field, kind, metavar, help, aliases in OPTIONS:
         default = getattr(defaults, field)
         minimum = 0 if kind is float else None
-        option = typer.Option(flag, metavar=metavar, help=help, min=minimum, show_default=bool(default))
+        option = typer.Option(flag, *aliases, metavar=metavar, help=help, min=minimum, show_default=bool(default))
         parameters.append(Parameter(field, Parameter.KEYWORD_ONLY, default=default, annotation=Annotated[kind, option]))
     vars(check)["__signature__"] = Signature(parameters)  # typer reads the options from the signature
-    app.command("check", help=DESCRIPTION)(check)
+    app.command("check", help=f"{DESCRIPTION}\n\n{EXAMPLES}")(check)

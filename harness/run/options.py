@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -14,10 +15,12 @@ from harness.faults.corrupt_file import DamageFamily
 from harness.faults.family import TARGETS, group_sizes
 from harness.faults.registry import FAMILIES
 from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RUNS, RunParams
+from impl.cli.options import given_arguments
+from model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 LINK_FAULTS = frozenset({"partition", "partial-partition", "slow-link", "client-link"})
 
-NOT_REPEATED = frozenset({"seeds", "minutes", "scheduler", "json", "junit", "markdown"})
+NOT_REPEATED = frozenset({"--seeds", "--minutes", "--scheduler", "--json", "--junit", "--markdown"})
 
 
 def split_names(text: str) -> tuple[str, ...]:
@@ -46,6 +49,39 @@ def parse_fault_duration(text: str) -> tuple[float, float] | None:
     except ValueError:
         message = f"expected seconds, or a range such as 0.5..4, not {text!r}"
         raise typer.BadParameter(message, param_hint="--fault-duration") from None
+
+
+def check_workload(model: str, *, system: str, has_plugin: bool, sessions: bool, secured: bool, bug: str) -> None:
+    """Check that the options agree on what is tested: the chat, a plug-in or another system."""
+    if has_plugin and model not in ("", "kv"):
+        raise typer.BadParameter(f"invalid model {model!r}; --state-machine supports only kv", param_hint="--model")
+    if model not in ("", "chat") and not has_plugin and not system:
+        raise typer.BadParameter(
+            f"model {model!r} requires --state-machine or --system; the default workload always uses the chat model",
+            param_hint="--model",
+        )
+
+    if has_plugin and (sessions or bug in IN_SESSIONS):
+        raise typer.BadParameter(
+            "sessions require the chat workload and cannot be used with --state-machine",
+            param_hint="--sessions" if sessions else "--bug",
+        )
+    if secured and (system or has_plugin):
+        raise typer.BadParameter("--secured requires the chat workload", param_hint="--secured")
+    if secured and find_spec("cryptography") is None:
+        message = "generating certificates requires an optional package: pip install cryptography"
+        raise typer.BadParameter(message, param_hint="--secured")
+
+    if system and (has_plugin or sessions or bug):
+        message = "--system cannot be combined with --state-machine, --sessions or --bug"
+        raise typer.BadParameter(message, param_hint="--system")
+
+
+def require_system(system: str, options: Mapping[str, object]) -> None:
+    """Check that these options are given only with ``--system``."""
+    for name, value in options.items():
+        if value and not system:
+            raise typer.BadParameter(f"{name} requires --system", param_hint=name)
 
 
 def validated_params(**fields: Any) -> RunParams:
@@ -88,13 +124,8 @@ def check_faults(params: RunParams, source: str) -> None:
 
 def campaign_command(context: typer.Context, seeds: range) -> str:
     """Return the command that runs ``seeds`` with the options of the running command, except those for its output."""
-    words = ["telegraft", "harness", "run", "--seeds", f"{seeds[0]}..{seeds[-1]}"]
-    for option in context.command.params:
-        value = context.params[option.name or ""]
-        if value and str(value) != str(option.default) and option.name not in NOT_REPEATED:
-            for each in value if isinstance(value, list | tuple) else [value]:
-                words += option.opts[:1] if each is True else [option.opts[0], str(each)]
-    return shlex.join(words)
+    options = given_arguments(context, without=NOT_REPEATED)
+    return shlex.join(["telegraft", "harness", "run", "--seeds", f"{seeds[0]}..{seeds[-1]}", *options])
 
 
 def schedule_command(params: RunParams, schedule: Path, seeds: str) -> str:

@@ -27,9 +27,9 @@ FINAL_READ = "final-read"
 class Request(NamedTuple):
     """An operation, as the arguments of ``System.ask``."""
 
-    f: str
-    key: Any = None
-    value: Any = None
+    f: str  # the name of the operation
+    key: Any = None  # the object that it concerns, if there are several
+    value: Any = None  # its argument
 
     @property
     def recorded(self) -> Any:
@@ -52,11 +52,11 @@ class Client:
     """The state of a client, which has one operation in flight at a time."""
 
     rng: random.Random  # determined by the seed and ``number``
-    number: int
+    number: int  # unique among the clients of a run
     operations: int = 0  # how many it has issued
     period: int = 0  # grows for all clients together; as part of a key, it keeps each key's history short
     seen: dict[Any, Any] = field(default_factory=dict)  # for the workload's own use, such as the last value of each key
-    recent: deque[Any] = field(default_factory=lambda: deque(maxlen=RECENT_VALUES))
+    recent: deque[Any] = field(default_factory=lambda: deque(maxlen=RECENT_VALUES))  # for its latest values
     _values: int = 0
 
     def unique(self) -> int:

@@ -10,11 +10,20 @@ import typer
 
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
 from harness.run.options import check_faults
-from harness.run.params import RunParams, SystemParams
-from harness.systems.registry import SystemUnusable, load, with_seed
+from harness.run.params import DEFAULT_FAULTS, RunParams, SystemParams
+from harness.systems.registry import SystemUnusable, load, params_for, with_seed
 
 if TYPE_CHECKING:
     from harness.run.runner import Run
+
+
+def with_system(params: RunParams, system: str, model: str, options: list[str], adapter_faults: list[str]) -> RunParams:
+    """Apply ``--system``, ``--model`` and ``--option``. Raises ``BadParameter``."""
+    chose_faults = not set(params.faults).issuperset(DEFAULT_FAULTS)
+    try:
+        return params_for(params, system, model, options, chose_faults=chose_faults, adapter_faults=adapter_faults)
+    except SystemUnusable as error:
+        raise typer.BadParameter(str(error), param_hint=error.option) from None
 
 
 def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:

@@ -20,6 +20,7 @@ from harness.cli import register
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.run.params import DEFAULT_FAULTS, RunParams
 from harness.run.run_folder import create
+from harness.systems import run_setup
 from model_checks.mutants.demo_bug_names import DEMONSTRATED
 
 app = typer.Typer()
@@ -92,7 +93,7 @@ def test_a_replay_uses_the_run_kind_of_the_folder(
     asked: list[Any] = []
 
     def execute_run(*given: Any, **options: Any) -> int:
-        asked.append((given, cli.run_class(given[0])))
+        asked.append((given, run_setup.run_class(given[0])))
         return 0
 
     monkeypatch.setattr(cli, "execute_run", execute_run)
@@ -144,7 +145,7 @@ def test_a_replay_runs_the_recorded_schedule(tmp_path: Path, monkeypatch: pytest
         def __init__(self, *_: Any) -> None:
             raise OSError("the disk is full")
 
-    monkeypatch.setattr(cli, "run_class", lambda params: Unwritable)
+    monkeypatch.setattr(run_setup, "run_class", lambda params: Unwritable)
     params = RunParams(seed=7, duration_s=12)
     recorded = create(tmp_path / "old", params, Schedule(7, 12.0, draw_schedule(params).faults[:1]))
     runner.invoke(app, ["harness", "replay", str(recorded.path), "--out", str(tmp_path)])

@@ -9,26 +9,31 @@ from __future__ import annotations
 import importlib.metadata
 import sys
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 import typer
 
 from impl.cli import operator_commands as commands
-from impl.cli.options import ConfigOption, PlainGroup
+from impl.cli.help import Application, PlainGroup
+from impl.cli.options import ConfigOption
 from impl.cli.startup import run_node, run_state_machine
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, crash_guard, leaf_exceptions
 
 COMMANDS_GROUP = "telegraft.commands"
 
-app = typer.Typer(
-    name="telegraft",
-    help="A replicated chat service on its own Raft implementation, with tools to verify it.",
-    cls=PlainGroup,
-    rich_markup_mode=None,
-    no_args_is_help=True,
-    add_completion=False,
-    pretty_exceptions_enable=False,
-)
+
+class _Commands(PlainGroup):
+    sections: ClassVar = {
+        "Test under faults": "demo harness",
+        "Check a history": "check",
+        "Check conformance": "verify model",
+        "Use the chat": "cluster chat send auth",
+        "Run a node": "validate init node statemachine certs",
+        "Operate a cluster": "member transfer backup restore doctor bench",
+    }
+
+
+app = Application(name="telegraft", cls=_Commands, rich_markup_mode=None, pretty_exceptions_enable=False)
 
 
 def _print_version(requested: bool) -> None:
@@ -43,7 +48,16 @@ def telegraft(
         bool, typer.Option("--version", is_eager=True, callback=_print_version, help="Print the version and exit.")
     ] = False,
 ) -> None:
-    """Handle the global options."""
+    """A replicated chat service on its own Raft implementation, with tools to verify it.
+
+    Every command shows its options and examples with -h or --help.
+
+    Examples:
+        telegraft demo
+        telegraft check history.jsonl --model register
+        telegraft verify
+        telegraft cluster up
+    """
 
 
 @app.command()
@@ -54,14 +68,19 @@ def node(
     ] = False,
     parent_id: Annotated[
         int | None,
-        typer.Option("--parent-id", min=1, help="With --end-with-parent: the process id of the parent."),
+        typer.Option("--parent-id", metavar="PID", min=1, help="With --end-with-parent: the process id of the parent."),
     ] = None,
     bootstrap: Annotated[
         bool,
         typer.Option("--bootstrap", help="Format an empty data directory, after asking `peers`. Safe at every start."),
     ] = False,
 ) -> None:
-    """Run one node, until SIGTERM or Ctrl-C."""
+    """Run one node, until SIGTERM or Ctrl-C.
+
+    Examples:
+        telegraft node --config node.toml
+        telegraft node --bootstrap
+    """
     file = None if config is None else str(config)
     raise typer.Exit(run_node(file, end_with_parent=end_with_parent, parent_id=parent_id, bootstrap=bootstrap))
 
@@ -73,7 +92,13 @@ def validate(
         bool, typer.Option("--join", help="The node will join an existing cluster, as with `telegraft init --join`.")
     ] = False,
 ) -> None:
-    """Check a node's configuration and certificates, without changing anything. Exit code: 0 valid, 2 invalid."""
+    """Check a node's configuration and certificates, without changing anything.
+
+    Exit code: 0 valid, 2 invalid.
+
+    Examples:
+        telegraft validate --config node.toml
+    """
     from impl.cli import validate as command
 
     raise typer.Exit(command.main(config, join=join))
@@ -81,12 +106,17 @@ def validate(
 
 @app.command()
 def statemachine(
-    data_dir: Annotated[Path, typer.Option("--data-dir", help="The data directory of the node.")],
+    data_dir: Annotated[Path, typer.Option("--data-dir", metavar="DIR", help="The data directory of the node.")],
     parent_id: Annotated[
-        int | None, typer.Option("--parent-id", min=1, help="Exit when the parent process with this id exits.")
+        int | None,
+        typer.Option("--parent-id", metavar="PID", min=1, help="Exit when the parent process with this id exits."),
     ] = None,
 ) -> None:
-    """Run the chat's state machine in its own process, for a node with `chat_process = "separate"`."""
+    """Run the chat's state machine in its own process, for a node with `chat_process = "separate"`.
+
+    Examples:
+        telegraft statemachine --data-dir node-1/data
+    """
     raise typer.Exit(run_state_machine(str(data_dir), parent_id=parent_id))
 
 
@@ -109,12 +139,11 @@ NEEDS_POSIX = (
 
 LISTED = {
     "linearizability.cli:register": {
-        "check": "Check a recorded history for linearizability, an isolation level or eventual consistency. "
-        "Exit code: 0 valid, 1 invalid, 2 unusable input, 3 unknown.",
+        "check": "Check a recorded history for linearizability, an isolation level or eventual consistency.",
     },
     "telegraft.harness.cli:register": {
         "demo": "Run a chat workload on a local cluster under random faults, and check its history.",
-        "verify": "Check that the code conforms to the specification. Exit code: 0 valid, 1 invalid, 3 unknown.",
+        "verify": "Check that the code conforms to the specification.",
         "harness": "Run fault-injection tests on real or simulated clusters.",
     },
     "telegraft.harness.bench.cli:register": {
@@ -127,9 +156,6 @@ LISTED = {
 """The commands of the other packages and their summaries, by entry point. This lets ``--help`` list them without
 importing those packages, which takes a second."""
 
-LISTED_GROUPS = frozenset({"harness", "bench", "model"})
-"""The commands in ``LISTED`` that have subcommands. The help lists them last."""
-
 
 def build(command: str | None = None) -> typer.Typer:
     """Register the subcommands of the other packages, sorted by entry point, and return the application.
@@ -138,18 +164,17 @@ def build(command: str | None = None) -> typer.Typer:
     is known to provide it, those whose commands are not named in ``LISTED`` are imported. Commands that are not
     imported get placeholders, so that they still appear in the help.
     """
-    found = sorted(importlib.metadata.entry_points(group=COMMANDS_GROUP), key=lambda entry_point: entry_point.name)
-    chosen = [one for one in found if command in (one.name, *LISTED.get(one.value, ()))]
-    for entry_point in found:
-        listed = LISTED.get(entry_point.value)
-        if command is None or entry_point in chosen or (listed is None and not chosen):
+    installed = importlib.metadata.entry_points(group=COMMANDS_GROUP)
+    providers = [point for point in installed if command in (point.name, *LISTED.get(point.value, ()))]
+    if not providers:
+        providers = [point for point in installed if point.value not in LISTED]
+
+    for entry_point in sorted(installed, key=lambda point: point.name):
+        if command is None or entry_point in providers:
             entry_point.load()(app)
-        elif listed is not None:
-            for name, summary in listed.items():
-                if name in LISTED_GROUPS:
-                    app.add_typer(typer.Typer(), name=name, help=summary)
-                else:
-                    app.command(name, help=summary)(lambda: None)
+        else:
+            for name, summary in LISTED.get(entry_point.value, {}).items():
+                app.command(name, help=summary)(lambda: None)
     return app
 
 

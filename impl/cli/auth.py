@@ -9,11 +9,12 @@ import shlex
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, ClassVar
 
 import typer
 
-from impl.cli.options import TOKEN_VARIABLE, ClusterOption, PlainGroup, operate, token
+from impl.cli.help import Application, PlainGroup
+from impl.cli.options import TOKEN_VARIABLE, ClusterOption, operate, token
 from impl.http.header_formats import USER_HEADER
 from impl.runtime.output import EXIT_FAILED, print_error
 from impl.runtime.shutdown import sigterm_as_interrupt
@@ -21,11 +22,20 @@ from impl.runtime.shutdown import sigterm_as_interrupt
 if TYPE_CHECKING:
     from impl.client.operator import NodeApi
 
-app = typer.Typer(cls=PlainGroup, help="Manage accounts, sessions and administrators.", no_args_is_help=True)
+
+class _Commands(PlainGroup):
+    sections: ClassVar = {
+        "Accounts": "register password reset-code redeem close",
+        "Sessions and API tokens": "log-in log-out token sessions end",
+        "Administration": "require demote claim new-claim close-registration open-registration",
+    }
+
+
+app = Application(cls=_Commands, help="Manage accounts, sessions and administrators.")
 
 CLAIM_POLL_S = 0.1
 
-Username = Annotated[str, typer.Argument(metavar="USERNAME")]
+Username = Annotated[str, typer.Argument(help="The name of the account.")]
 
 
 @app.command()
@@ -36,7 +46,11 @@ def register(
         bool, typer.Option("--other", help="Register another user as an administrator, even if registration is closed.")
     ] = False,
 ) -> None:
-    """Create a user. The password is prompted for, or read from standard input."""
+    """Create a user. The password is prompted for, or read from standard input.
+
+    Examples:
+        telegraft auth register ann
+    """
     body = {"username": username, "password": _password("Password: ", again=True)}
     operate(cluster, lambda api: api.post("/v1/users", body), in_session=other)
     _confirm(f"registered {username}")
@@ -44,7 +58,11 @@ def register(
 
 @app.command("close-registration")
 def close_registration(cluster: ClusterOption = None) -> None:
-    """Allow only administrators to register users, with `telegraft auth register USERNAME --other`."""
+    """Allow only administrators to register users, with `telegraft auth register USERNAME --other`.
+
+    Examples:
+        telegraft auth close-registration
+    """
     _require_token()
     operate(cluster, lambda api: api.request("PUT", "/v1/registration/closed", None))
     _confirm("registration is closed")
@@ -52,7 +70,11 @@ def close_registration(cluster: ClusterOption = None) -> None:
 
 @app.command("open-registration")
 def open_registration(cluster: ClusterOption = None) -> None:
-    """Allow anyone to register again."""
+    """Allow anyone to register again.
+
+    Examples:
+        telegraft auth open-registration
+    """
     _require_token()
     operate(cluster, lambda api: api.request("DELETE", "/v1/registration/closed", None))
     _confirm("registration is open")
@@ -62,9 +84,13 @@ def open_registration(cluster: ClusterOption = None) -> None:
 def log_in(
     username: Username,
     cluster: ClusterOption = None,
-    label: Annotated[str, typer.Option("--label", help="A label for the session.")] = "telegraft auth",
+    label: Annotated[str, typer.Option("--label", metavar="TEXT", help="A label for the session.")] = "telegraft auth",
 ) -> None:
-    """Open a session and print its token: export TELEGRAFT_TOKEN=$(telegraft auth log-in USERNAME)."""
+    """Open a session and print its token, which other commands read from TELEGRAFT_TOKEN.
+
+    Examples:
+        export TELEGRAFT_TOKEN=$(telegraft auth log-in ann)
+    """
     body = {"username": username, "password": _password("Password: "), "label": label}
     print(operate(cluster, lambda api: api.request("POST", "/v1/sessions", body), in_session=False)["token"])
 
@@ -77,7 +103,12 @@ def set_password(
         bool, typer.Option("--reset", help="Reset the password as an administrator, without the old one.")
     ] = False,
 ) -> None:
-    """Set or change a user's password. This ends all of the user's sessions."""
+    """Set or change a user's password. This ends all of the user's sessions.
+
+    Examples:
+        telegraft auth password ann
+        telegraft auth password bob --reset
+    """
     old = "" if reset else _password("Old password (empty if none): ")
     new = _password("New password: ", again=True)
 
@@ -98,7 +129,11 @@ def set_password(
 
 @app.command("reset-code")
 def issue_reset_code(username: Username, cluster: ClusterOption = None) -> None:
-    """As an administrator, print a one-time code with which a user sets a new password."""
+    """As an administrator, print a one-time code with which a user sets a new password.
+
+    Examples:
+        telegraft auth reset-code bob
+    """
     _require_token()
 
     async def work(api: NodeApi) -> None:
@@ -113,7 +148,11 @@ def issue_reset_code(username: Username, cluster: ClusterOption = None) -> None:
 
 @app.command("redeem")
 def redeem_reset_code(username: Username, cluster: ClusterOption = None) -> None:
-    """Set a new password with a code from `telegraft auth reset-code`. This ends all of the user's sessions."""
+    """Set a new password with a code from `telegraft auth reset-code`. This ends all of the user's sessions.
+
+    Examples:
+        telegraft auth redeem bob
+    """
     code, password = _password("Reset code: "), _password("New password: ", again=True)
     body = {"username": username, "code": code, "password": password}
     operate(cluster, lambda api: api.request("POST", "/v1/password-resets", body), in_session=False)
@@ -127,7 +166,11 @@ def close_account(
     other: Annotated[bool, typer.Option("--other", help="Close another user's account as an administrator.")] = False,
     messages: Annotated[bool, typer.Option("--messages", help="Also erase the user's messages.")] = False,
 ) -> None:
-    """Permanently close an account. Its messages are kept, and its username cannot be reused."""
+    """Permanently close an account. Its messages are kept, and its username cannot be reused.
+
+    Examples:
+        telegraft auth close bob --other --messages
+    """
     password = "" if other else _password("Password: ")
 
     async def work(api: NodeApi) -> None:
@@ -146,7 +189,11 @@ def close_account(
 
 @app.command("log-out")
 def log_out(cluster: ClusterOption = None) -> None:
-    """End the session whose token is in TELEGRAFT_TOKEN."""
+    """End the session whose token is in TELEGRAFT_TOKEN.
+
+    Examples:
+        telegraft auth log-out
+    """
     from impl.client.credentials import session_of
 
     try:
@@ -172,7 +219,12 @@ def make_token(
         bool, typer.Option("--webhook", help="Only allow posting to --chat, at /v1/webhooks/TOKEN.")
     ] = False,
 ) -> None:
-    """Create and print an API token for the user of TELEGRAFT_TOKEN. It is read-only by default."""
+    """Create and print an API token for the user of TELEGRAFT_TOKEN. It is read-only by default.
+
+    Examples:
+        telegraft auth token builds --post --days 90
+        telegraft auth token alerts --webhook --chat 1234567
+    """
     scopes = [scope for scope, is_chosen in (("post", post), ("write", write), ("webhook", webhook)) if is_chosen]
     if len(scopes) > 1:
         raise typer.BadParameter("use only one of --post, --write and --webhook")
@@ -192,7 +244,11 @@ def make_token(
 
 @app.command("sessions")
 def sessions(cluster: ClusterOption = None) -> None:
-    """List the sessions and API tokens of the user of TELEGRAFT_TOKEN."""
+    """List the sessions and API tokens of the user of TELEGRAFT_TOKEN.
+
+    Examples:
+        telegraft auth sessions
+    """
     for item in operate(cluster, lambda api: api.request("GET", "/v1/sessions", None))["items"]:
         where = f" in chat {item['chat_id']}" if item["chat_id"] else ""
         is_this = " (this one)" if item["is_this"] else ""
@@ -205,7 +261,11 @@ def end_session(
     session_id: Annotated[int, typer.Argument(metavar="SESSION", help="The id shown by `telegraft auth sessions`.")],
     cluster: ClusterOption = None,
 ) -> None:
-    """End a session or revoke an API token of the user of TELEGRAFT_TOKEN."""
+    """End a session or revoke an API token of the user of TELEGRAFT_TOKEN.
+
+    Examples:
+        telegraft auth end 7654321
+    """
 
     async def work(api: NodeApi) -> None:
         listed = (await api.request("GET", "/v1/sessions", None))["items"]
@@ -220,7 +280,11 @@ def end_session(
 
 @app.command()
 def require(username: Username, cluster: ClusterOption = None) -> None:
-    """Make a user an administrator. Once an administrator exists, login is permanently required."""
+    """Make a user an administrator. Once an administrator exists, login is permanently required.
+
+    Examples:
+        telegraft auth require ann
+    """
 
     async def work(api: NodeApi) -> None:
         user_id = await _id_of(api, username)
@@ -232,7 +296,11 @@ def require(username: Username, cluster: ClusterOption = None) -> None:
 
 @app.command()
 def demote(username: Username, cluster: ClusterOption = None) -> None:
-    """Revoke a user's administrator role. The last administrator cannot be demoted."""
+    """Revoke a user's administrator role. The last administrator cannot be demoted.
+
+    Examples:
+        telegraft auth demote bob
+    """
 
     async def work(api: NodeApi) -> None:
         await api.request("DELETE", f"/v1/administrators/{await _id_of(api, username)}", None)
@@ -246,7 +314,11 @@ def claim(
     file: Annotated[Path, typer.Argument(help="The file first-administrator in a node's data directory.")],
     cluster: ClusterOption = None,
 ) -> None:
-    """Become an administrator with a node's claim secret, as the user of TELEGRAFT_TOKEN."""
+    """Become an administrator with a node's claim secret, as the user of TELEGRAFT_TOKEN.
+
+    Examples:
+        telegraft auth claim node-1/data/first-administrator
+    """
     try:
         secret = file.read_text(encoding="utf-8-sig").strip()
     except (OSError, UnicodeDecodeError) as error:
@@ -259,12 +331,15 @@ def claim(
 def new_claim(
     data_dir: Annotated[Path, typer.Argument(metavar="DATA_DIR", help="The data directory of a running member.")],
     timeout_s: Annotated[
-        int, typer.Option("--timeout", metavar="SECONDS", min=1, help="How long to wait for the node.")
+        int, typer.Option("--deadline", "--timeout", metavar="SECONDS", min=1, help="How long to wait for the node.")
     ] = 30,
 ) -> None:
     """Have a node on this machine create a claim secret, if no administrator can log in. Needs no token.
 
     Prints the path of the secret's file. All earlier claim secrets stop working.
+
+    Examples:
+        telegraft auth new-claim node-1/data
     """
     from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE
     from impl.storage.identity import IDENTITY_FILE

@@ -67,6 +67,10 @@ Report = Callable[[str], None]
 """Receives a description of the progress, many times a second."""
 
 
+class BackupDamaged(OperatorError):
+    """A downloaded snapshot failed verification, and was discarded."""
+
+
 class Downloaded(NamedTuple):
     last_index: int
     size_bytes: int
@@ -171,7 +175,7 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
             "free space"
         ) from error
     except SnapshotDamaged as error:
-        raise OperatorError(
+        raise BackupDamaged(
             f"the backup arrived damaged at byte {error.offset} ({error.problem}), and was discarded: try again. The "
             "node verifies its snapshot before sending it; if this happens twice, check the local disk and the "
             "network, or use another node"

@@ -78,7 +78,7 @@ class ClusterAdmin:
                 f"the member first (telegraft member remove {node_id}), then add it again"
             )
         elif (existing["peer"], existing["url"]) != (new["peer"], new["url"]):
-            await self._change(group, [*members_except(group, node_id), new], voters_of(group))
+            await self.change(group, [*members_except(group, node_id), new], voters_of(group))
             self.say(f"node {node_id} is a {existing['role']} already; its address is now {new['peer']}")
         else:
             self.say(f"node {node_id} is a {existing['role']} already")
@@ -96,7 +96,7 @@ class ClusterAdmin:
         """Add a learner, retrying after concurrent changes."""
         for _ in range(MAX_CONFLICTS):
             try:
-                await self._change(group, [*group["members"], new], voters_of(group))
+                await self.change(group, [*group["members"], new], voters_of(group))
                 return
             except OperatorError as error:
                 if error.reason not in CONFLICT_REASONS:
@@ -112,7 +112,7 @@ class ClusterAdmin:
             if node_id in voters_of(group):
                 self.say(f"node {node_id} votes")
                 return
-            await self._change(group, group["members"], [*voters_of(group), node_id])
+            await self.change(group, group["members"], [*voters_of(group), node_id])
             self.say(f"node {node_id} votes now")
 
         await self._once_caught_up(node_id, give_vote)
@@ -123,7 +123,7 @@ class ClusterAdmin:
         if voters_of(group) == [node_id]:
             raise OperatorError(f"node {node_id} is the only voter: add another node first")
         voters = [voter for voter in voters_of(group) if voter != node_id]
-        await self._change(group, members_except(group, node_id), voters)
+        await self.change(group, members_except(group, node_id), voters)
         self.say(f"node {node_id} is no longer a member; stop it, and keep or remove its data directory")
 
     async def replace(self, old: int, url: str) -> int:
@@ -143,7 +143,7 @@ class ClusterAdmin:
 
         async def swap(group: Json) -> None:
             stay = [voter for voter in voters_of(group) if voter not in (old, new)]
-            await self._change(group, members_except(group, old), [*stay, new] if voted else stay)
+            await self.change(group, members_except(group, old), [*stay, new] if voted else stay)
 
         await self._once_caught_up(new, swap)
         self.say(f"node {new} has replaced node {old}; stop the old one")
@@ -232,7 +232,7 @@ class ClusterAdmin:
                 return group
             await trio.sleep(POLL_S)
 
-    async def _change(self, group: Json, members: list[Json], voters: list[int]) -> None:
+    async def change(self, group: Json, members: list[Json], voters: list[int]) -> None:
         """Set the cluster's members and voters. Raises ``OperatorError``."""
         try:
             await self.api.post(

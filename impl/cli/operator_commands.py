@@ -11,14 +11,13 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from impl.cli import auth
+from impl.cli.help import Application, TextCommand
 from impl.cli.options import (
     DEFAULT_CLUSTER,
     URL_VARIABLE,
     ClusterOption,
     ConfigOption,
     JsonOption,
-    PlainGroup,
-    TextCommand,
     node_urls,
     operate,
     parse_chat_link,
@@ -32,16 +31,14 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-app = typer.Typer()
-member_app = typer.Typer(cls=PlainGroup, help="List, add, remove and replace cluster members.", no_args_is_help=True)
+app = Application()
+member_app = Application(help="List, add, remove and replace cluster members.")
 app.add_typer(member_app, name="member")
-cluster_app = typer.Typer(
-    cls=PlainGroup, help="Check a cluster's health, or run a local development cluster.", no_args_is_help=True
-)
+cluster_app = Application(help="Run a local development cluster, or check a cluster's health.")
 app.add_typer(cluster_app, name="cluster")
 app.add_typer(auth.app, name="auth")
 
-NodeIdArgument = Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID)]
+NodeIdArgument = Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID, help="The member's id.")]
 ForceOption = Annotated[
     bool, typer.Option("--force", help="Make the change even if it leaves no reachable quorum; risks an outage.")
 ]
@@ -59,6 +56,10 @@ def init(
 
     Without --join, the node is an initial member. All initial members need the same cluster name and the same set of
     nodes in `peers`.
+
+    Examples:
+        telegraft init --config node.toml
+        telegraft init --config node-4.toml --join
     """
     from impl.cli import init as command
 
@@ -71,12 +72,19 @@ def certs(
     nodes: Annotated[
         list[str], typer.Argument(metavar="ID[=HOST,...]...", help="Node ids, each with its client-facing hosts.")
     ],
-    folder: Annotated[Path, typer.Option("--dir", help="The CA directory; created if missing.")] = Path("certs"),
+    folder: Annotated[Path, typer.Option("--dir", metavar="DIR", help="The CA directory; created if missing.")] = Path(
+        "certs"
+    ),
     renew: Annotated[
         bool, typer.Option("--renew", help="Renew these nodes' certificates. No restart is needed.")
     ] = False,
 ) -> None:
-    """Create a certificate authority and node certificates for a small cluster."""
+    """Create a certificate authority and node certificates for a small cluster.
+
+    Examples:
+        telegraft certs chat 1=10.0.0.1 2=10.0.0.2 3=10.0.0.3
+        telegraft certs chat 2 --renew
+    """
     _require_cryptography()
     from impl.cli import certificates
 
@@ -94,16 +102,30 @@ def _require_cryptography() -> None:
 @cluster_app.command()
 def up(
     nodes: Annotated[int, typer.Option("--nodes", min=1, max=9, help="The number of nodes.")] = 3,
-    data_dir: Annotated[Path, typer.Option("--data-dir", help="The directory for configs, logs and data.")] = Path(
-        "cluster"
-    ),
+    data_dir: Annotated[
+        Path, typer.Option("--data-dir", metavar="DIR", help="The directory for configs, logs and data.")
+    ] = Path("cluster"),
     http_port: Annotated[
         int | None,
-        typer.Option("--http-port", min=1, max=65000, help="Node 1's client port in a new cluster (default 8101)."),
+        typer.Option(
+            "--http-port",
+            metavar="PORT",
+            min=1,
+            max=65000,
+            help="Node 1's client port in a new cluster.",
+            show_default="8101",
+        ),
     ] = None,
     peer_port: Annotated[
         int | None,
-        typer.Option("--peer-port", min=1, max=65000, help="Node 1's peer port in a new cluster (default 9101)."),
+        typer.Option(
+            "--peer-port",
+            metavar="PORT",
+            min=1,
+            max=65000,
+            help="Node 1's peer port in a new cluster.",
+            show_default="9101",
+        ),
     ] = None,
     restart: Annotated[bool, typer.Option("--restart/--no-restart", help="Restart nodes that exit.")] = True,
     trace: Annotated[
@@ -120,7 +142,12 @@ def up(
         ),
     ] = None,
 ) -> None:
-    """Run a cluster on this machine until Ctrl-C. Data is kept, so the same command resumes it."""
+    """Run a cluster on this machine until Ctrl-C. Data is kept, so the same command resumes it.
+
+    Examples:
+        telegraft cluster up
+        telegraft cluster up --nodes 5 --tls --data-dir five
+    """
     if tls:
         _require_cryptography()
     from impl.cli import dev_cluster
@@ -138,7 +165,10 @@ def check_health(
     cluster: ClusterOption = None,
     as_json: JsonOption = False,
     timeout_s: Annotated[
-        float, typer.Option("--timeout", metavar="SECONDS", min=1, max=3600, help="The time limit of one check.")
+        float,
+        typer.Option(
+            "--deadline", "--timeout", metavar="SECONDS", min=1, max=3600, help="The time limit of one check."
+        ),
     ] = 12,
     wait_s: Annotated[
         float, typer.Option("--wait", metavar="SECONDS", min=0, help="Repeat the check this long, until healthy.")
@@ -146,12 +176,15 @@ def check_health(
 ) -> None:
     """Check that every member is reachable and up to date. Needs no token.
 
-    Exits with 0 if healthy, 1 if degraded but serving, and 3 if there is no quorum or no node responds.
+    Exit code: 0 healthy, 1 degraded but serving, 3 no quorum or no response.
+
+    Examples:
+        telegraft cluster health --cluster http://10.0.0.1:8101 --wait 60
     """
     from impl.cli import health
 
     if not math.isfinite(timeout_s + wait_s):
-        raise typer.BadParameter("expected a finite number of seconds", param_hint="--timeout or --wait")
+        raise typer.BadParameter("expected a finite number of seconds", param_hint="--deadline or --wait")
     group = operate(cluster, lambda api: health.check(api, timeout_s, wait_s))
     raise typer.Exit(print_result(health.report(group, as_json=as_json), health.EXIT_CODES[group["status"]]))
 
@@ -161,12 +194,18 @@ def compare_states(
     cluster: ClusterOption = None,
     as_json: JsonOption = False,
     timeout_s: Annotated[
-        int, typer.Option("--timeout", metavar="SECONDS", min=1, max=86400, help="How long to wait for the result.")
+        int,
+        typer.Option(
+            "--deadline", "--timeout", metavar="SECONDS", min=1, max=86400, help="How long to wait for the result."
+        ),
     ] = 3600,
 ) -> None:
     """Compare the members' states now. Each node reads all of its data.
 
-    Exits with 0 if all are equal, 1 if they differ, and 3 if some member's state could not be compared.
+    Exit code: 0 all are equal, 1 they differ, 3 some member's state could not be compared.
+
+    Examples:
+        telegraft cluster compare --json
     """
     from impl.cli import compare
 
@@ -176,14 +215,19 @@ def compare_states(
 
 @app.command()
 def chat(
-    username: Annotated[str, typer.Argument(metavar="USERNAME")],
+    username: Annotated[str, typer.Argument(help="Your username.")],
     cluster: ClusterOption = None,
     link: Annotated[
         str | None,
         typer.Option("--join", metavar="LINK", help="The chat to open: its id, or a link that also names a node."),
     ] = None,
 ) -> None:
-    """Chat in the terminal."""
+    """Chat in the terminal.
+
+    Examples:
+        telegraft chat ann
+        telegraft chat bob --join 'http://127.0.0.1:8101/#1234567'
+    """
     from impl.cli import chat as command
 
     url, chat_id = (DEFAULT_CLUSTER, None) if link is None else parse_chat_link(link, "--join")
@@ -193,7 +237,9 @@ def chat(
 @app.command(cls=TextCommand)
 def send(
     chat_id: Annotated[str, typer.Argument(metavar="CHAT", help="The chat's id, or a link that also names a node.")],
-    text: Annotated[str | None, typer.Argument(metavar="TEXT", help="Default, or `-`: standard input.")] = None,
+    text: Annotated[
+        str | None, typer.Argument(metavar="TEXT", help="The message. Default, or `-`: standard input.")
+    ] = None,
     cluster: ClusterOption = None,
     username: Annotated[
         str | None, typer.Option("--user", metavar="USERNAME", help="The sender, if login is not required.")
@@ -201,17 +247,23 @@ def send(
     txn_id: Annotated[
         str | None, typer.Option("--txn-id", metavar="ID", help="Repeating the command with this id posts only once.")
     ] = None,
-    timeout_s: Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to retry.")] = 10.0,
+    timeout_s: Annotated[
+        float, typer.Option("--deadline", "--timeout", metavar="SECONDS", help="How long to retry.")
+    ] = 10.0,
     as_json: JsonOption = False,
 ) -> None:
     """Post a message as the user of TELEGRAFT_TOKEN, and print its sequence number.
 
     Exit code: 0 posted, 1 not posted, 2 invalid input, 3 unknown (retry with the transaction id that is printed).
+
+    Examples:
+        telegraft send 1234567 'The build passed' --txn-id build-42
+        telegraft send 1234567 --user ann < notes.txt
     """
     from impl.cli import send as command
 
     if not timeout_s > 0:  # also true for NaN
-        raise typer.BadParameter("expected a positive number", param_hint="--timeout")
+        raise typer.BadParameter("expected a positive number", param_hint="--deadline")
     url, number = parse_chat_link(chat_id, "CHAT")
     urls = node_urls(cluster, url)
     with sigterm_as_interrupt():
@@ -228,7 +280,11 @@ def _operate(cluster: list[str] | None, work: Callable[[ClusterAdmin], Awaitable
 
 @member_app.command("list")
 def list_members(cluster: ClusterOption = None, as_json: JsonOption = False) -> None:
-    """List the members with their health, lag, last contact, applied index and version."""
+    """List the members with their health, lag, last contact, applied index and version.
+
+    Examples:
+        telegraft member list --cluster http://10.0.0.1:8101
+    """
     from impl.cli import health
 
     group = _operate(cluster, health.list_members)
@@ -242,19 +298,31 @@ def add_member(
     learner: Annotated[bool, typer.Option("--learner", help="Keep the node as a non-voting learner.")] = False,
     force: ForceOption = False,
 ) -> None:
-    """Add a node as a learner, and promote it once it has caught up."""
+    """Add a node as a learner, and promote it once it has caught up.
+
+    Examples:
+        telegraft member add http://10.0.0.4:8101
+    """
     _operate(cluster, lambda admin: admin.add(url, learner=learner), force=force)
 
 
 @member_app.command("remove")
 def remove_member(node_id: NodeIdArgument, cluster: ClusterOption = None, force: ForceOption = False) -> None:
-    """Remove a node from the cluster."""
+    """Remove a node from the cluster.
+
+    Examples:
+        telegraft member remove 3
+    """
     _operate(cluster, lambda admin: admin.remove(node_id), force=force)
 
 
 @member_app.command("promote")
 def promote_member(node_id: NodeIdArgument, cluster: ClusterOption = None, force: ForceOption = False) -> None:
-    """Make a learner a voter, once it has caught up."""
+    """Make a learner a voter, once it has caught up.
+
+    Examples:
+        telegraft member promote 4
+    """
     _operate(cluster, lambda admin: admin.promote(node_id), force=force)
 
 
@@ -265,7 +333,11 @@ def replace_member(
     cluster: ClusterOption = None,
     force: ForceOption = False,
 ) -> None:
-    """Replace a member: the new node catches up, then the two are swapped in one change."""
+    """Replace a member: the new node catches up, then the two are swapped in one change.
+
+    Examples:
+        telegraft member replace 3 http://10.0.0.4:8101
+    """
     _operate(cluster, lambda admin: admin.replace(old, url), force=force)
 
 
@@ -273,10 +345,14 @@ def replace_member(
 def transfer(
     cluster: ClusterOption = None,
     target: Annotated[
-        int, typer.Argument(min=0, max=MAX_NODE_ID, help="A voter's id; 0 picks the one with the longest log.")
+        int, typer.Argument(min=0, max=MAX_NODE_ID, help="A voter's id. Default: the one with the longest log.")
     ] = 0,
 ) -> None:
-    """Transfer leadership to another node."""
+    """Transfer leadership to another node.
+
+    Examples:
+        telegraft transfer 2
+    """
     _operate(cluster, lambda admin: admin.transfer(target))
 
 
@@ -292,7 +368,12 @@ def backup(
         bool, typer.Option("--offline", help="Like --config, for a stopped node configured by TELEGRAFT_* variables.")
     ] = False,
 ) -> None:
-    """Save a snapshot of a node's state for `telegraft restore`."""
+    """Save a snapshot of a node's state for `telegraft restore`.
+
+    Examples:
+        telegraft backup chat.backup --cluster http://10.0.0.1:8101
+        telegraft backup chat.backup --config node.toml
+    """
     from impl.cli import backup as command
 
     raise typer.Exit(command.main(file, ",".join(node_urls(cluster)), config, fresh=fresh, offline=offline))
@@ -309,6 +390,9 @@ def restore(
     """Create the data directory of an initial member of a new cluster from a backup.
 
     Run this once per initial member, with the same backup and that member's configuration, then start the nodes.
+
+    Examples:
+        telegraft restore chat.backup --config node.toml
     """
     from impl.cli import restore as command
 
@@ -351,7 +435,12 @@ def doctor(
         ),
     ] = None,
 ) -> None:
-    """Inspect a data directory and check it for corruption. Read-only by default."""
+    """Inspect a data directory and check it for corruption. Read-only by default.
+
+    Examples:
+        telegraft doctor node-1/data
+        telegraft doctor --config node.toml --compare-state
+    """
     from impl.runtime.config import is_configured_by_environment
 
     is_local = data_dir is not None or (cluster is None and (config is not None or is_configured_by_environment()))

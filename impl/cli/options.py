@@ -1,17 +1,15 @@
-"""Options, help formatting and cluster access that several commands share."""
+"""Options and cluster access that several commands share."""
 
 from __future__ import annotations
 
 import codecs
 import os
 import shlex
-import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
-from typer.core import TyperCommand, TyperGroup
 
 from impl.runtime.output import EXIT_FAILED, leaf_exceptions, print_error
 
@@ -127,25 +125,18 @@ def operate(
         raise typer.Exit(print_error(words, EXIT_FAILED)) from error
 
 
-class PlainGroup(TyperGroup):
-    """A command group that shows each subcommand's first sentence in full, where Typer would truncate it.
+def given_arguments(context: typer.Context, *, without: Collection[str]) -> list[str]:
+    """Return the arguments that repeat the running command, with canonical names and ``without`` some options."""
+    words = []
+    for parameter in context.command.params:
+        name = parameter.opts[0]
+        value = context.params[parameter.name or ""]
+        if value is None or str(value) == str(parameter.default) or name in without:
+            continue
 
-    Its help is plain text, because importing ``rich`` would double the time that ``--help`` takes.
-    """
-
-    def format_commands(self, ctx: Any, formatter: Any) -> None:
-        commands = ((name, self.get_command(ctx, name)) for name in self.list_commands(ctx))
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, one.get_short_help_str(sys.maxsize)) for name, one in commands if one])
-
-
-class TextCommand(TyperCommand):
-    """A command that takes free text, which the parser may mistake for an option."""
-
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        try:
-            return super().parse_args(ctx, args)
-        except typer.TyperException as error:
-            if hasattr(error, "possibilities"):  # an unknown option; Typer does not export that class
-                ctx.fail(f"{error.format_message()}\nIf the text begins with '-', put it last, after '--'.")
-            raise
+        for item in value if isinstance(value, list | tuple) else [value]:
+            if parameter.param_type_name == "option":
+                words.append(name)
+            if item is not True:
+                words.append(str(item))
+    return words

@@ -116,18 +116,24 @@ NodeKey = Annotated[int, Field(gt=0, le=MAX_NODE_ID)]
 
 class NodeConfig(BaseModel):
     """The options of one node. Environment variables override the constructor's arguments. Timeouts that are given in
-    ticks are multiples of ``tick_ms``."""
+    ticks are multiples of ``tick_ms``.
+
+    The docstrings of the fields become ``docs/reference/configuration.md``.
+    """
 
     model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True)
 
     cluster: Annotated[str, Field(min_length=1, max_length=64, pattern=r"^[A-Za-z0-9._-]+$")]
+    """The cluster's name, the same on all nodes: up to 64 letters, digits, dots, dashes and underscores."""
     node_id: Annotated[NodeKey, BeforeValidator(_from_pod_name)]
-    """A number, or ``pod:NAME`` for the ordinal of that StatefulSet pod plus one."""
+    """A number, or ``pod:NAME`` for the ordinal of that StatefulSet pod plus one: ``pod:telegraft-0`` is node 1."""
     data_dir: Path
+    """The directory for the node's log, snapshots and state. SQLite limits its full path, with links resolved, to 480
+    bytes. With ``chat_process``, a socket in it limits the path to 92 on Linux."""
     http: Address
-    """The listen address for clients."""
+    """The listen address for clients, as ``host:port``."""
     peer: Address
-    """The listen address for other nodes."""
+    """The listen address for other nodes, as ``host:port``."""
     peers: dict[NodeKey, Address] = {}
     """The peer address of each initial member by node id; this node may be omitted. A joining node needs none, because
     it learns them from the cluster."""
@@ -137,60 +143,70 @@ class NodeConfig(BaseModel):
     """Addresses to dial instead of those in the cluster's configuration, by node id: for proxies and forwarded ports.
     """
     advertise_peer: Address | None = None
-    """The address at which other nodes reach this one, if not ``peer`` (which may be 0.0.0.0)."""
+    """The address at which other nodes reach this one, if not ``peer``. Required if that is 0.0.0.0."""
     advertise_url: Annotated[str, Field(pattern=r"^https?://[^/\s]+$")] | None = None
     """The URL at which clients reach this node, if not at ``http``."""
     allowed_origins: tuple[Origin, ...] = ()
-    """Origins of web pages that may write, in addition to the node's own (see ``impl.api.cross_site``)."""
+    """Origins of other [web pages](docs/chat/http_api.md#browsers) than the node's own that may write, such as
+    ``["http://chat.example.org"]``. Set it on every node behind the proxy."""
     peer_certificate: Path | None = None
-    """The certificate that identifies this node to its peers (``impl.transport.peer_tls``). None disables peer TLS."""
+    """The certificate that identifies this node to its peers. It enables [TLS](docs/operations/encryption.md) between
+    nodes."""
     peer_key: Path | None = None
-    """The private key. None if it is in the certificate file."""
+    """The private key of ``peer_certificate``, if it is not in that file."""
     peer_ca: Path | None = None
     """The certificate authority that signs the certificates of all nodes."""
     peer_allow_plain: bool = False
     """Allow plaintext connections with peers that have no certificate yet, while a running cluster migrates to TLS."""
     http_certificate: Path | None = None
-    """The server certificate for clients. None means plain HTTP."""
+    """The server certificate for clients. It enables HTTPS."""
     http_key: Path | None = None
+    """The private key of ``http_certificate``, if it is not in that file."""
     http_allow_plain: bool = False
-    """Serve clients over plain HTTP, too, on the same port."""
+    """Also serve plain HTTP on the same port, while clients migrate to TLS."""
     proxies: tuple[IpRange, ...] = ()
-    """Addresses or CIDR ranges of trusted reverse proxies. Their ``X-Forwarded-For`` header identifies the client for
-    all per-address limits."""
+    """IP addresses or CIDR ranges of trusted [proxies](docs/operations/reverse_proxy.md#client-addresses), such as
+    ``["10.0.0.5", "10.1.0.0/16"]``. Their ``X-Forwarded-For`` header identifies the client for all per-address
+    limits."""
     user_writes_per_s: Annotated[int, Field(ge=0)] = DEFAULT_WRITES_PER_S
-    """The per-user rate limit on this node, counting each message of a batch; 0 disables it. A client that waits for
-    each response rarely reaches it."""
+    """The [rate limit](docs/chat/http_api.md#rate-limits) per user and node, in short messages; each message of a batch
+    counts. Above the default, the limits on reads and on work in progress grow in proportion. 0 disables all of
+    them."""
     tick_ms: Annotated[int, Field(ge=1, le=10_000)] = 10
+    """The time unit of the Raft core. Finer ticks make split votes rarer."""
     heartbeat_ticks: Annotated[int, Field(ge=1)] = 6
+    """The interval between heartbeats; less than ``election_ticks``."""
     election_ticks: Annotated[int, Field(ge=2)] = 30
-    """The minimum election timeout; the default gives 30 to 59 ticks, or 300 to 590 ms. Finer ticks make split votes
-    rarer."""
+    """The election timeout is randomized between one and two times this: 300 to 590 ms by default."""
     priority: Annotated[int, Field(ge=0, le=2)] = 2
     """When this node starts an election: 2 on timeout, 1 an election timeout later, 0 only on leadership transfer."""
     lease_ms: Annotated[int, Field(ge=0)] = 0
-    """How long after a confirmed heartbeat round the leader serves `consistency=lease` reads locally; 0 treats them as
-    ordinary reads. At most (election_ticks - 3) * tick_ms, minus an allowance for clock drift."""
+    """How long after a confirmed heartbeat round the leader serves ``consistency=lease`` reads locally; 0 treats them
+    as ordinary reads. At most ``(election_ticks - 3) * tick_ms``, minus an allowance for clock drift. The shortest
+    among the voters applies."""
     snapshot_entries: Annotated[int, Field(ge=1)] = 100_000
+    """A snapshot is due when this many entries have been applied since the last one."""
     snapshot_bytes: Annotated[int, Field(ge=1)] = 64 * 1024 * 1024
-    """A snapshot is taken when this number of entries, or of their bytes, has been applied since the last one. If that
-    was larger than `snapshot_bytes`, the next also waits until the log is twice its size."""
+    """A snapshot is also due after this many bytes of entries. If the last snapshot is larger than this, the next waits
+    until the log is twice its size, so allow disk space for that log and two snapshots."""
     keep_entries: Annotated[int, Field(ge=0)] = 10_000
-    """Entries before a snapshot that stay in the log, for members that lag slightly; at most `snapshot_bytes`."""
+    """Entries before a snapshot that stay in the log for lagging members, up to ``snapshot_bytes``. More stay while a
+    member is catching up."""
     erase_hours: Annotated[int, Field(ge=0)] = 720
-    """The maximum time until deleted data is gone from this node's log and snapshots; 0 means no limit."""
+    """The maximum time until [deleted data](docs/security.md#data-retained-after-closing-an-account) is gone from this
+    node's log, snapshots and search index; 0 means no limit."""
     state_machine: Path | None = None
-    """The plug-in program that executes the commands of `/v1/state-machine`, if any. Every node of the cluster needs
-    it."""
+    """The [plug-in](docs/embedding/plugins.md) that executes the commands of ``/v1/state-machine``, the same on all
+    nodes."""
     chat_process: Literal["none", "child", "separate"] = "none"
-    """Where the chat's state machine runs. none: in the node's process; child: in a process that the node starts;
-    separate: in one started with `telegraft statemachine`, for which the node waits."""
+    """Where the chat's state machine runs. ``none``: in the node's process; ``child``: in a process that the node
+    starts; ``separate``: in one started with ``telegraft statemachine``, for which the node waits."""
     check_invariants: bool = False
-    """Check every invariant of the core after every step, and stop if one is broken."""
+    """Check the core's invariants after every step, and stop if one is violated. This costs CPU time."""
     trace_file: Path | None = None
-    """The file that records every step of the core for `telegraft model trace`. None disables tracing."""
+    """Record every step of the core in this file, for [trace validation](docs/conformance/trace_validation.md)."""
     trace_limit_bytes: Annotated[int, Field(ge=4096)] = 1024 * 1024 * 1024
-    """The size at which tracing stops. The node keeps running."""
+    """The size at which the trace ends with a marker. The node keeps running."""
 
     @model_validator(mode="before")
     @classmethod

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import ClassVar
 
 import typer
 
-from impl.cli.options import PlainGroup
+from impl.cli.help import Application, PlainGroup
 from model_checks.cli.chat import chat_command
-from model_checks.cli.check import check_command
+from model_checks.cli.check import CheckOptions, check_command
 from model_checks.cli.common import with_exit_codes
 from model_checks.cli.conformance import contracts_command, cover_command, trace_command
 from model_checks.cli.explore import explore_command
@@ -16,14 +17,17 @@ from model_checks.cli.mutants import mutants_command
 from model_checks.cli.prove import prove_command
 from model_checks.cli.saved_paths import replay_command, why_command
 
-model_app = typer.Typer(
-    cls=PlainGroup,
-    help="Model-check the specification, and check the implementation against it.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+
+class _Commands(PlainGroup):
+    sections: ClassVar = {
+        "Check the specification": "check prove mutants",
+        "Check the implementation against it": "trace contracts cover chat",
+        "Study a counterexample": "replay why explore",
+    }
+
+
+model_app = Application(cls=_Commands, help="Model-check the specification, and check the implementation against it.")
 COMMANDS: dict[str, Callable[..., None]] = {
-    "check": check_command,
     "mutants": mutants_command,
     "replay": replay_command,
     "why": why_command,
@@ -34,6 +38,7 @@ COMMANDS: dict[str, Callable[..., None]] = {
     "chat": chat_command,
     "prove": prove_command,
 }
+model_app.command("check", cls=CheckOptions)(with_exit_codes(check_command))
 for name, command in COMMANDS.items():
     model_app.command(name)(with_exit_codes(command))
 

@@ -9,11 +9,13 @@ import typer
 
 from impl.cli.options import JsonOption
 from linearizability.verdict import EXIT_CODES
-from model_checks.cli.common import CommandError, status_line
+from model_checks.cli.common import parse_size, status_line
 
 
 def chat_command(
-    size: Annotated[str, typer.Option(help="ci: every pair of roles. deep: in every state, and more walks.")] = "ci",
+    size: Annotated[
+        str, typer.Option(metavar="ci|deep", help="ci: every pair of roles. deep: in every state, and more walks.")
+    ] = "ci",
     seed: Annotated[int, typer.Option(help="Selects the random walks.")] = 0,
     shrink: Annotated[bool, typer.Option(help="Search for the shortest sequence that shows a difference.")] = True,
     as_json: JsonOption = False,
@@ -21,13 +23,14 @@ def chat_command(
     """Run the chat state machine and its specification in lockstep, through every rule.
 
     Exit code: 0 valid, 1 they differ, 2 usage error, 3 a branch of the specification was never taken.
+
+    Examples:
+        telegraft model chat --size deep --seed 7
     """
     from model_checks.conformance.chat_rules.check import SIZES, check, parts_of
 
-    if size not in SIZES:
-        raise CommandError(f"invalid --size {size!r}; expected {' or '.join(SIZES)}")
     with status_line() as show:
-        result = check(parts_of(SIZES[size], seed), shrink=shrink, progress=show)
+        result = check(parts_of(SIZES[parse_size(size)], seed), shrink=shrink, progress=show)
 
     typer.echo(f"{result.verdict}: {result.reason}\n{result.details}".rstrip(), err=as_json)
     if as_json:

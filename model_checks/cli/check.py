@@ -14,14 +14,16 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path as File
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
 import typer
 
+from impl.cli.help import PlainCommand
 from impl.cli.options import JsonOption
-from linearizability.verdict import EXIT_CODES, ExitCode
+from linearizability.verdict import ExitCode
 from model_checks import profiles
-from model_checks.cli.common import print_error, print_list, status_line
+from model_checks.ci_options import Junit, Markdown
+from model_checks.cli.common import CiReports, parse_size, print_error, print_list, status_line
 from model_checks.cli.saved_paths import report_counterexample, running_model
 from model_checks.counterexamples.notation import action_text, fields_of, text_of
 from model_checks.counterexamples.spec_introspection import ModelInstance
@@ -40,17 +42,31 @@ LINE_EVERY_S = 5.0
 UNITS = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 
 
+class CheckOptions(PlainCommand):
+    sections: ClassVar = {
+        "Model": "--profile --size --constants",
+        "Bounds of a Raft profile": "--servers --values --max-term --max-log --max-messages --max-copies "
+        "--max-restarts --max-losses --max-requests --max-writes --max-rounds",
+        "Search": "--jobs --symmetry --depth-first --direct --simulate --seed --weight",
+        "Limits": "--deadline --max-states --max-depth --memory",
+    }
+
+
 def check_command(
+    context: typer.Context,
     file: Annotated[
-        File | None, typer.Argument(metavar="[FILE]", help="A Python file with your own model.", show_default=False)
+        File | None, typer.Argument(metavar="FILE", help="A Python file with your own model.", show_default=False)
     ] = None,
     profile: Annotated[
         str | None, typer.Option(help="The built-in model to check; 'list' shows all.", show_default=DEFAULT_PROFILE)
     ] = None,
     file_constants: Annotated[
-        str | None, typer.Option("--constants", help="Replace the CONSTANTS of FILE: 3, or 'Constants(tellers=3)'.")
+        str | None,
+        typer.Option(
+            "--constants", metavar="VALUE", help="Replace the CONSTANTS of FILE: 3, or 'Constants(tellers=3)'."
+        ),
     ] = None,
-    size: Annotated[str, typer.Option(help="ci (takes seconds) or deep (larger bounds).")] = "ci",
+    size: Annotated[str, typer.Option(metavar="ci|deep", help="ci (takes seconds) or deep (larger bounds).")] = "ci",
     servers: Annotated[int | None, typer.Option(min=1, help="Number of servers.", show_default=False)] = None,
     values: Annotated[int | None, typer.Option(min=1, help="Number of distinct client values.")] = None,
     max_term: Annotated[int | None, typer.Option(min=1, help="Maximum term.")] = None,
@@ -63,50 +79,72 @@ def check_command(
     max_writes: Annotated[int | None, typer.Option(min=1, help="Maximum unsynced writes per disk.")] = None,
     max_rounds: Annotated[int | None, typer.Option(min=1, help="Maximum heartbeat rounds per leader.")] = None,
     symmetry: Annotated[bool, typer.Option("--symmetry", help="Use symmetry reduction.")] = False,
-    workers: Annotated[int, typer.Option(min=0, help="Worker processes; 0 uses one per idle core.")] = 0,
+    workers: Annotated[
+        int, typer.Option("--jobs", "--workers", min=0, help="Worker processes; 0 uses one per idle core.")
+    ] = 0,
     simulate: Annotated[int, typer.Option(min=0, help="Do this many random runs instead of a search.")] = 0,
     seed: Annotated[int, typer.Option(help="Seed for --simulate.")] = 0,
     weight: Annotated[
-        list[str] | None, typer.Option(help="NAME=NUMBER: weight of an action in --simulate; default 1.")
+        list[str] | None, typer.Option(metavar="NAME=NUMBER", help="An action's weight in --simulate, instead of 1.")
     ] = None,
     depth_first: Annotated[bool, typer.Option("--depth-first", help="Search depth-first.")] = False,
     max_states: Annotated[int | None, typer.Option(min=1, help="Stop after this many states.")] = None,
     max_depth: Annotated[int | None, typer.Option(min=1, help="Maximum states on a path.")] = None,
-    deadline: Annotated[float | None, typer.Option(min=0, help="Stop after this many seconds.")] = None,
-    memory: Annotated[str, typer.Option(help="Store only fingerprints, in this much memory (e.g. 512M).")] = "",
+    deadline: Annotated[
+        float | None, typer.Option(metavar="SECONDS", min=0, help="Stop after this many seconds.")
+    ] = None,
+    memory: Annotated[
+        str, typer.Option(metavar="SIZE", help="Store only fingerprints, in this much memory (e.g. 512M).")
+    ] = "",
     direct: Annotated[bool, typer.Option("--direct", help="Disable step caching (slow).")] = False,
     save: Annotated[
         File | None, typer.Option("--save", help="Save the counterexample to this file.", show_default=False)
     ] = None,
     page: Annotated[
-        File | None, typer.Option("--page", help="Write the counterexample as HTML.", show_default=False)
+        File | None, typer.Option("--html", "--page", help="Write the counterexample as HTML.", show_default=False)
     ] = None,
     as_json: JsonOption = False,
+    junit: Junit = None,
+    markdown: Markdown = None,
 ) -> None:
-    """Model-check a profile or your own model. Exit code: 0 valid, 1 violated, 2 usage error, 3 unknown."""
+    """Model-check a profile or your own model.
+
+    Exit code: 0 valid, 1 violated, 2 usage error, 3 unknown.
+
+    Examples:
+        telegraft model check --profile list
+        telegraft model check --profile replication --size deep --deadline 600
+        telegraft model check bank.py --save path.json --html counterexample.html
+    """
     if profile == "list":
         about = {each.name: each.about for each in profiles.PROFILES.values()}
         about["two-phase-N"] = f"two-phase commit among N resource managers, N up to {profiles.MAX_MANAGERS}"
         print_list(about, as_json=as_json)
         return
-    given = {"servers": servers, "values": values, "max_term": max_term, "max_log": max_log}
-    given |= {"max_messages": max_messages, "max_copies": max_copies, "max_restarts": max_restarts}
-    given |= {"max_losses": max_losses, "max_requests": max_requests}
-    given |= {"max_writes": max_writes, "max_rounds": max_rounds}
+
+    ci_reports = CiReports(context, junit, markdown)
+    bounds = {
+        "servers": servers,
+        "values": values,
+        "max_term": max_term,
+        "max_log": max_log,
+        "max_messages": max_messages,
+        "max_copies": max_copies,
+        "max_restarts": max_restarts,
+        "max_losses": max_losses,
+        "max_requests": max_requests,
+        "max_writes": max_writes,
+        "max_rounds": max_rounds,
+    }
+    overrides = {name: value for name, value in bounds.items() if value is not None}
     with running_model(file):
-        if size not in ("ci", "deep"):
-            raise ExplorerError(f"invalid --size {size!r}; expected ci or deep")
-        if depth_first and simulate:
-            raise ExplorerError("--depth-first and --simulate are incompatible; choose one")
-        if weight and not simulate:
-            raise ExplorerError("--weight requires --simulate")
+        search = choose_search(depth_first=depth_first, simulate=simulate > 0, has_weights=bool(weight))
         chosen = choose_model(file, profile, file_constants)
-        constants = chosen.constants(
-            "ci" if size == "ci" else "deep", {name: value for name, value in given.items() if value is not None}
-        )
-        search: Search = "depth-first" if depth_first else "breadth-first"
-        if simulate:
-            search = "simulation"
+        constants = chosen.constants(parse_size(size), overrides)
+        if not workers:
+            can_run_in_parallel = search == "breadth-first" and not memory
+            workers = free_cores() if can_run_in_parallel else 1
+
         memory_bytes = parse_bytes(memory) if memory else None
         with deferred_interrupt() as interrupted, progress_printer() as progress:
             result = explore(
@@ -115,7 +153,7 @@ def check_command(
                 search=search,
                 symmetry=symmetry,
                 grouped=False if direct else None,
-                workers=workers or free_cores() if search == "breadth-first" and not memory else workers or 1,
+                workers=workers,
                 limits=Limits(max_states, max_depth, deadline, memory_bytes, interrupted),
                 runs=simulate or 1,
                 seed=seed,
@@ -133,13 +171,25 @@ def check_command(
             trace, problems = report_counterexample(model, path, save, page)
             lines += trace
 
+    exit_code = ci_reports.conclude(result.verdict, lines)
     if as_json:
         record = {"profile": chosen.name, "constants": constants_json(constants), **to_json(result)}
         typer.echo(json.dumps(record, default=text_of, skipkeys=True))
     typer.echo("\n".join(lines), err=as_json)
     for problem in problems:
         typer.echo(f"telegraft: {problem}", err=True)
-    raise typer.Exit(ExitCode.USAGE if problems else EXIT_CODES[result.verdict])
+    raise typer.Exit(ExitCode.USAGE if problems else exit_code)
+
+
+def choose_search(*, depth_first: bool, simulate: bool, has_weights: bool) -> Search:
+    """Return the kind of search that the command line asks for. Raises ``ExplorerError``."""
+    if depth_first and simulate:
+        raise ExplorerError("--depth-first and --simulate are incompatible; choose one")
+    if simulate:
+        return "simulation"
+    if has_weights:
+        raise ExplorerError("--weight requires --simulate")
+    return "depth-first" if depth_first else "breadth-first"
 
 
 def choose_model(file: File | None, profile: str | None, file_constants: str | None) -> profiles.Profile:

@@ -8,18 +8,23 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import shutil
 import sys
+import time
 import traceback
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import wraps
 from pathlib import Path as File
+from typing import Literal
 
 import typer
 
+from impl.cli.options import given_arguments
+from linearizability.ci_report import CheckResult, write_ci_reports
 from linearizability.output import OutputLost, writing_to
-from linearizability.verdict import ExitCode
+from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
 
 ERASE_LINE = "\r\x1b[K"
 
@@ -58,6 +63,43 @@ def with_exit_codes(command: Callable[..., None]) -> Callable[..., None]:
         raise ended
 
     return run
+
+
+class CiReports:
+    """Times a command from now on, and writes its verdict for ``--junit`` and ``--markdown``."""
+
+    def __init__(self, context: typer.Context, junit: File | None, markdown: File | None) -> None:
+        self._context = context
+        self._junit = junit
+        self._markdown = markdown
+        self._started_s = time.monotonic()
+
+    def conclude(self, verdict: str, lines: Sequence[str]) -> int:
+        """Write the reports and return the exit code. The first of ``lines`` is the reason for the verdict."""
+        name = f"model {self._context.command.name}"
+        arguments = given_arguments(self._context, without=("--json", "--junit", "--markdown"))
+        result = CheckResult(
+            name=name,
+            verdict=Verdict(verdict),
+            seconds=time.monotonic() - self._started_s,
+            command=shlex.join(["telegraft", *name.split(), *arguments]),
+            reason=lines[0].removeprefix(f"{verdict}: "),
+            details="\n".join(lines[1:]),
+        )
+
+        errors = write_ci_reports(f"telegraft {name}", [result], junit=self._junit, markdown=self._markdown)
+        for message in errors:
+            print_error(f"telegraft: {message}")
+        return ExitCode.USAGE if errors else EXIT_CODES[result.verdict]
+
+
+def parse_size(size: str) -> Literal["ci", "deep"]:
+    """Return the value of ``--size``. Raises ``CommandError``, which unlike Typer's own check also prints JSON."""
+    if size == "ci":
+        return "ci"
+    if size == "deep":
+        return "deep"
+    raise CommandError(f"invalid --size {size!r}; expected ci or deep")
 
 
 def write_file(file: File, text: str) -> str:

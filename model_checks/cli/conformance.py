@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from impl.cli.options import JsonOption
-from linearizability.verdict import EXIT_CODES, ExitCode
-from model_checks.cli.common import CommandError, print_list, status_line
+from model_checks.ci_options import Junit, Markdown
+from model_checks.cli.common import CiReports, CommandError, parse_size, print_list, status_line
 from model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
 from model_checks.contracts.run import (
     BUDGET_S,
@@ -34,63 +34,94 @@ MAX_CHARACTERS = 400
 
 
 def cover_command(
+    context: typer.Context,
     model: Annotated[
         list[str] | None, typer.Option(help="Models to cover; 'list' shows all.", show_default="by size")
     ] = None,
-    size: Annotated[str, typer.Option(help="ci: half a minute. deep: minutes, with larger models.")] = "ci",
+    size: Annotated[
+        str, typer.Option(metavar="ci|deep", help="ci: half a minute. deep: minutes, with larger models.")
+    ] = "ci",
     as_json: JsonOption = False,
+    junit: Junit = None,
+    markdown: Markdown = None,
 ) -> None:
     """Drive real cores over every edge of small models.
 
     Exit code: 0 valid, 1 a core took a step that is not an edge, 2 usage error, 3 coverage is too low or unexplained.
+
+    Examples:
+        telegraft model cover
+        telegraft model cover --model restarts --junit junit.xml
     """
     from model_checks.conformance.edge_cover import models, report
 
     if model == ["list"]:
         print_list({each.name: each.about for each in models.MODELS.values()}, as_json=as_json)
         return
-    if size not in ("ci", "deep"):
-        raise CommandError(f"invalid --size {size!r}; expected ci or deep")
+
+    ci_reports = CiReports(context, junit, markdown)
+    of_size = models.CI if parse_size(size) == "ci" else models.DEEP
     for name in model or []:
         if name not in models.MODELS:
             raise CommandError(f"unknown model {name!r}; expected one of {', '.join(models.MODELS)}")
-    chosen = [models.MODELS[name] for name in model] if model else models.CI if size == "ci" else models.DEEP
+    chosen = [models.MODELS[name] for name in model] if model else of_size
+
     reports = []
+    details = []
     for each in chosen:
         started = time.perf_counter()
         reports.append(report.cover_model(each))
+        details.append("\n".join(report.report_lines(reports[-1])))
         typer.echo(f"{each.name}: {time.perf_counter() - started:.1f} s", err=True)
-        typer.echo("\n".join(report.report_lines(reports[-1])), err=as_json)
-    typer.echo("\n".join(report.summary_lines(reports)), err=as_json)
+        typer.echo(details[-1], err=as_json)
+
+    totals = report.summary_lines(reports)
+    exit_code = ci_reports.conclude(report.verdict(reports), [*totals, *details])
+    typer.echo("\n".join(totals), err=as_json)
     if as_json:
         typer.echo(json.dumps(report.to_json(reports)))
-    raise typer.Exit(EXIT_CODES[report.verdict(reports)])
+    raise typer.Exit(exit_code)
 
 
 def trace_command(
+    context: typer.Context,
     files: Annotated[
         list[Path],
-        typer.Argument(help="The trace of each node (*.jsonl), or a run folder.", show_default=False),
+        typer.Argument(
+            metavar="PATH...", help="The trace of each node (*.jsonl), or a run folder.", show_default=False
+        ),
     ],
     as_json: JsonOption = False,
+    junit: Junit = None,
+    markdown: Markdown = None,
 ) -> None:
-    """Check traces of real nodes against the specification. Exit code: 0 valid, 1 invalid, 2 unreadable, 3 unknown.
+    """Check traces of real nodes against the specification.
 
     Nodes record with `telegraft demo --trace`, `telegraft harness run --trace`, `telegraft cluster up --trace`, or the
     key `trace_file` of their configuration.
+
+    Exit code: 0 valid, 1 invalid, 2 unreadable, 3 unknown.
+
+    Examples:
+        telegraft model trace runs/latest
+        telegraft model trace node-1.jsonl node-2.jsonl node-3.jsonl
     """
     from model_checks.conformance.traces.reader import InvalidTraceFile
     from model_checks.conformance.traces.validation import validate
 
+    ci_reports = CiReports(context, junit, markdown)
     try:
         with status_line() as show:
             result = validate(files, lambda done, total: show(f"{done:,} of {total:,} records validated"))
     except InvalidTraceFile as error:
         raise CommandError(str(error)) from None
+
+    lines = _trace_lines(result)
+    exit_code = ci_reports.conclude(result.verdict, lines)
     if as_json:
         typer.echo(json.dumps(_trace_json(result)))
-    typer.echo("\n".join(_trace_lines(result)), err=as_json)
-    raise typer.Exit(EXIT_CODES[result.verdict])
+    typer.echo("\n".join(lines), err=as_json)
+    raise typer.Exit(exit_code)
 
 
 def _trace_json(result: Result) -> dict[str, Any]:
@@ -136,18 +167,28 @@ def _truncate(text: str) -> str:
 
 
 def contracts_command(
+    context: typer.Context,
     target: Annotated[
         list[str] | None, typer.Option("--target", help="Check only this contract; repeatable.", show_default="all")
     ] = None,
-    budget: Annotated[float, typer.Option("--budget", min=1, help="CPU seconds for each exploration.")] = BUDGET_S,
+    budget: Annotated[
+        float,
+        typer.Option("--deadline", "--budget", metavar="SECONDS", min=1, help="CPU seconds for each exploration."),
+    ] = BUDGET_S,
     jobs: Annotated[int, typer.Option("--jobs", min=1, help="Parallel explorations.", show_default="all cores")] = (
         os.cpu_count() or 1
     ),
     as_json: JsonOption = False,
+    junit: Junit = None,
+    markdown: Markdown = None,
 ) -> None:
     """Verify by symbolic execution that the core matches the specification and that injected bugs are caught.
 
     Exit code: 0 valid, 1 a contract was refuted, 2 usage error, 3 unknown.
+
+    Examples:
+        telegraft model contracts
+        telegraft model contracts --target up_to_date
     """
     if importlib.util.find_spec("crosshair") is None:
         raise CommandError(
@@ -158,13 +199,18 @@ def contracts_command(
     except NoSuchContract as error:
         raise CommandError(f"--target: {error}") from None
 
+    ci_reports = CiReports(context, junit, markdown)
     width = max(len("contract"), *(len(contract.name) for contract in chosen))
-    typer.echo(table_header(width), err=as_json)
+    table = [table_header(width)]
+    typer.echo(table[0], err=as_json)
     findings = []
     for finding in check_contracts(chosen, budget_s=budget, jobs=jobs):
         findings.append(finding)
-        typer.echo("\n".join(table_rows(finding, width)), err=as_json)
+        table.append("\n".join(table_rows(finding, width)))
+        typer.echo(table[-1], err=as_json)
+
+    exit_code = ci_reports.conclude(overall_verdict(findings), [summary(findings), *table])
     typer.echo(f"\n{summary(findings)}", err=as_json)
     if as_json:
         typer.echo(json.dumps(to_json(findings), ensure_ascii=False))
-    raise typer.Exit(EXIT_CODES.get(overall_verdict(findings), ExitCode.UNKNOWN))
+    raise typer.Exit(exit_code)

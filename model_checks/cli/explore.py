@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from impl.cli.options import JsonOption
-from model_checks.cli.common import CommandError
+from model_checks.cli.common import CommandError, parse_size
 from model_checks.cli.saved_paths import ModelOption, find_model, load_model, read_path, running_model
 
 DEFAULT_PORT = 8190
@@ -24,13 +24,21 @@ PathOption = Annotated[
 
 def explore_command(
     profile: Annotated[str, typer.Option("--profile", help="The model to explore.")] = "",
-    deep: Annotated[bool, typer.Option("--deep", help="Use the profile's deep size instead of ci.")] = False,
+    size: Annotated[str, typer.Option(metavar="ci|deep", help="The profile's size; --deep also selects deep.")] = "ci",
+    deep: Annotated[bool, typer.Option("--deep", hidden=True)] = False,
     path: PathOption = None,
-    port: Annotated[int, typer.Option("--port", min=0, max=65535, help="Port; 0 picks a free one.")] = DEFAULT_PORT,
+    port: Annotated[
+        int, typer.Option("--port", metavar="PORT", min=0, max=65535, help="Port; 0 picks a free one.")
+    ] = DEFAULT_PORT,
     as_json: JsonOption = False,
     source: ModelOption = None,
 ) -> None:
-    """Step through a specification in a web browser. Serves on loopback until Ctrl-C."""
+    """Step through a specification in a web browser. Serves on loopback until Ctrl-C.
+
+    Examples:
+        telegraft model explore --profile election
+        telegraft model explore --path path.json
+    """
     import trio
 
     from model_checks.cli.state_browser.app import PortInUse, serve_browser
@@ -39,6 +47,8 @@ def explore_command(
 
     if bool(profile) == (path is not None or source is not None):
         raise CommandError("give either --profile NAME or --path FILE, or --model MODEL.py for your own model")
+
+    start = "/"
     if path is not None:
         with running_model(source):
             model, saved = read_path(path, source)
@@ -47,10 +57,9 @@ def explore_command(
     elif source is not None:
         with running_model(source):
             browser = StateBrowser(load_model(source))
-        start = "/"
     else:
         try:
-            browser, start = StateBrowser(find_model(profile, "deep" if deep else "ci")), "/"
+            browser = StateBrowser(find_model(profile, "deep" if deep else parse_size(size)))
         except LookupError as error:
             raise CommandError(str(error.args[0])) from None
 

@@ -27,20 +27,29 @@ from spec.raft.constants import Constants
 
 def mutants_command(
     name: Annotated[
-        list[str] | None, typer.Option("--name", help="Only bugs whose name contains this; repeatable.")
+        list[str] | None, typer.Option("--name", metavar="TEXT", help="Only bugs whose name contains this; repeatable.")
     ] = None,
     show_trace: Annotated[bool, typer.Option("--trace", "--story", help="Also print each counterexample.")] = False,
     page: Annotated[
-        File | None, typer.Option("--page", help="Write one bug's counterexample as HTML.", show_default=False)
+        File | None,
+        typer.Option("--html", "--page", help="Write one bug's counterexample as HTML.", show_default=False),
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Model-check the specification with each injected bug. Exit code: 0 all caught, 1 one missed, 2 usage error."""
+    """Model-check the specification with each injected bug.
+
+    Exit code: 0 all caught, 1 one missed, 2 usage error.
+
+    Examples:
+        telegraft model mutants
+        telegraft model mutants --name 'votes twice' --trace
+    """
     chosen = [bug for bug in SPECIFICATION_BUGS if not name or any(part in bug.name for part in name)]
     if not chosen:
         raise CommandError(f"no injected bug has {' or '.join(name or ())} in its name; omit --name to run all")
     if page is not None and len(chosen) > 1:
-        raise CommandError(f"--page is for one injected bug, but {len(chosen)} match; choose one with --name")
+        raise CommandError(f"--html is for one injected bug, but {len(chosen)} match; choose one with --name")
+
     out = sys.stderr if as_json else sys.stdout
     rows = []
     print(f"{'injected bug':<46} {'model':<20} {'property':<34} {'steps':>5} {'s':>6}", file=out)
@@ -63,6 +72,7 @@ def mutants_command(
         )
         outcome = bug.violates if caught else f"NOT {bug.violates}: {result.violated}"
         print(f"{bug.name:<46} {bug.profile:<20} {outcome:<34} {steps or '-':>5} {seconds:>6.1f}", file=out, flush=True)
+
         if result.path is not None and (show_trace or page is not None):
             trace = trace_of(bug, result.path)
             if show_trace:
@@ -71,6 +81,7 @@ def mutants_command(
                 if problem := write_file(page, render(trace, None)):
                     raise CommandError(problem)
                 print(f"The page is in {page}.", file=out)
+
     missed = [row["name"] for row in rows if not row["caught"]]
     print(f"{len(rows) - len(missed)} of {len(rows)} caught", file=out)
     if as_json:

@@ -40,6 +40,10 @@ def prove_command(
     """Prove the Raft protocol safe for any cluster size, and check that the specification's models follow it.
 
     Exit code: 0 valid, 1 a counterexample was found, 2 usage error, 3 unknown: the solver gave up or is missing.
+
+    Examples:
+        telegraft model prove
+        telegraft model prove --profile election
     """
     for name in profile or ():
         if name not in RAFT_PROFILES:

@@ -39,15 +39,21 @@ PathArgument = Annotated[
     File, typer.Argument(metavar="FILE", help="A path file saved by `telegraft model check` or `explore`.")
 ]
 
-OutOption = Annotated[
-    File | None, typer.Option("--out", metavar="PAGE.html", help="Also write the trace as HTML.", show_default=False)
+HtmlOption = Annotated[
+    File | None, typer.Option("--html", "--out", help="Also write the trace as HTML.", show_default=False)
 ]
 
 
 def replay_command(
-    file: PathArgument, out: OutOption = None, as_json: JsonOption = False, source: ModelOption = None
+    file: PathArgument, out: HtmlOption = None, as_json: JsonOption = False, source: ModelOption = None
 ) -> None:
-    """Replay a saved path and print its trace. Exit code: 0 no violation, 1 violation, 2 unusable file."""
+    """Replay a saved path and print its trace.
+
+    Exit code: 0 no violation, 1 violation, 2 unusable file.
+
+    Examples:
+        telegraft model replay path.json --html counterexample.html
+    """
     with running_model(source):
         model, path = read_path(file, source)
         trace = build_trace(model.specification, model.constants, path, model.profile)
@@ -91,7 +97,10 @@ ActionArgument = Annotated[
     str, typer.Argument(metavar="ACTION", help="An action as traces show it: 'BecomeLeader(2)'.", show_default=False)
 ]
 AtOption = Annotated[
-    int | None, typer.Option("--at", min=0, help="After this step; 0 is the initial state.", show_default="the last")
+    int | None,
+    typer.Option(
+        "--at", metavar="STEP", min=0, help="After this step; 0 is the initial state.", show_default="the last"
+    ),
 ]
 
 
@@ -105,6 +114,9 @@ def why_command(
     """Show which guard disables an action after a step of a path, or that the action is enabled.
 
     Exit code: 0 answered, 2 unusable file or action.
+
+    Examples:
+        telegraft model why path.json 'BecomeLeader(2)' --at 4
     """
     with running_model(source):
         model, path = read_path(file, source)

@@ -14,9 +14,10 @@ from harness import cli
 from harness.report import write_report
 from harness.run import checker_process, runner, summary
 from harness.run.params import SystemParams
+from harness.systems.run_setup import run_class
 
 folder = Path(sys.argv[1])
-cli.run_class(SystemParams(seed=1, adapter="etcd", model="register", operations=("read", "write")))
+run_class(SystemParams(seed=1, adapter="etcd", model="register", operations=("read", "write")))
 assert checker_process.check_history(folder / "history.jsonl", 60, "register", "key").verdict == "valid"
 write_report(folder)
 print(*sys.modules)

@@ -9,7 +9,6 @@ from types import SimpleNamespace
 import pytest
 import trio
 import typer
-from typer.core import TyperGroup
 from typer.testing import CliRunner
 
 from impl import __main__ as entry
@@ -32,10 +31,8 @@ def test_the_list_of_commands_reports_what_the_packages_register():
         own.callback()(lambda: None)  # so that a single command is a sub-command, too
         entry_point.load()(own)
         registered[entry_point.value] = typer.main.get_command(own).commands
-    listed = {value: {name: one.help for name, one in own.items()} for value, own in registered.items()}
+    listed = {value: {name: one.help.splitlines()[0] for name, one in own.items()} for value, own in registered.items()}
     assert listed == cli.LISTED
-    groups = {name for own in registered.values() for name, one in own.items() if isinstance(one, TyperGroup)}
-    assert groups == cli.LISTED_GROUPS
 
 
 @pytest.fixture

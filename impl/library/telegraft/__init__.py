@@ -11,6 +11,10 @@
 ``assert_valid_under_faults`` runs the fault-injection harness on any system from a test.
 """
 
+from telegraft import compat
+
+compat.install()  # telegraft.pth does this too, but Python does not read it after `pip install --target`
+
 TYPE_CHECKING = False  # importing typing would slow down every start of the interpreter, see compat.py
 if TYPE_CHECKING:
     from typing import Any

@@ -59,7 +59,10 @@ def released_name(module: str) -> str:
 
 
 def install() -> None:
-    """Install the import hook that makes old and alternative module paths importable. Idempotent."""
+    """Make the wheel's copy of ``linearizability``, and old and alternative module paths, importable. Idempotent."""
+    bundled = os.path.join(_HERE, "_bundled")
+    if _IS_WHEEL and bundled not in sys.path:
+        sys.path.append(bundled)  # last, so that a separately installed copy takes precedence
     if not any(type(finder).__module__ == __name__ for finder in sys.meta_path):
         # Ahead of the path finder, which would load a second copy of each submodule of an aliased package.
         sys.meta_path.insert(0, _AliasFinder())

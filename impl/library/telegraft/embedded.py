@@ -116,19 +116,19 @@ class ResultError(Exception):
 class Options(TypedDict, total=False):
     """Optional settings of ``open_node``. All but ``keep_responses`` are also keys of a node's configuration file."""
 
-    cluster: str
-    peer: str
-    tick_ms: int
-    heartbeat_ticks: int
-    election_ticks: int
-    lease_ms: int
-    snapshot_entries: int
-    snapshot_bytes: int
-    keep_entries: int
-    keep_responses: int
-    peer_certificate: Path
-    peer_key: Path
-    peer_ca: Path
+    cluster: str  # nodes reject peers and directories with another name; "embedded" by default
+    peer: str  # the address to listen on; by default this node's entry in ``peers``
+    tick_ms: int  # the time unit of the Raft core
+    heartbeat_ticks: int  # the interval between heartbeats
+    election_ticks: int  # the shortest election timeout
+    lease_ms: int  # how long a leader may serve ``lease`` queries locally
+    snapshot_entries: int  # entries between snapshots
+    snapshot_bytes: int  # bytes of entries between snapshots
+    keep_entries: int  # entries before a snapshot that stay in the log
+    keep_responses: int  # responses stored for retries, in memory and in each snapshot; 100,000 by default
+    peer_certificate: Path  # enables mutual TLS; without it, anyone who reaches the peer port can impersonate a member
+    peer_key: Path  # the private key, if it is not in the certificate's file
+    peer_ca: Path  # the certificate authority of all nodes
 
 
 class _Config(NodeConfig):

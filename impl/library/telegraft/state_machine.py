@@ -45,6 +45,7 @@ class State:
         """The id of the calling user, or None if the request names none."""
 
     def get(self, key: str, default: Any = None) -> Any:
+        """Return the value of the row with this key, or ``default`` if there is none."""
         return self._node.call({"get": key}).get("value", default)
 
     def __getitem__(self, key: str) -> Any:

@@ -190,7 +190,7 @@ def test_a_worker_that_is_lost_is_unknown(monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setattr("model_checks.cli.check.explore", losing)
     result = run("--profile", "two-phase-3")
     assert result.exit_code == 3
-    assert "--workers 1" in result.stderr
+    assert "--jobs 1" in result.stderr
 
 
 @pytest.fixture

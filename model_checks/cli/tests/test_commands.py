@@ -233,7 +233,9 @@ def _profile_with_a_bug(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("_profile_with_a_bug")
 def test_a_counterexample_is_printed_saved_and_replayed(tmp_path: File) -> None:
     file, page = tmp_path / "path.json", tmp_path / "page.html"
-    checked = run("check", "--profile", "lock", "--workers", "1", "--save", file, "--page", page)
+    junit = tmp_path / "junit.xml"
+    checked = run("check", "--profile", "lock", "--workers", "1", "--save", file, "--page", page, "--junit", junit)
+    assert '<failure type="invalid"' in junit.read_text()
     assert checked.exit_code == 1
     assert "\nViolated: OneToken (this specification), at step 2.\n" in checked.stdout
     assert f"The path is in {file}: telegraft model replay {file}" in checked.stdout

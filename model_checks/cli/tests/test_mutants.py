@@ -77,7 +77,7 @@ def test_the_trace_is_built_with_the_bug_injected(tmp_path: Path) -> None:
 def test_usage_errors() -> None:
     for arguments, explanation in (
         (("--name", "no such bug"), "no injected bug has no such bug in its name"),
-        (("--name", "vote", "--page", "page.html"), "--page is for one injected bug"),
+        (("--name", "vote", "--page", "page.html"), "--html is for one injected bug"),
         (("--name", "half of", "--page", "/no/such/folder/page.html"), "/no/such/folder/page.html cannot be written"),
     ):
         result = run(*arguments)

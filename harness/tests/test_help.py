@@ -1,0 +1,95 @@
+"""The help of every command: its examples, sections, placeholders and option names."""
+
+import re
+import shlex
+
+import pytest
+import typer
+from typer.core import TyperGroup
+from typer.testing import CliRunner
+
+from harness.bench.cli import CheckPart
+from harness.bench.load.workloads import WORKLOADS
+from harness.tools.reference.commands import contexts
+from impl.cli.app import build
+from impl.cli.help import help_page
+
+ALIASES = {
+    "--workers": "--jobs",
+    "--page": "--html",
+    "--timeout": "--deadline",
+    "--budget": "--deadline",
+    "--directory": "--dir",
+    "--runs": "--rounds",
+}
+
+
+@pytest.fixture(scope="module")
+def commands():
+    """The context of each command and group, by its full name."""
+    return {context.command_path: context for context in contexts()}
+
+
+def parse(example, commands):
+    """Parse and validate a command line without running it. Return the name of its command."""
+    line = re.search(r"telegraft (?:'[^']*'|[^<>)])*", example)[0]  # without the shell's syntax around it
+    name = max((name for name in commands if f"{line} ".startswith(f"{name} ")), key=len)
+    assert not isinstance(commands[name].command, TyperGroup), example
+    commands[name].command.make_context(name, shlex.split(line.removeprefix(name)))
+    return name
+
+
+def test_every_command_has_examples_that_parse(commands, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "old/bin").mkdir(parents=True)
+    (tmp_path / "old/bin/telegraft").touch()
+    for name, context in commands.items():
+        parsed = {parse(example, commands) for example in help_page(context).examples}
+        assert isinstance(context.command, TyperGroup) or parsed == {name}, name
+
+
+def test_wrong_examples_do_not_parse(commands):
+    for example in ("telegraft demo --sed 1", "telegraft demo --nodes 0", "telegraft member remove"):
+        with pytest.raises(typer.TyperException):
+            parse(example, commands)
+
+
+def test_every_command_answers_h_within_80_columns(commands):
+    app = build()
+    for name in commands:
+        result = CliRunner().invoke(app, [*name.split()[1:], "-h"], terminal_width=78)
+        assert result.exit_code == 0
+        assert result.stdout.startswith(f"Usage: {name} ")
+        assert [line for line in result.stdout.splitlines() if len(line) > 80] == []
+
+
+def test_every_parameter_has_a_description_and_a_real_placeholder(commands):
+    for name, context in commands.items():
+        assert all(parameter.help or parameter.hidden for parameter in context.command.params), name
+        terms = [row.term for rows in help_page(context).sections.values() for row in rows]
+        assert [term for term in terms if re.fullmatch(r"--\S+ [a-z<][^|]*", term)] == [], name
+
+
+def test_sections_name_existing_entries_and_leave_none_over(commands):
+    for name, context in commands.items():
+        command = context.command
+        named = set(" ".join(command.sections.values()).split())
+        if named and isinstance(command, TyperGroup):
+            assert named == command.commands.keys(), name
+        elif named:
+            assert named <= {parameter.opts[0] for parameter in command.params}, name
+            assert "Options" not in help_page(context).sections, name
+
+
+def test_earlier_option_names_are_only_aliases(commands):
+    for name, context in commands.items():
+        for parameter in context.command.params:
+            canonical = parameter.opts[0]
+            assert {ALIASES.get(each, canonical) for each in parameter.opts} == {canonical}, name
+            assert canonical != "--seconds", name
+            assert canonical != "--out" or parameter.metavar == "DIR", name
+
+
+def test_benchmark_help_describes_every_workload_and_part(commands):
+    assert {row.term for row in help_page(commands["telegraft bench load"]).sections["Workloads"]} == set(WORKLOADS)
+    assert {row.term for row in help_page(commands["telegraft bench check"]).sections["Parts"]} == set(CheckPart)

@@ -1,0 +1,128 @@
+"""The references of the Python API, from the declarations of the public names."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterator, Mapping, Sequence
+from enum import Enum
+from importlib import import_module
+from itertools import compress
+from typing import Any
+
+import telegraft
+from harness.tools.reference import declarations
+from harness.tools.reference.markdown import code_block, from_docstring, link_to_heading, table
+
+# The names on each page, by module. "*" stands for the remaining classes and functions in the module's ``__all__``.
+HARNESS = {
+    "telegraft.harness.systems": "System Site NotDone Workload Request Client *",
+    "telegraft": "assert_valid_under_faults",
+}
+CHECKER = {
+    "linearizability": "check Result Verdict PartitionResult Model History Operation Outcome Record *",
+    "linearizability.formats": "read",
+    "linearizability.models": "find",
+    "linearizability.recording": "Recording",
+    "linearizability.pytest_plugin": "Linearizable",
+}
+EMBEDDED = {"telegraft.embedded": "open_node Options Node StateMachine *", "telegraft.state_machine": "run State"}
+
+CLIENTS = ("Client", "SyncClient", "Events", "SyncEvents")
+
+CONSTRUCTED_BY_USERS = ("Client", "SyncClient", "Recording")
+"""The classes whose ``__init__`` is shown."""
+
+MIN_METHODS_FOR_INDEX = 10
+
+
+def blocks(page: Mapping[str, str]) -> Iterator[str]:
+    modules = {module: _exports(module, names.split()) for module, names in page.items()}
+    yield table(("import from", "names"), [(f"`{module}`", _index(values)) for module, values in modules.items()])
+    for values in modules.values():
+        for value in values:
+            yield from _entry(value, "##")
+
+
+def client_blocks() -> Iterator[str]:
+    clients = _exports("telegraft", CLIENTS)
+    others = [value for value in _exports("telegraft", ["*"]) if inspect.isclass(value) and value not in clients]
+    errors = [cls for cls in others if issubclass(cls, Exception)]
+    errors.sort(key=lambda cls: cls is not telegraft.TelegraftError)  # their base class first
+    results = [cls for cls in others if cls not in errors]
+
+    for cls in clients:
+        yield from _entry(cls, "##")
+    for heading, classes in (("Results", results), ("Errors", errors)):
+        yield f"## {heading}"
+        yield _index(classes)
+        for cls in classes:
+            yield from _entry(cls, "###")
+
+
+def _exports(module_name: str, names: Sequence[str]) -> list[Any]:
+    module = import_module(module_name)
+    if names[-1] == "*":
+        names = [*names[:-1], *module.__all__]
+    values = [getattr(module, name) for name in dict.fromkeys(names)]
+    return list(filter(callable, values))
+
+
+def _index(values: Sequence[Any]) -> str:
+    return ", ".join(link_to_heading(value.__name__, value.__name__) for value in values)
+
+
+def _entry(value: Any, level: str) -> Iterator[str]:
+    """Yield the section about a class or function. ``level`` is the start of its heading."""
+    name = value.__name__
+    yield f"{level} {name}"
+    if not inspect.isclass(value):
+        yield from _function(declarations.function(value))
+        return
+
+    yield from_docstring(declarations.docstring(value))
+    methods = {method.name: method for method in declarations.methods(value)}
+    constructor = methods.pop("__init__", None)
+    if issubclass(value, Exception):
+        if bases := _error_bases(value):
+            yield "A subclass of " + " and ".join(f"`{base.__name__}`" for base in bases) + "."
+    elif constructor and name in CONSTRUCTED_BY_USERS:
+        yield from _function(constructor)
+    yield _attribute_table(value)
+
+    if len(methods) >= MIN_METHODS_FOR_INDEX:
+        yield "Methods: " + ", ".join(link_to_heading(method, f"{name}.{method}") for method in sorted(methods))
+    for method in sorted(methods.values(), key=lambda method: not method.is_abstract):
+        yield f"{level}# {name}.{method.name}"
+        yield from _function(method)
+
+
+def _error_bases(cls: type) -> list[type]:
+    """Return the bases worth naming if this is an exception. One with the same name is an internal counterpart."""
+    errors = [base for base in cls.__bases__ if issubclass(base, Exception)]
+    return [base for base in errors if base.__name__ not in ("Exception", cls.__name__)]
+
+
+def _function(function: declarations.Function) -> Iterator[str]:
+    yield code_block("python", function.signature)
+    note = "**Required.** " if function.is_abstract else ""
+    yield note + from_docstring(function.description)
+
+
+def _attribute_table(cls: type) -> str:
+    """Return the table of a class's attributes, without empty columns, and without methods that are assigned."""
+    shown_with_base = {attribute.name for base in _error_bases(cls) for attribute in declarations.attributes(base)}
+    rows = [
+        (_code(name), _code(annotation), _code(default), from_docstring(description))
+        for name, annotation, default, description in declarations.attributes(cls)
+        if name not in shown_with_base and not inspect.isfunction(getattr(cls, name, None))
+    ]
+    if not rows:
+        return ""
+
+    header = ("attribute", "type", "value" if issubclass(cls, Enum) else "default", "meaning")
+    is_used = [any(column) for column in zip(*rows, strict=True)]
+    return table(list(compress(header, is_used)), [list(compress(row, is_used)) for row in rows])
+
+
+def _code(text: str) -> str:
+    return text and f"`{text}`"

@@ -1,0 +1,217 @@
+"""Builds the help of every command, for the terminal and for ``docs/reference/commands.md``.
+
+A command's docstring is its description. A paragraph that consists of a title with a colon and indented lines is a
+section: ``Examples:`` has one command per line, and any other has a term and its meaning, separated by two spaces.
+
+The first name of an option is the canonical one; the others are aliases from earlier releases. The help is plain text,
+because importing ``rich`` would double the time that ``--help`` takes.
+"""
+
+from __future__ import annotations
+
+import inspect
+import sys
+import textwrap
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, ClassVar, NamedTuple, TypeVar
+
+import typer
+from typer.core import TyperCommand, TyperGroup
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+METAVARS = {"int": "N", "float": "NUMBER", "path": "FILE", "file": "FILE", "str": "NAME", "list[str]": "NAME"}
+"""The placeholder for the value of an option that declares none, by its type."""
+
+OUTPUT_OPTIONS = "--json --out --no-report --html --plot --save --junit --markdown"
+
+MAX_UNGROUPED_OPTIONS = 6
+"""A command with more options lists those for its output separately."""
+
+MAX_TERM_COLUMNS = 24
+"""The meaning of a longer term begins on the next line."""
+
+
+class Row(NamedTuple):
+    term: str
+    meaning: str
+
+
+class HelpPage(NamedTuple):
+    """The help of one command, before it is laid out."""
+
+    usage: str
+    paragraphs: list[str]
+    sections: dict[str, list[Row]]
+    examples: list[str]
+
+
+class PlainCommand(TyperCommand):
+    """A command with plain-text help."""
+
+    sections: ClassVar[Mapping[str, str]] = {}
+    """The options under each heading, separated by spaces. A command with many options sets this in a subclass."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        formatter.write(_as_text(help_page(ctx), formatter.width))
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        pieces = ["[OPTIONS]"]
+        for argument in _parameters(self, "argument"):
+            name = _argument_name(argument)
+            pieces.append(name if argument.required else f"[{name}]")
+        return pieces
+
+
+class TextCommand(PlainCommand):
+    """A command that takes free text, which the parser may mistake for an option."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        try:
+            return super().parse_args(ctx, args)
+        except typer.TyperException as error:
+            if hasattr(error, "possibilities"):  # an unknown option; Typer does not export that class
+                ctx.fail(f"{error.format_message()}\nIf the text begins with '-', put it last, after '--'.")
+            raise
+
+
+class PlainGroup(TyperGroup):
+    """A group of commands with plain-text help."""
+
+    sections: ClassVar[Mapping[str, str]] = {}
+    """The commands under each heading, separated by spaces. A group with many commands sets this in a subclass."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        formatter.write(_as_text(help_page(ctx), formatter.width))
+
+
+class Application(typer.Typer):
+    """A Typer application whose commands have plain-text help, and show it for ``-h`` too."""
+
+    def __init__(self, *, cls: type[PlainGroup] = PlainGroup, **options: Any) -> None:
+        settings = {"help_option_names": ["--help", "-h"]}
+        super().__init__(cls=cls, context_settings=settings, no_args_is_help=True, add_completion=False, **options)
+
+    def command(self, name: str | None = None, **options: Any) -> Callable[[F], F]:
+        options.setdefault("cls", PlainCommand)
+        return super().command(name, **options)
+
+
+def help_page(context: Any) -> HelpPage:
+    """Return the help of the command that a Typer context belongs to."""
+    command = context.command
+    usage = " ".join([context.command_path, *command.collect_usage_pieces(context)])
+    if isinstance(command, TyperGroup):
+        sections = command_sections(command) | {"Options": list(_option_rows(context).values())}
+    else:
+        sections = _parameter_sections(context)
+
+    paragraphs = []
+    examples = []
+    for paragraph in inspect.cleandoc(command.help or "").split("\n\n"):
+        title, *lines = map(str.strip, paragraph.split("\n"))
+        if title == "Examples:":
+            examples = lines
+        elif title.endswith(":") and lines and all("  " in line for line in lines):
+            sections[title.removesuffix(":")] = [Row(*map(str.strip, line.split("  ", 1))) for line in lines]
+        else:
+            paragraphs.append(" ".join(paragraph.split()))
+    return HelpPage(usage, paragraphs, {title: rows for title, rows in sections.items() if rows}, examples)
+
+
+def command_sections(group: Any) -> dict[str, list[Row]]:
+    """Return the name and the first sentence of each command of a group, by heading."""
+    rows = {name: Row(name, command.get_short_help_str(sys.maxsize)) for name, command in group.commands.items()}
+    sections = {title: _take(rows, names) for title, names in group.sections.items()}
+    return sections | {"Other commands" if sections else "Commands": list(rows.values())}
+
+
+def _parameter_sections(context: Any) -> dict[str, list[Row]]:
+    command = context.command
+    arguments = [Row(_argument_name(argument), argument.help or "") for argument in _parameters(command, "argument")]
+    rows = _option_rows(context)
+    has_many_options = len(rows) > MAX_UNGROUPED_OPTIONS
+
+    sections = {title: _take(rows, names) for title, names in command.sections.items()}
+    output = _take(rows, OUTPUT_OPTIONS) if has_many_options else []
+    return {"Arguments": arguments, **sections, "Options": list(rows.values()), "Output": output}
+
+
+def _take(rows: dict[str, Row], names: str) -> list[Row]:
+    """Remove the rows with these names, and return them."""
+    return [rows.pop(name) for name in names.split() if name in rows]
+
+
+def _parameters(command: Any, kind: str) -> list[Any]:
+    return [parameter for parameter in command.params if parameter.param_type_name == kind and not parameter.hidden]
+
+
+def _argument_name(argument: Any) -> str:
+    return str(argument.metavar or argument.name.upper())
+
+
+def _option_rows(context: Any) -> dict[str, Row]:
+    """Return the row of each option by its canonical name."""
+    rows = {}
+    for option in _parameters(context.command, "option"):
+        name = option.opts[0]
+        term = ", ".join([name, *option.secondary_opts])
+        if not option.is_flag:
+            kind = option.display_type(context).strip("<>").removesuffix(" range")
+            term += f" {option.metavar or METAVARS.get(kind, kind)}"
+
+        meaning = option.help or ""
+        if notes := "; ".join(_notes(option)):
+            meaning += f" [{notes}]"
+        rows[name] = Row(term, meaning)
+    return rows
+
+
+def _notes(option: Any) -> Iterator[str]:
+    """Yield what the declaration of an option adds to its description."""
+    if option.required:
+        yield "required"
+    elif default := _default(option):
+        yield f"default: {default}"
+    if option.min is not None and option.max is not None:
+        yield f"{option.min:g} to {option.max:g}"
+    if option.envvar:
+        yield f"variable: {option.envvar}"
+    for alias in option.opts[1:]:
+        yield f"alias: {alias}"
+
+
+def _default(option: Any) -> str:
+    """Return the default of an option as text, or "" if it is not worth showing."""
+    if isinstance(option.show_default, str):
+        return option.show_default
+    if option.secondary_opts:
+        return str(option.opts[0] if option.default else option.secondary_opts[0])
+    if option.is_flag or option.default is None or not option.show_default:
+        return ""
+    return str(option.default).removesuffix(".0")
+
+
+def _as_text(page: HelpPage, width: int) -> str:
+    def fill(text: str, first: str) -> str:
+        # Option names and values contain hyphens, and must stay on one line.
+        wrapper = textwrap.TextWrapper(width, first, " " * len(first), break_on_hyphens=False, break_long_words=False)
+        return wrapper.fill(text) or first.rstrip()
+
+    lines = [f"Usage: {page.usage}"]
+    for paragraph in page.paragraphs:
+        lines += ["", fill(paragraph, "  ")]
+
+    lengths = [len(row.term) for rows in page.sections.values() for row in rows]
+    columns = max((length for length in lengths if length <= MAX_TERM_COLUMNS), default=0)
+    for title, rows in page.sections.items():
+        lines += ["", f"{title}:"]
+        for term, meaning in rows:
+            if len(term) > columns:
+                lines += [f"  {term}", fill(meaning, f"  {'':{columns}}  ")]
+            else:
+                lines.append(fill(meaning, f"  {term:{columns}}  "))
+
+    if page.examples:
+        lines += ["", "Examples:", *(f"  {example}" for example in page.examples)]
+    return "\n".join(lines)
