@@ -25,11 +25,13 @@ def _main(argv: Sequence[str] | None) -> int:
 
     parser = argparse.ArgumentParser(prog=PROGRAM, description=DESCRIPTION, argument_default=argparse.SUPPRESS)
     parser.add_argument("history", type=Path, metavar="HISTORY", help=HISTORY_HELP)
-    for flag, field, kind, metavar, help in OPTIONS:
+    for flag, field, kind, metavar, help, aliases in OPTIONS:
         if kind is bool:
-            parser.add_argument(flag, dest=field, action="store_true", help=help)
+            parser.add_argument(flag, *aliases, dest=field, action="store_true", help=help)
         else:
-            parser.add_argument(flag, dest=field, type=_seconds if kind is float else kind, metavar=metavar, help=help)
+            parser.add_argument(
+                flag, *aliases, dest=field, type=_seconds if kind is float else kind, metavar=metavar, help=help
+            )
     return run(Arguments(program=PROGRAM, **vars(parser.parse_args(argv))))
 
 

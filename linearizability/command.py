@@ -58,7 +58,7 @@ STOP_MESSAGES = {
 
 
 DESCRIPTION = (
-    "Check a recorded history for linearizability, an isolation level or eventual consistency. "
+    "Check a recorded history for linearizability, an isolation level or eventual consistency.\n\n"
     "Exit code: 0 valid, 1 invalid, 2 unusable input, 3 unknown."
 )
 HISTORY_HELP = "The history file; - reads standard input."
@@ -72,6 +72,7 @@ class Option(NamedTuple):
     type: type
     metavar: str | None
     help: str
+    aliases: tuple[str, ...] = ()
 
 
 _MODELS = ", ".join([*models.BUILT_IN, *models.OTHER_GUARANTEES])
@@ -83,7 +84,7 @@ OPTIONS = (
     Option("--format", "format", str, "NAME", f"The file format, detected by default: {_FORMATS}."),
     Option("--partition", "partition", str, "KEY", "Check each KEY separately: a field name, or a position from 0."),
     Option("--deadline", "deadline_s", float, "SECONDS", "Give up with the verdict unknown after this time."),
-    Option("--out", "out", Path, "FILE", "Also write an HTML report."),
+    Option("--html", "out", Path, "FILE", "Also write an HTML report.", aliases=("--out",)),
     Option("--json", "as_json", bool, None, "Print the result as one JSON object on stdout."),
     Option("--explain", "explain", bool, None, "Also draw the operations that contradict each other."),
     Option("--follow", "follow", bool, None, "Check a growing file until a violation, the end-of-run mark or Ctrl-C."),
@@ -314,7 +315,7 @@ def _json_report(
 def _require_distinct_files(arguments: Arguments) -> None:
     """Raise ``CheckError`` if a report would overwrite the history or another report."""
     files = {"the history itself": arguments.history}
-    for option, path in (("--out", arguments.out), ("--junit", arguments.junit), ("--markdown", arguments.markdown)):
+    for option, path in (("--html", arguments.out), ("--junit", arguments.junit), ("--markdown", arguments.markdown)):
         if path is not None:
             for what, other in files.items():
                 if _is_same_file(path, other):

@@ -143,7 +143,7 @@ def parse_tlc_output(done: ProcessResult) -> SearchResult:
 
 def run_explorer(bounds: Bounds, *, symmetry: bool, workers: int) -> SearchResult:
     """Run ``telegraft model check`` once. Raises ``BenchmarkError``."""
-    arguments = ["model", "check", "--profile", "raft-tla", "--json", "--workers", str(workers)]
+    arguments = ["model", "check", "--profile", "raft-tla", "--json", "--jobs", str(workers)]
     arguments += [f"--{name.replace('_', '-')}={value}" for name, value in bounds._asdict().items()]
     done = run("telegraft model check", python("-c", PROGRAM, *arguments, *(["--symmetry"] if symmetry else [])))
     found = json.loads(done.stdout)

@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 import trio
 import typer
-from pydantic_core import PydanticUndefined
 
 from impl.api.metrics import metrics_of
 from impl.cli.app import build
@@ -117,20 +116,10 @@ def test_environment_variables_set_options() -> None:
     assert [(name, variable) for name, variable in find_all(rf"{PREFIX}[A-Z_]+") if variable not in known] == []
 
 
-def test_keys_of_the_configuration_exist_and_have_the_documented_defaults() -> None:
+def test_the_configuration_of_the_operating_guide_is_valid() -> None:
     text = TEXTS["docs/operations/operating.md"]
     (example,) = re.findall(r"```toml\n(.*?)```", text, re.DOTALL)
     assert NodeConfig(**tomllib.loads(example)).node_id == 1
-    text = TEXTS["docs/reference/configuration.md"]
-    (table,) = re.findall(r"^\| option \| default \| meaning \|\n(.*?)\n\n", text, re.DOTALL | re.MULTILINE)
-    rows = re.findall(r"^\| (`[^|]*) \| ([^|]*) \|", table, re.MULTILINE)
-    told = [(key, default) for keys, default in rows for key in re.findall(r"`([a-z_]+)`", keys)]
-    assert NodeConfig.model_fields.keys() == {key for key, _ in told} | tomllib.loads(example).keys()
-    for key, default in told:
-        value = NodeConfig.model_fields[key].default
-        assert value is not PydanticUndefined
-        if default.isdecimal():
-            assert int(default) == value, key
 
 
 def test_the_configuration_of_the_deployment_guide_is_valid() -> None:

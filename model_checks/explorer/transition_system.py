@@ -89,7 +89,7 @@ class WorkerLost(ExplorerError):
 
     def __init__(self) -> None:
         super().__init__(
-            "a worker of the search was killed, or ran out of memory: retry with --workers 1, stop earlier with "
+            "a worker of the search was killed, or ran out of memory: retry with --jobs 1, stop earlier with "
             "--max-states, or store only fingerprints with --memory"
         )
 

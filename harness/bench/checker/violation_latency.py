@@ -111,7 +111,9 @@ def _follow_delay_s(model: str, shape: Shape) -> float:
     lines.pop()  # the last call stays open
     with tempfile.TemporaryDirectory(prefix="telegraft-follow-") as folder:
         path = Path(folder) / "history.jsonl"
-        command = python("-m", "linearizability", str(path), "--model", model, "--follow", "--json")
+        # Importing telegraft makes its bundled checker importable after `pip install --target`.
+        program = "import sys, telegraft, linearizability.__main__ as checker; sys.exit(checker.main())"
+        command = python("-c", program, str(path), "--model", model, "--follow", "--json")
         with path.open("w", encoding="utf-8") as file, launch(command) as checker:
             assert checker.stderr is not None
             checker.stderr.readline()  # wait until it is following

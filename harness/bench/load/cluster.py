@@ -172,7 +172,7 @@ def tmpfs_warning(directory: Path | None, mounts: Path = MOUNTS) -> str:
     mounted = next((path for path in (folder, *folder.parents) if path in file_systems), folder)
     if file_systems.get(mounted) not in ("tmpfs", "ramfs"):
         return ""
-    return f"{folder} is in memory, where fsync costs nothing; use --directory to choose a folder on a disk"
+    return f"{folder} is in memory, where fsync costs nothing; use --dir to choose a folder on a disk"
 
 
 @contextmanager

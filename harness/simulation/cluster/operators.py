@@ -108,7 +108,7 @@ async def _change_role(it: Injection, operator: Operator) -> None:
     group = await admin.look()
     if node_id in voters_of(group) and operator.may_lose_vote(it.target):
         _begin(it, f"demotes {it.name}")
-        await admin._change(group, group["members"], [voter for voter in voters_of(group) if voter != node_id])
+        await admin.change(group, group["members"], [voter for voter in voters_of(group) if voter != node_id])
         it.count()
         await trio.sleep(it.fault.duration_s)
     if node_id not in operator.responses.configuration.voters:
@@ -138,7 +138,7 @@ async def _change_concurrently(it: Injection, operator: Operator) -> None:
         if it.target.node_id not in voters and member_of(group, it.target.node_id) and it.random.random() < 0.2:
             members = members_except(group, it.target.node_id)
         with suppress(OperatorError):
-            await operator.admin(it)._change(group, members, voters)
+            await operator.admin(it).change(group, members, voters)
 
     wanted = [sorted(it.random.sample(ids, len(ids) - it.random.choice((0, 0, 1, 1, len(ids) // 2)))) for _ in "abc"]
     _begin(it, f"requests the voters {', '.join(map(str, wanted))} at once")
@@ -171,7 +171,7 @@ async def _make_mistakes(it: Injection, operator: Operator) -> None:
             await _terminate(it, follower)
             admin = operator.admin()
             group = await admin.look()
-            change = admin._change(group, group["members"], sorted((leader_id, follower.node_id)))
+            change = admin.change(group, group["members"], sorted((leader_id, follower.node_id)))
             await expect_refusal("voters that have no running quorum", change, "no-quorum")
 
 

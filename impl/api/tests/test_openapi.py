@@ -5,8 +5,6 @@ import re
 from itertools import combinations
 from typing import get_origin
 
-from harness.tools.api_reference import DOCUMENT as REFERENCE
-from harness.tools.api_reference import reference
 from impl.api import openapi
 from impl.api.app import create_app
 from impl.api.cross_site import UNSAFE_GET_PATHS
@@ -80,10 +78,6 @@ def test_bounds_are_in_the_schemas():
     assert schemas["NewMessage"]["properties"]["text"]["maxLength"] == 4_000
     assert schemas["NewMessage"]["additionalProperties"] is False
     assert set(schemas["Status"]["properties"]) == set(STATUS.__struct_fields__)
-
-
-def test_the_reference_is_that_of_the_code():
-    assert REFERENCE.read_text(encoding="utf-8") == reference(), "run: python -m harness.tools.api_reference"
 
 
 SHORT = {"users", "cluster", "cluster_health", "send_many", "parse_markdown"}

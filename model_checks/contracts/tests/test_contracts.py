@@ -153,7 +153,7 @@ def test_the_command_does_not_take_an_unfinished_exploration_for_a_proof(monkeyp
     assert result.exit_code == 3
     reported = json.loads(result.stdout)
     assert (reported["verdict"], reported["contracts"][0]["verdict"]) == ("unknown", "unknown")
-    assert "the budget ran out; retry with a larger --budget" in result.stderr
+    assert "the budget ran out; retry with a larger --deadline" in result.stderr
 
 
 @pytest.mark.long
