@@ -81,16 +81,17 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def catch_ignored_signals() -> None:
-    """Replace ignored stop signals with no-op handlers, so that child processes do not inherit them as ignored."""
+    """Give ignored stop signals a handler, so that child processes do not inherit them as ignored."""
 
     def ignore(number: int, frame: FrameType | None) -> None:
         pass
 
-    stopping = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
-    for number in stopping:
+    # Commands that run in the test's own process need the KeyboardInterrupt of Python's handler.
+    handlers = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: ignore, signal.SIGHUP: ignore}
+    for number, handler in handlers.items():
         if signal.getsignal(number) is signal.SIG_IGN:
-            signal.signal(number, ignore)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, stopping)
+            signal.signal(number, handler)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, handlers)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:

@@ -31,4 +31,6 @@ def test_a_command_under_test_can_be_stopped_where_the_tests_cannot():
     assert ignored_by_a_child() == str([int(number) for number in STOPPING])
     catch_ignored_signals()
     assert ignored_by_a_child() == "[]"
-    signal.raise_signal(signal.SIGINT)  # and the tests go on
+    signal.raise_signal(signal.SIGHUP)  # and the tests go on
+    with pytest.raises(KeyboardInterrupt):
+        signal.raise_signal(signal.SIGINT)
