@@ -52,7 +52,7 @@ def send(page, text):
 
 
 @pytest.mark.parametrize("https", [False, True])
-def test_the_page_stays_at_the_proxy_and_can_open_a_socket(https, page, tmp_path):
+def test_web_ui_behind_a_proxy_stays_there_and_opens_a_websocket(https, page, tmp_path):
     statuses = [502, 503, 504]
 
     def fail_at_first(route):
@@ -73,7 +73,7 @@ def test_the_page_stays_at_the_proxy_and_can_open_a_socket(https, page, tmp_path
 
 
 @pytest.mark.parametrize(("host", "name"), [("[::1]", None), ("127.0.0.1", "chat_node.localhost")])
-def test_the_page_fails_over_between_nodes_with_unusual_hosts(host, name, page, tmp_path):
+def test_web_ui_fails_over_between_nodes_with_unusual_hosts(host, name, page, tmp_path):
     with Nodes(tmp_path, host=host, name=name).run() as nodes:
         page.goto(nodes.urls[0])
         register_and_create_chat(page)
@@ -83,7 +83,7 @@ def test_the_page_fails_over_between_nodes_with_unusual_hosts(host, name, page, 
 
 
 @pytest.mark.parametrize("width", [390, 1400])
-def test_an_unreachable_node_is_shown_in_the_color_of_problems(width, page, tmp_path):
+def test_unreachable_node_is_shown_in_the_error_color(width, page, tmp_path):
     page.set_viewport_size({"width": width, "height": 700})
     with Nodes(tmp_path, https=False).run() as nodes, nginx(tmp_path, nodes.addresses, nodes.ca) as proxy:
         nodes.kill(0)

@@ -146,7 +146,7 @@ def cluster(request):
     return request.getfixturevalue(request.param)
 
 
-def test_first_start_and_restart_with_new_addresses(cluster, engine):
+def test_cluster_bootstraps_and_survives_a_restart_with_new_addresses(cluster, engine):
     one, two, three = cluster.nodes
     cluster.start(three, one)
     for node in (three, one):
@@ -216,7 +216,7 @@ def test_two_lost_volumes_make_no_new_cluster_until_the_survivor_is_restored(clu
     cluster.check_messages(*cluster.nodes)
 
 
-def test_a_volume_that_was_not_mounted_can_come_back(kubernetes, engine):
+def test_node_rejoins_once_its_missing_volume_is_mounted(kubernetes, engine):
     cluster, node = kubernetes, kubernetes.nodes[2]
     cluster.start(*cluster.nodes)
     cluster.claim()
@@ -255,7 +255,7 @@ def earlier_release(tmp_path):
     return ["sh", "-e", str(folder / "run")]
 
 
-def test_rolling_upgrade_from_the_earlier_release(cluster, engine, earlier_release):
+def test_cluster_of_an_earlier_release_survives_a_rolling_upgrade(cluster, engine, earlier_release):
     for node_id, node in enumerate(cluster.nodes, 1):
         environment = node.environment | {"TELEGRAFT_NODE_ID": str(node_id)}
         cluster.start(replace(node, command=earlier_release, environment=environment))

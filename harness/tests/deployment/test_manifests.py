@@ -88,7 +88,7 @@ def test_every_selector_matches_the_pods():
         assert selector.get("matchLabels", selector) == labels
 
 
-def test_the_build_context_holds_what_the_image_needs():
+def test_build_context_includes_the_files_that_the_image_needs():
     included = set(re.findall(r"^!(.*)", (DEPLOY.parent / ".dockerignore").read_text(), re.MULTILINE))
     project = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())
     packaged = project["tool"]["hatch"]["build"]["targets"]["wheel"]["only-include"]

@@ -133,7 +133,7 @@ def test_client_gets_the_503_if_no_node_is_ready(states, tmp_path):
         assert [client.put("/").status_code for _ in range(6)] == [503] * 6
 
 
-def test_a_node_with_another_name_gets_no_request(tmp_path):
+def test_node_with_a_mismatched_certificate_gets_no_request(tmp_path):
     with fake_cluster(tmp_path, https=True, name="other.example.org") as (proxy, requests), proxy.client() as client:
         assert (client.get("/").status_code, requests) == (502, [])
 
@@ -205,7 +205,7 @@ def test_a_node_does_not_limit_the_connections_of_the_proxy_itself(tmp_path):
 
 
 @pytest.mark.parametrize("last", range(3))
-def test_a_rolling_restart_may_be_faster_than_nginx_forgets_failures(last, tmp_path):
+def test_requests_succeed_when_every_node_has_failed_recently(last, tmp_path):
     """All three nodes have failed within ``fail_timeout``, but only the last one is still down."""
     ports, requests = free_ports(3), []
     with nginx(tmp_path, [f"127.0.0.1:{port}" for port in ports]) as proxy, proxy.client() as client:

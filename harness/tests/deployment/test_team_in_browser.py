@@ -162,7 +162,7 @@ def test_settings_default_to_the_post_scope_and_manage_webhooks(team):
     ann = team.ann
     ann.register()
     ann.create_chat("alerts")
-    ann.open_settings("Bot tokens")
+    ann.open_settings("API tokens")
     ann.press("New token")
     access = ann.page.get_by_role("combobox", name="Access")
     team.expect(access).to_have_value("post")
@@ -362,7 +362,7 @@ def create_token(team, label, access):
 def post_with_a_token(team):
     ann, bob = team.ann, team.bob
     bob.open_chat("launch")
-    ann.open_settings("Bot tokens")
+    ann.open_settings("API tokens")
     team.lose_response(ann, "/tokens")
     posting = create_token(team, "builds", "Read and post")
     reading = create_token(team, "archive", "Read only")

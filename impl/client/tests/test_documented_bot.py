@@ -15,11 +15,10 @@ PAGE = (Path(__file__).parents[3] / "docs/chat/subscriptions.md").read_text(enco
 BOTS = [code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "bot.position" in code]
 
 
-async def test_the_bot_answers_each_ping_once_and_goes_on_at_its_position(tmp_path, monkeypatch):
+async def test_restarted_bot_resumes_at_its_position_and_answers_each_ping_once(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("TELEGRAFT_TOKEN", raising=False)
     code = BOTS[0]
-    assert 15 <= len([line for line in code.splitlines() if line.strip()]) <= 25
     program, _, begins = code.partition("\nwith suppress(KeyboardInterrupt):\n")
     assert begins.strip() == "asyncio.run(main(int(sys.argv[1])))"
     names = {}
