@@ -1,11 +1,10 @@
-"""``telegraft cluster up`` with real processes: the tutorial's commands, manual kills, and operator mistakes."""
+"""``telegraft cluster up`` with real processes: manual kills and operator mistakes."""
 
 from __future__ import annotations
 
 import json
 import os
 import re
-import shutil
 import signal
 import ssl
 import subprocess
@@ -23,8 +22,6 @@ import pytest
 from harness.cluster.ports import is_free
 from impl.cli.dev_cluster import node_command
 from impl.raft.messages import NodeId
-
-ROOT = Path(__file__).parents[2]
 
 PATIENCE_S = 240.0
 """For anything a busy machine takes its time for."""
@@ -156,31 +153,6 @@ def test_acknowledged_messages_survive_kill_9_of_the_leader_and_of_all(killed: K
         page = running.persist(node, "GET", f"/v1/chats/{killed.chat}/messages?after=1&limit=250", user=killed.user)
         assert [item["text"] for item in page["items"]] == [f"message {number}" for number in range(20)]
         assert [item["seq"] for item in page["items"]] == list(killed.acknowledged.values()) == list(range(2, 22))
-
-
-def test_the_commands_of_the_tutorial_work(running: Cluster) -> None:
-    if shutil.which("curl") is None:
-        pytest.skip("the tutorial's commands need curl (Debian: apt install curl)")
-    tutorial = (ROOT / "docs/chat/tutorial.md").read_text()
-    block, _with_accounts = re.findall(r"```sh\n(.*?)```", tutorial, re.DOTALL)
-    lines = re.sub(r"localhost:810(\d)", lambda found: f"127.0.0.1:{running.first + int(found[1]) - 1}", block)
-    assert lines.count("curl ") == 6
-    command = ["bash", "-euc", lines.replace("curl ", "curl -sf ")]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-    assert done.returncode == 0, done.stderr
-    sent, page, users, status = objects(done.stdout)
-    assert sent["seq"] == 2
-    assert [(item["kind"], item["text"]) for item in page["items"]] == [("create", "tea"), ("text", "hello")]
-    assert [user["username"] for user in users["items"]] == ["curl"]
-    assert status["cluster"] == "local"
-
-
-def objects(text: str) -> Iterator[Any]:
-    """The JSON objects that stand in a text one after the other."""
-    decoder, position = json.JSONDecoder(), 0
-    while position < len(text.rstrip()):
-        found, position = decoder.raw_decode(text, position)
-        yield found
 
 
 @pytest.mark.long

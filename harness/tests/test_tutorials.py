@@ -27,6 +27,16 @@ def test_commands_print_what_the_page_shows(name, tmp_path):
     follow(on_free_ports(page), tmp_path)
 
 
+@pytest.mark.long
+@pytest.mark.skipif(shutil.which("curl") is None, reason="the HTTP guide needs curl (Debian: apt install curl)")
+def test_requests_of_the_http_guide_get_the_shown_responses(tmp_path, monkeypatch):
+    # The later pages continue the session of the first.
+    names = ("http_api", "timeline", "subscriptions", "http_protocol", "accounts")
+    guide = "\n".join((DOCS / f"chat/{name}.md").read_text("utf-8") for name in names)
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    follow(on_free_ports(guide), tmp_path)
+
+
 @pytest.mark.parametrize(
     ("session", "message"),
     [

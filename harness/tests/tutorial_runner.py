@@ -26,7 +26,8 @@ TIMEOUT_S = 240.0
 SHOW_EXIT_CODE = "echo $?"
 
 DOCS = Path(__file__).parents[2] / "docs"
-GUIDES = [page for folder in ("faults", "histories", "conformance") for page in (DOCS / folder).glob("*.md")]
+FOLDERS = ("faults", "histories", "conformance", "embedding")
+GUIDES = [page for folder in FOLDERS for page in (DOCS / folder).glob("*.md")]
 PAGES = sorted({*DOCS.glob("*/tutorial.md"), *(page for page in GUIDES if "```console" in page.read_text("utf-8"))})
 """The pages that the tests follow."""
 

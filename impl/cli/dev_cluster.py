@@ -169,7 +169,7 @@ async def run(
     if tls and any(config.http_certificate is None for config in configs.values()):
         raise ClusterError(
             f"--tls is for a new cluster, and the one in {data_dir} has no certificates: use another --data-dir, or "
-            "create certificates and set them in every node.toml (docs/operations/operating.md)"
+            "create certificates and set them in every node.toml (docs/operations/encryption.md)"
         )
     if state_machine is not None and any(config.state_machine != state_machine for config in configs.values()):
         raise ClusterError(

@@ -144,7 +144,7 @@ def warn_about_plaintext(config: NodeConfig) -> None:
             log.warning(
                 f"{who} can connect without TLS on a non-loopback address",
                 address=address,
-                do="keep the port on a private network, or use TLS: see docs/operations/operating.md",
+                do="keep the port on a private network, or use TLS: see docs/operations/encryption.md",
             )
 
 

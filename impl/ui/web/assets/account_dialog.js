@@ -5,7 +5,7 @@ import { dataPage, passwordPage, profilePage } from "./settings_account.js";
 import { h, showModal } from "./dom.js";
 import { sessionsPage, tokensPage } from "./settings_sessions.js";
 
-const PAGES = { Profile: profilePage, Password: passwordPage, Sessions: sessionsPage, "Bot tokens": tokensPage, "Your data": dataPage };
+const PAGES = { Profile: profilePage, Password: passwordPage, Sessions: sessionsPage, "API tokens": tokensPage, "Your data": dataPage };
 
 export async function showAccount(chats, logOut) {
   const { cluster, me } = chats;

@@ -72,7 +72,7 @@ export function loginPage(cluster, onLogin, farewell) {
       await logIn(body.username, body.password);
     }
 
-    const note = h("p", { className: "note" }, "Ask an administrator for a reset code. Using it logs you out everywhere and revokes your bot tokens.");
+    const note = h("p", { className: "note" }, "Ask an administrator for a reset code. Using it logs you out everywhere and revokes your API tokens.");
     return actionForm({ action: "Set password", submit, cancel: () => show(loginForm()) }, ...heading("Reset your password"), note, username, code, ...password.elements);
   }
 

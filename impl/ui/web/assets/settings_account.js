@@ -40,7 +40,7 @@ export async function passwordPage({ cluster, me, reload }) {
   }
 
   const username = h("input", { autocomplete: "username", value: me.username, hidden: true }); // for password managers
-  const note = h("p", { className: "note" }, "Changing it ends your other sessions and revokes your bot tokens and webhooks.");
+  const note = h("p", { className: "note" }, "Changing it ends your other sessions and revokes your API tokens and webhooks.");
   return [actionForm({ action: "Change password", submit }, h("h3", null, "Password"), note, username, current, ...chosen.elements)];
 }
 

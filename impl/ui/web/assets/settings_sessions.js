@@ -1,4 +1,4 @@
-// The settings pages for sessions, bot tokens and webhooks. The API lists them together; a session has the scope "all".
+// The settings pages for sessions, API tokens and webhooks. The API lists them together; a session has the scope "all".
 
 import { confirmAction, field, formDialog } from "./forms.js";
 import { copyable, showSecret } from "./credentials.js";
@@ -44,7 +44,7 @@ export async function sessionsPage({ cluster, reload }) {
     const onclick = () => end("End this session?", `${isolate(label)} is logged out at once.`, "End session", `/v1/sessions/${session.session_id}`, "The session has ended.");
     return row(label, [lastUse(session)], h("button", { className: "plain danger", onclick }, "End"));
   });
-  const consequence = "You are logged out everywhere else, and all your bot tokens and webhooks are revoked.";
+  const consequence = "You are logged out everywhere else, and all your API tokens and webhooks are revoked.";
   const endOthers = () => end("End all other sessions?", consequence, "End sessions", "/v1/sessions", "Your other sessions have ended.");
   return [
     h("h3", null, "Sessions"),
@@ -75,7 +75,7 @@ export async function tokensPage({ chats, cluster, reload }) {
   const tokens = items.filter(({ scope }) => scope !== "all" && scope !== "webhook");
   const webhooks = items.filter(({ scope }) => scope === "webhook");
   return [
-    h("h3", null, "Bot tokens"),
+    h("h3", null, "API tokens"),
     h("p", { className: "note" }, `A token lets a program use your chats in your name. It cannot change your account. ${OWN_POSTS}`),
     list(tokens, "You have no tokens."),
     h("button", { onclick: () => createToken(cluster, chatOptions(chats), reload) }, "New token"),
@@ -112,7 +112,7 @@ async function createToken(cluster, chats, reload) {
 
   const submit = () => requestToken(cluster, { label: label.value, scope: scope.value, chat_id: chat.value || null, lasts_s: Number(lifetime.value) || null }, showToken);
   const fields = [field("Label", label, 100), field("Access", scope), rights, field("Chat", chat), field("Expires", lifetime)];
-  if (await formDialog("New bot token", { action: "Create token", submit }, ...fields)) await reload("");
+  if (await formDialog("New API token", { action: "Create token", submit }, ...fields)) await reload("");
 }
 
 async function createWebhook(cluster, chats, reload) {
