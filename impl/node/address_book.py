@@ -54,7 +54,10 @@ class AddressBook:
     ) -> None:
         self._pins = pins
         self._run_blocking = run_blocking
-        self._config, self._requests, self._on_change = config, requests, on_change
+        self._config = config
+        self._requests = requests
+        self._on_change = on_change
+
         self._learned: dict[NodeId, str] = {}
         self._unlisted: list[NodeId] = []  # the members without an address in the log or the configuration file
         self._wake = Wakeup()
@@ -64,12 +67,17 @@ class AddressBook:
         peers: dict[NodeId, Address] = {}
         for configuration in configurations:
             peers |= peer_addresses(configuration, self._config)
+
         members = {member.node_id for configuration in configurations for member in configuration.members}
         self._unlisted = sorted(members - peers.keys() - {self._config.node_id})
         if self._lacking():
             self._wake.notify()
+
         known = self._pins.addresses | self._learned
-        return peers | {peer: parse_address(known[peer]) for peer in self._unlisted if peer in known}
+        for peer in self._unlisted:
+            if peer in known:
+                peers[peer] = parse_address(known[peer])
+        return peers
 
     def _lacking(self) -> list[NodeId]:
         return [peer for peer in self._unlisted if peer not in self._learned]
@@ -78,15 +86,18 @@ class AddressBook:
         """Record a node's host:port in place of any that was learned earlier. Ignore an invalid one."""
         if not _is_valid(address):
             return
-        is_new, self._learned[peer] = self._learned.get(peer) != address, address
+        is_new = self._learned.get(peer) != address
+        self._learned[peer] = address
         if is_new and peer in self._unlisted:
             self._on_change()
 
     async def store(self, peer: NodeId, address: str) -> None:
         """Store the address that a peer announces, unless it is configured. One task at a time may change the pins."""
-        if peer not in self._config.peers and address != self._pins.addresses.get(peer) and _is_valid(address):
-            with suppress(DiskFull):  # the next handshake tries again
-                await self._run_blocking(self._pins.set_address, peer, address)
+        is_stored = address == self._pins.addresses.get(peer)
+        if is_stored or peer in self._config.peers or not _is_valid(address):
+            return
+        with suppress(DiskFull):  # the next handshake tries again
+            await self._run_blocking(self._pins.set_address, peer, address)
 
     async def ask(self) -> None:
         """Background task: ask the other members for addresses for as long as any is lacking."""
@@ -100,12 +111,14 @@ class AddressBook:
         """Answer with the addresses known here. Those in ``dial`` are left out, since they are for this node alone."""
         known = {**self._config.peers, **self._learned}
         with suppress(msgspec.MsgspecError):
-            if found := {peer: known[peer] for peer in msgspec.msgpack.decode(body, type=list[int]) if peer in known}:
-                self._requests.notify(source, ANSWER_KIND, msgspec.msgpack.encode(found))
+            requested = msgspec.msgpack.decode(body, type=list[int])
+            addresses = {peer: known[peer] for peer in requested if peer in known}
+            if addresses:
+                self._requests.notify(source, ANSWER_KIND, msgspec.msgpack.encode(addresses))
 
     def receive_answer(self, _source: NodeId, body: bytes) -> None:
         """Take the addresses that are still lacking from another member's answer."""
         with suppress(msgspec.MsgspecError, UnicodeDecodeError):
-            found = msgspec.msgpack.decode(body, type=dict[int, str])
+            addresses = msgspec.msgpack.decode(body, type=dict[int, str])
             for peer in self._lacking():
-                self.learn(peer, found.get(peer, ""))
+                self.learn(peer, addresses.get(peer, ""))

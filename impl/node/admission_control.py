@@ -44,22 +44,28 @@ class WriteQueue:
     def is_full(self, now_s: float) -> bool:
         """Return whether new writes must be rejected because the oldest has waited over ``long_wait_s``."""
         # Inlines ``wait_s`` to save a call per message.
-        return bool(self._waiting) and now_s - next(iter(self._waiting.values()))[0] > self._limits.long_wait_s
+        if not self._waiting:
+            return False
+        since_s, _ = next(iter(self._waiting.values()))
+        return now_s - since_s > self._limits.long_wait_s
 
     def take_expired(self, now_s: float) -> list[Token]:
         """Remove the writes that have waited longer than ``max_wait_s``, and return their request ids."""
-        late = []
+        expired = []
         while self.wait_s(now_s) > self._limits.max_wait_s:
-            late.append(self._waiting.popitem(last=False)[0])
-        return late
+            token, _ = self._waiting.popitem(last=False)
+            expired.append(token)
+        return expired
 
     def take(self, room: int, room_bytes: int = DEFAULT_LIMITS.max_group_bytes) -> tuple[tuple[Token, bytes], ...]:
         """Remove and return the oldest writes, at most ``room`` of them and ``room_bytes`` in total. If ``room_bytes``
         is positive, the first write is returned whatever its size."""
         if room_bytes <= 0:
             return ()
+
         sizes_bytes = [len(payload) for _, payload in islice(self._waiting.values(), room)]
         count = count_within_bytes(sizes_bytes, min(room_bytes, self._limits.max_group_bytes))
+
         taken = [(token, payload) for token, (_, payload) in islice(self._waiting.items(), count)]
         for token, _ in taken:
             del self._waiting[token]
@@ -68,7 +74,8 @@ class WriteQueue:
 
 def count_within_bytes(sizes_bytes: Iterable[int], limit_bytes: int) -> int:
     """Return how many leading items fit into ``limit_bytes`` together. The first counts even if it is too large."""
-    total = count = 0
+    total = 0
+    count = 0
     for size_bytes in sizes_bytes:
         total += size_bytes
         if count and total > limit_bytes:

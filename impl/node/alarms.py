@@ -71,5 +71,6 @@ class Alarms:
 
     def check_in_service(self) -> None:
         """Raise ``NotDone`` if an alarm has taken the node out of service."""
-        if (kind := self.blocking) is not None:
+        kind = self.blocking
+        if kind is not None:
             raise NotDone(kind.name, f"node {self._node_id} is out of service: {self._active[kind]}")

@@ -31,7 +31,6 @@ from bisect import insort
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import InitVar, dataclass
 from functools import partial
 from itertools import islice
 from typing import Any, Generic, TypeVar, cast
@@ -97,31 +96,43 @@ def _take_due(heap: list[_WaitingQuery], index: int, count: int) -> list[_Waitin
     """Remove and return up to ``count`` queries whose read index is at most ``index``, and drop abandoned ones."""
     due: list[_WaitingQuery] = []
     while len(due) < count and _is_due(heap, index):
-        if (waiting := heapq.heappop(heap)).future.is_open:
+        waiting = heapq.heappop(heap)
+        if waiting.future.is_open:
             due.append(waiting)
     return due
 
 
-@dataclass(eq=False, repr=False)
 class Applier(Generic[M]):
     """Owns the state machine, and runs the committed entries, queries and jobs that are queued for it."""
 
-    machine: M
-    """Other tasks may only read its properties; method calls go through ``between_batches``."""
-    _read_snapshot: Callable[[Base], Iterable[bytes]]  # blocks
-    _run_blocking: RunBlocking
-    _disk_monitor: DiskMonitor
-    tokens: InitVar[Tokens]
-    _on_applied: Callable[[Sequence[Entry], Sequence[Any]], None]
-    _on_restored: Callable[[Base], None]
-    _application: Application
-    _read_log: Callable[[int, int], Awaitable[Sequence[Entry]]]  # see ``LogReader.read``
-    _limits: Limits = DEFAULT_LIMITS
+    def __init__(
+        self,
+        machine: M,
+        read_snapshot: Callable[[Base], Iterable[bytes]],
+        run_blocking: RunBlocking,
+        disk_monitor: DiskMonitor,
+        tokens: Tokens,
+        on_applied: Callable[[Sequence[Entry], Sequence[Any]], None],
+        on_restored: Callable[[Base], None],
+        application: Application,
+        read_log: Callable[[int, int], Awaitable[Sequence[Entry]]],
+        limits: Limits = DEFAULT_LIMITS,
+    ) -> None:
+        self.machine = machine
+        """Other tasks may only read its properties; method calls go through ``between_batches``."""
+        self._read_snapshot = read_snapshot  # blocks
+        self._run_blocking = run_blocking
+        self._disk_monitor = disk_monitor
+        self._on_applied = on_applied
+        self._on_restored = on_restored
+        self._application = application
+        self._read_log = read_log  # see ``LogReader.read``
+        self._limits = limits
 
-    def __post_init__(self, tokens: Tokens) -> None:
         self.storage_errors = self._application.storage_errors
         self._disk_errors: tuple[type[Exception], ...] = (OSError, *self.storage_errors)
         self._futures: Futures[Any] = Futures(tokens)  # of queries and jobs
+
         self._entries: deque[Entry] = deque()
         self._last_index = 0  # of the last entry received
         self._queued_index = self.machine.applied_index  # later entries have to be read from the log
@@ -130,6 +141,7 @@ class Applier(Generic[M]):
         self._long_queries: list[_WaitingQuery] = []  # likewise
         self._jobs: list[_Job] = []  # sorted by index
         self._rebuilt: trio.Event | None = None  # exists while ``_snapshot`` is to replace a diverged state
+
         self._wake = Wakeup()
         self._has_delayed = trio.Event()  # set while entries wait for a batch
         self._applied = trio.Event()  # set while applied entries are uncommitted
@@ -150,19 +162,25 @@ class Applier(Generic[M]):
         """Apply committed entries now or queue them. With ``may_delay`` they may wait to form a larger batch. Entries
         that are skipped, or queued and ``evicted``, are read from the log later."""
         self._last_index = entries[-1].index
-        if self._entries and self._entries[0].index <= evicted and entries[0].index == self._queued_index + 1:
+        first_index = entries[0].index
+        if self._entries and self._entries[0].index <= evicted and first_index == self._queued_index + 1:
+            # The queue must not keep in memory what the log has evicted.
             self._queued_index = self._entries[0].index - 1
             self._entries.clear()
-        if entries[0].index > self._queued_index + 1:
+        if first_index > self._queued_index + 1:  # a gap, which ``_refill`` closes
             self._wake.notify()
             return
+
         self._queued_index = self._last_index
         if self._jobs:  # one of them may have to run between these entries
             self._entries.extend(entries)
             self._wake.notify()
             return
-        is_inline = not may_delay and len(entries) <= self._limits.max_inline_entries and self._is_idle
-        if is_inline and not self._entries and not self._counters.waiting_queries and self._can_run_inline(()):
+
+        # Applying a small batch here saves the writes that wait for it a task switch.
+        is_small_and_urgent = not may_delay and len(entries) <= self._limits.max_inline_entries
+        is_first_in_line = not self._entries and not self._counters.waiting_queries
+        if is_small_and_urgent and is_first_in_line and self._is_idle and self._can_run_inline(()):
             try:
                 replies = self.machine.apply(entries, commit=False)
             except self.storage_errors:
@@ -170,6 +188,7 @@ class Applier(Generic[M]):
             else:
                 self._after_apply(entries, replies)
                 return
+
         self._entries.extend(entries)
         if not may_delay or self._counters.waiting_queries or len(self._entries) >= self._limits.max_apply_entries:
             self._wake.notify()
@@ -179,7 +198,8 @@ class Applier(Generic[M]):
     def take_snapshot(self, base: Base) -> None:
         """Schedule a restore from the received snapshot whose last entry is ``base``, and drop the queued entries."""
         self._entries.clear()
-        self._last_index = self._queued_index = base.index
+        self._last_index = base.index
+        self._queued_index = base.index
         self._snapshot = base
         self._wake.notify()
 
@@ -194,16 +214,13 @@ class Applier(Generic[M]):
     async def query(self, query: Any, index: int, deadline: float = math.inf) -> Any:
         """Answer a query once the log entry at ``index`` has been applied (0: do not wait). Raises ``NotDone``, or
         ``DeadlineExceeded`` at the deadline."""
-        if (
-            index <= self.machine.applied_index
-            and not self._entries
-            and self._is_idle
-            and self._can_run_inline((query,))
-        ):
+        is_up_to_date = index <= self.machine.applied_index and not self._entries
+        if is_up_to_date and self._is_idle and self._can_run_inline((query,)):
             with suppress(*self.storage_errors):  # the task retries and handles the error
                 reply = self.machine.query(query)
                 self._counters.queries += 1
                 return reply
+
         heap = self._queries if self._application.is_short(query) else self._long_queries
         index = max(index, self.machine.applied_index)  # stale reads must not overtake the others forever
         self._counters.waiting_queries += 1
@@ -227,7 +244,7 @@ class Applier(Generic[M]):
         Return a function that waits for the result, which the caller must call."""
         future = self._futures.open()
         queued = _Job(index, job, release, future)
-        insort(self._jobs, queued, key=lambda one: one.index)
+        insort(self._jobs, queued, key=lambda job: job.index)
         self._wake.notify()
 
         async def wait() -> T:
@@ -281,44 +298,57 @@ class Applier(Generic[M]):
 
     async def _take_turn(self) -> None:
         if self._snapshot is not None:
-            base, self._snapshot = self._snapshot, None
+            base = self._snapshot
+            self._snapshot = None
             self._wake.notify()
             await self._replace(base)
             return
+
         if not self._entries and self._queued_index < self._last_index:
             await self._refill()
             if self._snapshot is not None:
                 return  # it has arrived meanwhile, and comes before the entries that are queued now
-        sizes_bytes = [len(entry.payload) for entry in islice(self._entries, self._limits.max_apply_entries)]
-        count = count_within_bytes(sizes_bytes, self._limits.max_apply_bytes)
-        for job in self._jobs:
-            if job.index and job.index >= self.machine.applied_index:
-                count = min(count, job.index - self.machine.applied_index)
-        entries = [self._entries.popleft() for _ in range(count)]
+
+        entries = self._next_batch()
         await self._apply(entries, self._queries, self._limits.max_turn_queries)
         if self._long_queries:
             await self._apply((), self._long_queries, 1)
+
+        # What is left waits for the next turn, so that other tasks run in between.
         index = self.machine.applied_index
         has_more = self._entries or (entries and self._queued_index < self._last_index)
         if has_more or _is_due(self._queries, index) or _is_due(self._long_queries, index):
             self._wake.notify()
+
+        # A job may open a snapshot, which sees only what is committed.
         if self.machine.uncommitted and (self._commit_is_due or self._has_due_job):
             await self._retry_while_disk_full(lambda: self._run_blocking(self.machine.commit))
             self._committed.set()
         self._commit_is_due = False
         while self._has_due_job:
-            job = self._jobs.pop(0)
-            result = await self._run_blocking(job.run, self.machine)
-            if job.future.is_open:
-                job.future.put((result,))
-            else:
-                job.release(result)
+            await self._run_job(self._jobs.pop(0))
+
+    def _next_batch(self) -> list[Entry]:
+        """Remove and return the entries of one turn. The batch ends where a job has to run."""
+        sizes_bytes = [len(entry.payload) for entry in islice(self._entries, self._limits.max_apply_entries)]
+        count = count_within_bytes(sizes_bytes, self._limits.max_apply_bytes)
+        for job in self._jobs:
+            if job.index and job.index >= self.machine.applied_index:
+                count = min(count, job.index - self.machine.applied_index)
+        return [self._entries.popleft() for _ in range(count)]
+
+    async def _run_job(self, job: _Job) -> None:
+        result = await self._run_blocking(job.run, self.machine)
+        if job.future.is_open:
+            job.future.put((result,))  # wrapped, because the result may be None or an exception
+        else:
+            job.release(result)
 
     async def _refill(self) -> None:
         """Queue the next entries from the log. It lacks them only if a received snapshot is about to be restored."""
         first = self._queued_index + 1
         entries = await self._read_log(first, self._last_index)
-        if entries and first == self._queued_index + 1:
+        if entries and first == self._queued_index + 1:  # unless a snapshot has moved the queue meanwhile
             self._entries.extend(entries)
             self._queued_index = entries[-1].index
 
@@ -327,6 +357,7 @@ class Applier(Generic[M]):
         reachable = entries[-1].index if entries else self.machine.applied_index
         if not entries and not _is_due(heap, reachable):
             return
+
         attempt = partial(self._try_to_apply, entries, heap, reachable, count)
         queries, replies, answers = await self._retry_while_disk_full(attempt)
         if entries:
@@ -346,12 +377,14 @@ class Applier(Generic[M]):
         queries = _take_due(heap, reachable, count)
         try:
             if self._can_run_inline([waiting.query for waiting in queries]):
-                return queries, *self._apply_and_query(entries, queries)
-            return queries, *await self._run_blocking(self._apply_and_query, entries, queries)
+                replies, answers = self._apply_and_query(entries, queries)
+            else:
+                replies, answers = await self._run_blocking(self._apply_and_query, entries, queries)
         except BaseException:
-            for waiting in queries:
+            for waiting in queries:  # the next attempt answers them
                 heapq.heappush(heap, waiting)
             raise
+        return queries, replies, answers
 
     @property
     def _is_idle(self) -> bool:
@@ -368,8 +401,15 @@ class Applier(Generic[M]):
         self._rebuilt = None
         if rebuilt is None and base.index <= self.machine.applied_index:
             return  # its entries have been applied already
-        replace = self.machine.restore if rebuilt is None else self.machine.rebuild
-        await self._retry_while_disk_full(lambda: self._run_blocking(lambda: replace(self._read_snapshot(base))))
+
+        def replace() -> None:
+            blocks = self._read_snapshot(base)
+            if rebuilt is None:
+                self.machine.restore(blocks)
+            else:
+                self.machine.rebuild(blocks)
+
+        await self._retry_while_disk_full(lambda: self._run_blocking(replace))
 
         self._counters.restored += 1
         if rebuilt is not None:
@@ -395,13 +435,16 @@ class Applier(Generic[M]):
         """Until ``time_s``, answer queries that need no unapplied entries and reject the rest, as the disk is full."""
         while trio.current_time() < time_s:
             queries = sorted(self._queries + self._long_queries)
-            del self._queries[:], self._long_queries[:]
+            self._queries.clear()
+            self._long_queries.clear()
+
             while queries and queries[-1].index > self.machine.applied_index:
-                queries.pop().future.put(
-                    NotDone(reasons.DISK_FULL, "this node's disk is full, so it cannot catch up; try another node")
-                )
+                error = NotDone(reasons.DISK_FULL, "this node's disk is full, so it cannot catch up; try another node")
+                queries.pop().future.put(error)
             for waiting in queries:
-                self._deliver_results([waiting], (await self._run_blocking(self._apply_and_query, (), [waiting]))[1])
+                _, answers = await self._run_blocking(self._apply_and_query, (), [waiting])
+                self._deliver_results([waiting], answers)
+
             with trio.move_on_at(time_s):
                 await self._wake.wait()
         self._wake.notify()  # for entries and jobs that arrived meanwhile
@@ -409,7 +452,8 @@ class Applier(Generic[M]):
     def _deliver_results(self, queries: Sequence[_WaitingQuery], answers: Sequence[Any]) -> None:
         for waiting, answer in zip(queries, answers, strict=True):
             waiting.future.put(answer)
-            self._counters.queries += not isinstance(answer, NotDone)
+            if not isinstance(answer, NotDone):
+                self._counters.queries += 1
 
     def _apply_and_query(
         self, entries: Sequence[Entry], queries: Iterable[_WaitingQuery]

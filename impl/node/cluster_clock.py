@@ -133,6 +133,7 @@ class ClusterClock:
         self._chosen_at_ms = -math.inf
 
     def _choose(self, wall_ms: int) -> None:
+        """Compute the cluster time anew. If this node's clock has jumped, compare it with the peers' again."""
         own_base = wall_ms - self._monotonic_ms()
         if abs(own_base - self._announced_base) > CHECK_INTERVAL_MS:
             self._announced_base = own_base
@@ -143,6 +144,7 @@ class ClusterClock:
         self._chosen_at_ms = wall_ms
 
     def _choose_base(self, own_base: int) -> int:
+        """Return the base of the cluster time: the median of the voters' known bases."""
         voters = self._core.configuration.voters
         known = {**self._bases, self._core.node_id: own_base}
         bases = sorted([known[voter] for voter in voters if voter in known])
@@ -166,7 +168,9 @@ class ClusterClock:
         return base
 
     def _settle_dispute(self, earlier: int, later: int) -> int:
-        if (undisputed := self._undisputed_base) is not None:
+        """Choose between the two medians of an even number of clocks."""
+        undisputed = self._undisputed_base
+        if undisputed is not None:
             return min(earlier, later, key=lambda base: abs(base - undisputed))
         # The leader that wrote the log may have been ahead by the tolerated skew, and this clock behind by as much.
         precedes_log = earlier + self._monotonic_ms() < self._logged_ms - 2 * MAX_SKEW_MS
@@ -261,6 +265,7 @@ class ClusterClock:
         if report.request.run_id != self._run_id:
             return
 
+        # The peer read its clock between the question and now, so its base lies between these two.
         least = report.unix_ms - self._monotonic_ms()
         greatest = report.unix_ms - report.request.asked_ms
         assumed = self._bases.get(source, self._announced_base - self.offset_ms)

@@ -155,9 +155,11 @@ class Comparisons:
         self._node_id = self.driver.core.node_id
         self._rounds: dict[str, Participation] = {}  # oldest first
         self._running: list[Participation] = []
-        self._begun = self._concluded = 0  # numbers of participations
+        self._begun = 0  # this and the next two are numbers of participations
+        self._concluded = 0
         self._concluded_full = 0
         self._changed = trio.Event()
+
         self._peer_delay_s = 0.0  # how long after this node's reading a majority last agreed
         self._cost_s = 0.0  # the longest export since, and including, the last full round
         self._full_s = -math.inf  # when that round ended
@@ -166,6 +168,7 @@ class Comparisons:
         self._started_s = math.inf
         self._next_check_s = -math.inf
         self._needs_check = self.driver.core.term > 0  # a new node has no state to check
+
         self._last: LastComparison | None = None
         self._last_s = self.environment.timer_s()
         self._counters = ComparisonStatistics()
@@ -214,9 +217,11 @@ class Comparisons:
             return
         self._next_check_s = now_s + ASK_S
         self._started_s = min(self._started_s, now_s)
-        if self.driver.core.leader is not None and now_s >= max(self._full_s, self._started_s) + self._interval_s:
+
+        last_s = max(self._full_s, self._started_s)
+        if self.driver.core.leader is not None and now_s >= last_s + self._interval_s:
             self._ask(_Request(is_full=True))
-        elif self._needs_check and not self.driver.backlog and not self._running and self._has_paused():
+        elif self._needs_check and not self.driver.catch_up.backlog and not self._running and self._has_paused():
             self._ask(_Request(is_full=True, is_paced=True))
 
     async def end_exports_on_exit(self) -> None:
@@ -236,7 +241,7 @@ class Comparisons:
         deadline = trio.current_time() + self.peer_timeout_s
         while True:
             for part in self._rounds.values():
-                if part.number > begun and part.round.is_full >= is_full:
+                if part.number > begun and part.round.satisfies(is_full=is_full):
                     await part.done.wait()
                     return part
             if unless():
@@ -260,9 +265,11 @@ class Comparisons:
             )
         for _ in range(OPERATOR_ATTEMPTS):
             part = await self._complete_round()
-            has_difference = any(part.tally.result(one) in ("diverged", "disputed") for one in part.round.invited)
-            if has_difference or not any(reading.was_abandoned for reading in part.tally.readings.values()):
+            results = {part.tally.result(member) for member in part.round.invited}
+            was_abandoned = any(reading.was_abandoned for reading in part.tally.readings.values())
+            if "diverged" in results or "disputed" in results or not was_abandoned:
                 break
+
         members = [member.node_id for member in self.driver.core.configuration.members]
         return ComparisonView(part.round.index, {member: part.tally.result(member) for member in members})
 
@@ -308,7 +315,8 @@ class Comparisons:
                 else:
                     self._send(source, _Readings(message.round.round_id, {self._node_id: Reading()}))
             case _Readings():
-                if (part := self._rounds.get(message.round_id)) is not None:
+                part = self._rounds.get(message.round_id)
+                if part is not None:
                     self._count(part, message.readings)
 
     def _may_announce(self, source: NodeId, request: _Request) -> bool:
@@ -320,7 +328,7 @@ class Comparisons:
         if request.is_paced and not self._has_paused():
             return False
         # A full round does not wait for those of snapshots, which may follow each other without a pause.
-        is_busy = any(part.round.is_full >= request.is_full for part in self._running)
+        is_busy = any(part.round.satisfies(is_full=request.is_full) for part in self._running)
         return not is_busy and len(self._running) < MAX_RUNNING_ROUNDS
 
     def _announce(self, requester: NodeId, *, is_full: bool) -> None:
@@ -339,13 +347,16 @@ class Comparisons:
     def _count(self, part: Participation, readings: dict[NodeId, Reading]) -> None:
         """Add readings to a round. Its leader passes them on to the members that wait for them."""
         tally = part.tally
+        # A member that has its result needs no more readings, unless the round is full: an operator may want them all.
         served = [member for member in tally.readings if not part.round.is_full and part.is_final(member)]
+
         was_agreed = bool(tally.agreeing())
         tally.readings.update(readings)
         if tally.agreeing() and not was_agreed:
             delay_s = max(trio.current_time() - part.reported_s, 0.0)
             self._peer_delay_s = min(delay_s, self.peer_timeout_s)  # one paused peer must not make it wait for hours
         self._notify_waiters()
+
         if part.leader_id == self._node_id and len(tally.readings) > 1:
             for member in sorted(tally.readings.keys() - {self._node_id, *served}):
                 self._send(member, _Readings(part.round.round_id, tally.readings))
@@ -365,7 +376,7 @@ class Comparisons:
         self._begun += 1
         part = Participation(announced, leader_id, self._begun, Tally(announced.configuration))
         self._rounds[announced.round_id] = part
-        finished = [one for one in self._rounds.values() if one.done.is_set()]
+        finished = [earlier for earlier in self._rounds.values() if earlier.done.is_set()]
         for oldest in finished[:-KEPT_ROUNDS]:
             del self._rounds[oldest.round.round_id]
 
@@ -373,6 +384,7 @@ class Comparisons:
             self._report(part, Reading())
             part.done.set()
             return
+
         self._running.append(part)
         # The job is scheduled before the next message, which may commit later entries.
         opened = self.applier.schedule(partial(self._open, part), _close, announced.index)
@@ -396,18 +408,24 @@ class Comparisons:
             part.duration_s = self.environment.timer_s() - started_s
 
     async def _take_part(self, part: Participation, opened: Callable[[], Awaitable[SnapshotSource | None]]) -> None:
-        async def applied_index() -> object:
+        async def progress() -> object:
+            """Return a value that changes for as long as the state is worth waiting for."""
             index = self.applier.applied_index
-            is_opening = index == part.round.index and not self.driver.core.durability.disk_full
-            return trio.current_time() if is_opening else index  # capturing a state in memory may take long
+            if index == part.round.index and not self.driver.core.durability.disk_full:
+                return trio.current_time()  # capturing a state in memory may take long
+            return index
 
         try:
-            part.state = await run_until_stalled(opened, applied_index, MIN_PEER_TIMEOUT_S)
-            await (self.read(part) if part.state is None else self.export(part))
+            part.state = await run_until_stalled(opened, progress, MIN_PEER_TIMEOUT_S)
+            if part.state is None:
+                await self.read(part)
+            else:
+                await self.export(part)
         finally:
             _close(part.state)
             part.state = None
             self._running.remove(part)
+
         if part.round.is_full:
             self._full_s = trio.current_time()
             if part.round.index != self._full_index:
@@ -423,10 +441,11 @@ class Comparisons:
         if part.state is not None:
             reading = await self.run_blocking(self._digest, part, part.state, write)
             if part.round.is_full and reading.digest is not None:
-                self._cost_s = 0.0
+                self._cost_s = 0.0  # the state may have shrunk
             self.note_export(part.duration_s)
             if write is None:
                 self._counters.seconds += part.duration_s
+
         self._report(part, reading)
         if reading.digest is None and not reading.is_damaged:
             return
@@ -435,8 +454,10 @@ class Comparisons:
         part.was_read = True
         part.result = part.tally.result(self._node_id)
         self._counters.rounds += 1
+
         # A later round may have overtaken this one, but only a full round looks for all kinds of damage.
-        if part.number > (self._concluded if part.damage is None else self._concluded_full):
+        concluded = self._concluded if part.damage is None else self._concluded_full
+        if part.number > concluded:
             self._concluded = max(self._concluded, part.number)
             if part.round.is_full:
                 self._concluded_full = part.number
@@ -467,12 +488,13 @@ class Comparisons:
 
     def _report(self, part: Participation, reading: Reading) -> None:
         part.reported_s = trio.current_time()
-        own = {self._node_id: reading}
-        self._count(part, own)
+        readings = {self._node_id: reading}
+        self._count(part, readings)
         if part.leader_id != self._node_id:
-            self._send(part.leader_id, _Readings(part.round.round_id, own))
+            self._send(part.leader_id, _Readings(part.round.round_id, readings))
 
     def _conclude(self, part: Participation) -> None:
+        """Act on this node's result: rebuild a diverged state, and update the alarms."""
         index = part.round.index
         has_odd_hint = part.tally.has_odd_hint(self._node_id)
         self._last = LastComparison("unconfirmed" if has_odd_hint else part.result, index, age_ms=0)
@@ -505,7 +527,9 @@ class Comparisons:
 
     def last(self) -> LastComparison | None:
         """Return the last round in which this process read its state."""
-        return self._last and self._last.after(self.environment.timer_s() - self._last_s)
+        if self._last is None:
+            return None
+        return self._last.after(self.environment.timer_s() - self._last_s)
 
     def statistics(self) -> ComparisonStatistics:
         age_s = self.environment.timer_s() - self._last_s

@@ -108,32 +108,50 @@ def _open(
     try:
         if recovered.torn_bytes:
             log.warning(log_events.TORN_TAIL_REMOVED, bytes=recovered.torn_bytes)
+
         directory_id = ensure_directory_id(disk, config.data_dir)
         pins = Pins(disk, config.data_dir)
         repair_small_files(disk, config)
         snapshots = SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity)
         newest = snapshots.newest()
         integrity = IntegrityFile(disk, config.data_dir)
-        hard_state, base, entries = recovered.hard_state, recovered.base, recovered.entries
-        if (applied_index := stored_index(identity)) > last_index(base, entries) and not integrity.stored.fenced:
+
+        hard_state = recovered.hard_state
+        base = recovered.base
+        entries = recovered.entries
+        applied_index = stored_index(identity)
+        if applied_index > last_index(base, entries) and not integrity.stored.fenced:
             raise EntriesLost(config.data_dir, last_index(base, entries), applied_index)
         if newest is not None and not log_contains(newest.base, base, entries):
             hard_state, base, entries = reset_log_to(wal, newest.base, hard_state)
-        if base is not None and base.index > (newest.base.index if newest is not None else 0):
+        snapshot_index = newest.base.index if newest is not None else 0
+        if base is not None and base.index > snapshot_index:
             raise SnapshotNeeded(config.data_dir, base.index)
-        machine = open_machine(
-            identity, base or Base(), entries, lambda: None if newest is None else _verified(snapshots, newest)
-        )
+
+        machine = open_machine(identity, base or Base(), entries, lambda: _verified(snapshots, newest))
     except BaseException:
         wal.close()
         raise
+
     return OpenDirectory(
-        identity, directory_id, pins, wal, hard_state, base, entries, snapshots, newest, machine, integrity
+        identity=identity,
+        directory_id=directory_id,
+        pins=pins,
+        wal=wal,
+        hard_state=hard_state,
+        base=base,
+        entries=entries,
+        snapshots=snapshots,
+        newest=newest,
+        machine=machine,
+        integrity=integrity,
     )
 
 
-def _verified(snapshots: SnapshotStore, snapshot: Snapshot) -> Iterable[bytes]:
+def _verified(snapshots: SnapshotStore, snapshot: Snapshot | None) -> Iterable[bytes] | None:
     """Check a whole snapshot before returning its payload, so that no application restores a part of a damaged one."""
+    if snapshot is None:
+        return None
     for _ in snapshots.open(snapshot.base):
         pass
     return snapshots.open(snapshot.base)
@@ -150,18 +168,20 @@ def repair_small_files(disk: Disk, config: NodeConfig) -> None:
 def check_owner(disk: Disk, config: NodeConfig) -> Identity:
     """Return the data directory's identity after checking that it belongs to the configured cluster and node. Raises
     ``WrongIdentity`` if not, or an error of ``check_formatted`` or ``read_identity``."""
-    found = read_identity(disk, config.data_dir)
-    if found is None:
+    stored = read_identity(disk, config.data_dir)
+    if stored is None:
         check_formatted(disk, config.data_dir)  # raises a more specific error if it can
         raise NotFormatted(config.data_dir)
-    wanted = Identity(config.cluster, config.node_id, incarnation=found.incarnation)
-    if found != wanted:
-        raise WrongIdentity(config.data_dir / IDENTITY_FILE, str(found), str(wanted))
-    return found
+    configured = Identity(config.cluster, config.node_id, incarnation=stored.incarnation)
+    if stored != configured:
+        raise WrongIdentity(config.data_dir / IDENTITY_FILE, str(stored), str(configured))
+    return stored
 
 
 def last_index(base: Base | None, entries: list[Entry]) -> int:
-    return entries[-1].index if entries else (base.index if base is not None else 0)
+    if entries:
+        return entries[-1].index
+    return base.index if base is not None else 0
 
 
 def term_at(base: Base, entries: list[Entry], index: int) -> int:

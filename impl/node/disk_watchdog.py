@@ -150,11 +150,11 @@ class DiskWatchdog:
         now_s = current_time()
         if now_s < self._due_s:
             return
+        # After a pause, the missed checks must not follow each other at once.
         self._due_s = max(self._due_s + self._interval_s, now_s + self._interval_s / 2)
 
-        if self.log_thread.checks and (removed := self._wal.statistics().removed_segments) != self._removed_segments:
-            self._removed_segments = removed  # one call may remove many segments, with a sync for each
-            self.log_thread.checks = 0
+        if self.log_thread.checks:
+            self._credit_removed_segments()
         for worker in self._watched:
             worker.count_check()
             if worker.hangs:
@@ -162,7 +162,15 @@ class DiskWatchdog:
 
         if not self._thread.is_busy:
             self._idle_checks += 1
-            self._thread.begin(self._inspect, snapshot, self._idle_checks % CHECKS_PER_PROBE == 0)
+            probes = self._idle_checks % CHECKS_PER_PROBE == 0
+            self._thread.begin(self._inspect, snapshot, probes)
+
+    def _credit_removed_segments(self) -> None:
+        """Count a removed segment as progress: one call may remove many, with a sync for each."""
+        removed = self._wal.statistics().removed_segments
+        if removed != self._removed_segments:
+            self._removed_segments = removed
+            self.log_thread.checks = 0
 
     def _inspect(self, snapshot: Snapshot | None, probes: bool) -> str | Snapshot:
         """Return the name of a missing file, or else the snapshot if that is missing, or else ""."""
@@ -170,7 +178,9 @@ class DiskWatchdog:
             return name
         if probes:
             self._probe()
-        return "" if snapshot is None or self._exists(snapshot.path) else snapshot
+        if snapshot is not None and not self._exists(snapshot.path):
+            return snapshot
+        return ""
 
     def _probe(self) -> None:
         """Rewrite the lock file and sync it. Raises ``StorageFailed``."""
@@ -190,12 +200,14 @@ class DiskWatchdog:
             missing = await self._thread.result()
             is_confirmed = missing == previous  # one lookup can race with the node's own replacement of a file
             previous = missing
+
             if isinstance(missing, Snapshot):
                 self._missing = ""  # the node can take another
                 if is_confirmed:
                     on_snapshot_lost(missing.base, SnapshotMissing(missing.path))
             elif is_confirmed or not missing:
                 self._missing = missing
+
             if self._missing or not self._is_healthy:
                 self._update_alarms()
 

@@ -44,7 +44,7 @@ SUPERSEDED_DETAIL = (
 
 
 class _Contact(NamedTuple):
-    why: str
+    evidence: str
     expires_s: float
 
 
@@ -75,20 +75,23 @@ class ForeignPeers:
     async def screen(self, hello: Hello) -> str:
         """Return why a peer is foreign, and report it. Return an empty string if nothing shows that it is."""
         ours = self._introduce(hello.source)
-        why = why_foreign(ours, hello)
-        if why:
-            self._contacts[hello.source] = _Contact(why, trio.current_time() + GONE_AFTER_S)
-            self._report()
-            self._wake.notify()
-            if is_witness(ours, hello):
-                self._witnesses[hello.source] = hello
-                await self.check_superseded()
-        return why
+        evidence = why_foreign(ours, hello)
+        if not evidence:
+            return ""
+
+        self._contacts[hello.source] = _Contact(evidence, trio.current_time() + GONE_AFTER_S)
+        self._report()
+        self._wake.notify()
+        if is_witness(ours, hello):
+            self._witnesses[hello.source] = hello
+            await self.check_superseded()
+        return evidence
 
     async def check_superseded(self) -> None:
         """Decide whether this node is superseded. Call it after pinning a peer too, which may refute a witness."""
         if self._pins.is_superseded:
             return
+
         witnesses = [hello for peer, hello in self._witnesses.items() if is_witness(self._introduce(peer), hello)]
         if witnesses and is_outvoted(self._introduce(witnesses[0].source), witnesses):
             self._alarms.activate(SUPERSEDED, SUPERSEDED_DETAIL)
@@ -106,13 +109,15 @@ class ForeignPeers:
             while self._contacts:
                 due_s = min(contact.expires_s for contact in self._contacts.values())
                 await trio.sleep_until(due_s)
-                self._contacts = {peer: one for peer, one in self._contacts.items() if one.expires_s > due_s}
+                self._contacts = {
+                    peer: contact for peer, contact in self._contacts.items() if contact.expires_s > due_s
+                }
                 self._report()
 
     def _report(self) -> None:
         if self._contacts:
             peer = min(self._contacts)
-            detail = f"node {peer} is refused, because {self._contacts[peer].why}: {SEPARATE_ADVICE}"
+            detail = f"node {peer} is refused, because {self._contacts[peer].evidence}: {SEPARATE_ADVICE}"
             self._alarms.activate(FOREIGN_PEER, detail)
         else:
             self._alarms.clear(FOREIGN_PEER)

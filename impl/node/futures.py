@@ -38,7 +38,9 @@ class Future(Waiter[T | Exception]):
     __slots__ = ("_open", "token")
 
     def __init__(self, token: Token, open_futures: dict[Token, Future[T]]) -> None:
-        self.task = self.value = None  # inlines ``Waiter.__init__`` to save a call
+        # Inlines ``Waiter.__init__`` to save a call.
+        self.task = None
+        self.value = None
         self.token = token
         self._open = open_futures
 
@@ -87,21 +89,34 @@ class Deadlines:
         if deadline <= current_time():
             future.put(DeadlineExceeded())
             return
+
         if len(self._watched) >= self._prune_at:
-            self._watched = [watched for watched in self._watched if watched[2].value is None]
-            heapq.heapify(self._watched)
-            self._prune_at = 2 * len(self._watched) + self._limits.min_watched_deadlines
+            self._prune()
         heapq.heappush(self._watched, (deadline, future.token, future))
         if deadline < self._first:
-            self._first = self._sleep.deadline = deadline
+            self._first = deadline
+            self._sleep.deadline = deadline
+
+    def _prune(self) -> None:
+        """Drop the completed futures. The heap must double before the next time, so the cost per request is fixed."""
+        self._watched = [(deadline, token, future) for deadline, token, future in self._watched if future.value is None]
+        heapq.heapify(self._watched)
+        self._prune_at = 2 * len(self._watched) + self._limits.min_watched_deadlines
+
+    def _expire(self, now_s: float) -> float:
+        """Time out the futures that are due, and return the deadline of the next open one."""
+        while self._watched:
+            deadline, _, future = self._watched[0]
+            if deadline > now_s and future.is_open:
+                return deadline
+            heapq.heappop(self._watched)
+            future.put(DeadlineExceeded())  # a completed one ignores it
+        return math.inf
 
     async def run(self) -> None:
         """Background task: time out expired requests."""
         while True:
-            now = trio.current_time()
-            while self._watched and (self._watched[0][0] <= now or not self._watched[0][2].is_open):
-                heapq.heappop(self._watched)[2].put(DeadlineExceeded())
-            self._first = self._watched[0][0] if self._watched else math.inf
+            self._first = self._expire(trio.current_time())
             with trio.CancelScope(deadline=self._first) as self._sleep:
                 await trio.sleep_forever()
 
@@ -123,8 +138,10 @@ class Futures(dict[Token, Future[T]]):
 
     def open(self, deadline: float = math.inf) -> Future[T]:
         """Return a new future, for use as a context manager. It receives ``DeadlineExceeded`` at the deadline."""
-        self._tokens.last = token = self._tokens.last + 1
-        future = self[token] = Future(token, self)
+        token = self._tokens.last + 1
+        self._tokens.last = token
+        future = Future(token, self)
+        self[token] = future
         if deadline < math.inf:
             self._tokens.deadlines.watch(future, deadline)
         return future
@@ -132,6 +149,8 @@ class Futures(dict[Token, Future[T]]):
     def put(self, token: Token, outcome: T | Exception) -> bool:
         """Set the result or exception of the request with id ``token``. Return False if no such request is pending."""
         future = self.get(token)
-        if future is not None and future.value is None:
+        if future is None:
+            return False
+        if future.value is None:
             future.wake(outcome)
-        return future is not None
+        return True

@@ -16,7 +16,6 @@ import time
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
 import msgspec
 import structlog
@@ -49,24 +48,33 @@ class LogWriterStatistics(msgspec.Struct, frozen=True):
     log: WalStatistics
 
 
-@dataclass(eq=False, repr=False)
 class LogWriter:
     """Queues the Raft core's ``Persist`` batches and writes them to the write-ahead log."""
 
-    _wal: Wal
-    _disk: Worker
-    _disk_monitor: DiskMonitor
-    _post: Callable[[Event], None]
-    _clock_s: Callable[[], float] = time.monotonic
-    _limits: Limits = DEFAULT_LIMITS
+    def __init__(
+        self,
+        wal: Wal,
+        disk: Worker,
+        disk_monitor: DiskMonitor,
+        post: Callable[[Event], None],
+        clock_s: Callable[[], float] = time.monotonic,
+        limits: Limits = DEFAULT_LIMITS,
+    ) -> None:
+        self._wal = wal
+        self._disk = disk
+        self._disk_monitor = disk_monitor
+        self._post = post
+        self._clock_s = clock_s
+        self._limits = limits
 
-    def __post_init__(self) -> None:
         self._waiting: list[Persist] = []
         self._begun: Sequence[Persist] = ()  # the waiting batches that are being written
         self._is_idle = False  # while ``run`` awaits a result, and nothing is being written
         self._begins_file = False  # start a new log file after the current write
         self._is_writing = False  # may stay set in an abandoned thread if the disk hangs
-        self._syncs = self._written_bytes = 0
+
+        self._syncs = 0
+        self._written_bytes = 0
         self._seconds = 0.0
         self._counts = [0] * (len(SYNC_BUCKETS_S) + 1)
 
@@ -91,27 +99,35 @@ class LogWriter:
                 try:
                     taken_s, written_bytes = await self._disk.result()
                 except DiskFull as error:
-                    if len(self._begun) == 1:
-                        self._disk_monitor.report_full("log", error)
-                        await trio.sleep(RETRY_S)
-                    self._begin(self._begun[:1])
-                else:
-                    done = self._begun
-                    del self._waiting[: len(done)]
-                    if done:
-                        self._disk_monitor.report_success("log")
-                    self._write_next()
-                    if done:
-                        self._post(Persisted(done[-1].sequence))
-                        self._count(taken_s, written_bytes)
+                    await self._retry_first_batch(error)
+                    continue
+
+                written = self._begun  # empty if only a new file was begun
+                del self._waiting[: len(written)]
+                if written:
+                    self._disk_monitor.report_success("log")
+
+                self._write_next()  # first, so that the disk works while the core handles the result
+                if written:
+                    self._post(Persisted(written[-1].sequence))
+                    self._count(taken_s, written_bytes)
         finally:
             self._is_idle = False
+
+    async def _retry_first_batch(self, error: DiskFull) -> None:
+        """Write the first batch of a frame that did not fit. If it was alone already, wait for space first."""
+        if len(self._begun) == 1:
+            self._disk_monitor.report_full("log", error)
+            await trio.sleep(RETRY_S)
+        self._begin(self._begun[:1])
 
     def _write_next(self) -> None:
         """Start writing the next queued batches to the log, or go idle. The previous write must have finished."""
         self._is_idle = not self._waiting
         if self._is_idle:
             self._disk_monitor.log_writes_since_s = math.inf
+        elif len(self._waiting) == 1:
+            self._begin(self._waiting[:])
         else:
             self._begin(self._next_batches())
 
@@ -123,11 +139,11 @@ class LogWriter:
 
     def _next_batches(self) -> Sequence[Persist]:
         """Return the oldest queued batches that can be merged into a single log record (frame)."""
-        if len(self._waiting) == 1:
-            return self._waiting[:]
         sizes_bytes = (_payload_bytes(batch.entries) for batch in self._waiting)
         count = count_within_bytes(sizes_bytes, self._limits.max_group_bytes)
-        count = next((n for n in range(1, count) if self._waiting[n].base is not None), count)
+        for position in range(1, count):
+            if self._waiting[position].base is not None:  # a base starts a new frame
+                return self._waiting[:position]
         return self._waiting[:count]
 
     def _write(self, hard_state: HardState | None, entries: Sequence[Entry], base: Base | None) -> tuple[float, int]:
@@ -176,6 +192,7 @@ def merged(batches: Sequence[Persist]) -> tuple[HardState | None, Sequence[Entry
         return None, (), None
     if len(batches) == 1:
         return batches[0].hard_state, batches[0].entries, batches[0].base
+
     hard_state = None
     entries: list[Entry] = []
     for batch in batches:

@@ -28,7 +28,7 @@ UNANNOUNCED = Lineage()
 def lineage_of(core: Core, known: Iterable[Pin]) -> Lineage:
     """Describe a node that knows these directories, its own included."""
     index, configuration = core.log.committed_configuration(core.commit_index)
-    pinned = {pin[:2] for pin in known}
+    pinned = _owners(known)
     met = {member.node_id for member in configuration.members if (member.node_id, member.incarnation) in pinned}
     is_past_bootstrap = index > 0 or not configuration.members
     has_inherited_pins = is_past_bootstrap and len(pinned) > 1
@@ -44,13 +44,21 @@ def lineage_of(core: Core, known: Iterable[Pin]) -> Lineage:
     )
 
 
+def _owners(pins: Iterable[Pin]) -> set[tuple[int, int]]:
+    """Return the node id and the incarnation of each pin."""
+    return {(pin.node_id, pin.incarnation) for pin in pins}
+
+
 def _lineage(hello: Hello) -> Lineage:
     return hello.lineage or UNANNOUNCED
 
 
 def _pin_for(node: Hello, holder: Hello) -> str:
     """Return the directory id that ``holder`` has pinned for ``node``, or an empty string."""
-    return next((pin.directory_id for pin in holder.pins if pin[:2] == (node.source, node.incarnation)), "")
+    for pin in holder.pins:
+        if pin.node_id == node.source and pin.incarnation == node.incarnation:
+            return pin.directory_id
+    return ""
 
 
 def _pins_other_directory(holder: Hello, node: Hello) -> bool:
@@ -71,9 +79,10 @@ def why_foreign(ours: Hello, theirs: Hello) -> str:
 
     # One disagreement among many agreements is a reformatted node that only one of the two has met.
     shared = set(ours.pins) & set(theirs.pins)
-    disputed = {pin[:2] for pin in ours.pins} & {pin[:2] for pin in theirs.pins if pin not in shared}
+    disputed = _owners(ours.pins) & _owners(set(theirs.pins) - shared)
     if disputed and len(disputed) >= len(shared):
-        return f"it knows another data directory of node {min(disputed)[0]}"
+        node_id, _ = min(disputed)
+        return f"it knows another data directory of node {node_id}"
 
     if _lineage(ours).voters and _lineage(theirs).voters and not is_related(ours, theirs):
         return "it knows no data directory of this cluster"
@@ -84,6 +93,7 @@ def _initial_members_differ(ours: Hello, theirs: Hello) -> bool:
     have_met = _pin_for(theirs, ours) and _pin_for(ours, theirs)
     if have_met and (ours.configuration_index or theirs.configuration_index):
         return False  # the initial members no longer matter, and a repaired log may have taken them from ``peers``
+
     here = _lineage(ours).initial_members
     there = _lineage(theirs).initial_members
     if here and there:
@@ -104,7 +114,8 @@ def _omits_initial_member(holder: Hello, node: Hello) -> bool:
 
 def is_related(ours: Hello, theirs: Hello) -> bool:
     """Whether the two nodes know a common directory, or one of them is new and the other lists it as a member."""
-    return not set(ours.pins).isdisjoint(theirs.pins) or _adopts(ours, theirs) or _adopts(theirs, ours)
+    common_pins = set(ours.pins) & set(theirs.pins)
+    return bool(common_pins) or _adopts(ours, theirs) or _adopts(theirs, ours)
 
 
 def _adopts(holder: Hello, node: Hello) -> bool:
@@ -119,8 +130,10 @@ def is_witness(ours: Hello, theirs: Hello) -> bool:
     place is taken by another directory here is a stray, and does not count."""
     if _pins_other_directory(ours, theirs):
         return False
+    if _pins_other_directory(theirs, ours):
+        return True
     lists_another = theirs.expects not in (0, ours.incarnation)
-    return _pins_other_directory(theirs, ours) or (ours.incarnation == FIRST_INCARNATION and lists_another)
+    return ours.incarnation == FIRST_INCARNATION and lists_another
 
 
 def is_superseded_by(ours: Hello, witness: Hello) -> bool:
@@ -131,7 +144,8 @@ def is_superseded_by(ours: Hello, witness: Hello) -> bool:
     if not _lineage(ours).is_established:
         return True
     is_member = ours.expects == witness.incarnation
-    return is_member and (witness.lineage is None or witness.lineage.last_index >= _lineage(ours).last_index)
+    has_longer_log = witness.lineage is None or witness.lineage.last_index >= _lineage(ours).last_index
+    return is_member and has_longer_log
 
 
 def is_outvoted(ours: Hello, witnesses: Collection[Hello]) -> bool:

@@ -80,7 +80,8 @@ class LogGuard:
     ) -> None:
         self._file = file
         self._driver = driver
-        self._core = core = driver.core
+        core = driver.core
+        self._core = core
         self._alarms = alarms
         self._notify = notify
         self._run_blocking = run_blocking
@@ -113,6 +114,7 @@ class LogGuard:
         self._shared_index = stored.shared_index
         self._reports: dict[NodeId, LogReport] = {}
         self._diverged = ""
+
         if stored.diverged:
             self._diverge(stored.diverged)
         elif stored.fenced or len(kept) < len(stored.landmarks):
@@ -134,8 +136,9 @@ class LogGuard:
             self._wake = trio.Event()
             if self._has_rejoined and self._core.fence is None:
                 self._fenced = ""
-            if (wanted := self._to_store()) != self.stored:
-                await self._try_to_store(wanted)
+            integrity = self._to_store()
+            if integrity != self.stored:
+                await self._try_to_store(integrity)
 
             if self._fenced and self.stored.fenced:
                 self._request_reports()
@@ -146,9 +149,9 @@ class LogGuard:
             with trio.move_on_after(FENCED_PERIOD_S if self._fenced else math.inf):
                 await self._wake.wait()
 
-    async def _try_to_store(self, wanted: Integrity) -> None:
+    async def _try_to_store(self, integrity: Integrity) -> None:
         try:
-            await self._run_blocking(self._file.save, wanted)
+            await self._run_blocking(self._file.save, integrity)
         except DiskFull:
             pass
         except StorageFailed as failure:
@@ -158,9 +161,11 @@ class LogGuard:
 
     def check(self) -> None:
         """Do the periodic work. Call it when time has passed, so that an idle node needs no timer for it."""
-        if (now_s := trio.current_time()) < self._next_check_s:
+        now_s = trio.current_time()
+        if now_s < self._next_check_s:
             return
         self._next_check_s = now_s + MARK_PERIOD_S
+
         self._send_marks()
         for peer, progress in self._core.progress.items():
             if progress.has_lost:
@@ -169,16 +174,17 @@ class LogGuard:
             self._wake.set()
 
     def _to_store(self) -> Integrity:
-        wanted = replace(self.stored, fenced=self._fenced, diverged=self._diverged)
+        """Return what the integrity file should hold now."""
+        integrity = replace(self.stored, fenced=self._fenced, diverged=self._diverged)
         if self._fenced:
-            wanted = replace(wanted, shared_index=self._shared_index)
+            integrity = replace(integrity, shared_index=self._shared_index)
         else:
-            wanted = replace(wanted, damaged_end=(0, 0), shared_index=0)
+            integrity = replace(integrity, damaged_end=(0, 0), shared_index=0)
         if self._sent or self.stored.landmarks:  # a node without peers writes nothing
-            wanted = replace(wanted, landmarks=self.landmarks.all(), marks=dict(self._marks))
+            integrity = replace(integrity, landmarks=self.landmarks.all(), marks=dict(self._marks))
         if self._sent:  # otherwise, restarts alone could hide a rollback
-            wanted = replace(wanted, runs=self._runs)
-        return wanted
+            integrity = replace(integrity, runs=self._runs)
+        return integrity
 
     # --- noticing ----------------------------------------------------------------------------------------------------
 
@@ -197,12 +203,14 @@ class LogGuard:
         if history is None:  # an earlier release
             self._sent.pop(peer, None)
             return
+
         if problem := conflict(self.landmarks.all(), history.landmarks):
             self._conflicts[peer] = problem
         if history.mark is not None and history.mark.incarnation == self._at_start.incarnation:
             self._check_mark(peer, history.mark)
         if hello.lineage is not None and hello.lineage.voters != (self._core.node_id,):
             self._check_growth(peer, hello.configuration_index)
+
         self._sent[peer] = None
         self._wake.set()
 
@@ -219,6 +227,7 @@ class LogGuard:
             self._fence(f"node {peer} knows more voters")
 
     def _check_mark(self, peer: NodeId, mark: Mark) -> None:
+        """Fence this node if a peer has seen it further ahead than it is."""
         start = self._at_start
         if mark.run_id == start.run_id:  # a virtual machine can be rolled back with its memory
             is_ahead = mark.term > self._core.term or mark.index > self._core.log.last_index
@@ -233,6 +242,8 @@ class LogGuard:
         core = self._core
         if self._fenced or self.stored.runs != self._runs:
             return  # a mark replaces the one that shows a rollback
+
+        # A mark claims only what a crash cannot undo, or the crash would look like a rollback.
         is_term_durable = core.durability.holds(HardState(core.term, core.voted_for))
         term = core.term if is_term_durable else self._at_start.term
         mark = replace(self._at_start, runs=self._runs, term=term, index=core.released_index)
@@ -242,7 +253,8 @@ class LogGuard:
                 self._notify(peer, MARK_KIND, msgspec.msgpack.encode(mark))
 
     def _receive_mark(self, source: NodeId, body: bytes) -> None:
-        if (mark := _decode(body, Mark)) is None:
+        mark = _decode(body, Mark)
+        if mark is None:
             return
         if source not in self._marks or self._marks[source].run_id != mark.run_id:
             self._wake.set()
@@ -280,9 +292,11 @@ class LogGuard:
 
     @property
     def _needs_reports(self) -> bool:
-        """Without a leader, the best log may have lost an unsynced end since. Under one, the floor must not recede
-        from a node that is catching up."""
-        return bool(self._fenced) and (not self._has_rejoined or self._core.leader_id == NOBODY)
+        if not self._fenced:
+            return False
+        # Without a leader, the best log may have lost an unsynced end since its report. Under a leader, new reports
+        # would keep raising the floor that this node is catching up to.
+        return not self._has_rejoined or self._core.leader_id == NOBODY
 
     def _request_reports(self) -> None:
         if self._needs_reports:
@@ -301,19 +315,24 @@ class LogGuard:
         self._notify(source, LOG_REPORT_KIND, msgspec.msgpack.encode((request, self._own_report())))
 
     def _receive_report(self, source: NodeId, body: bytes) -> None:
-        request, report = _decode(body, tuple[bytes, LogReport]) or (b"", None)
-        if report is None or request != self._request or not self._needs_reports:
+        answer = _decode(body, tuple[bytes, LogReport])
+        if answer is None:
             return
-        # This node can never get the entries of another history.
-        self._reports[source] = replace(report, position=(0, 0)) if source in self._conflicts else report
+        request, report = answer
+        if request != self._request or not self._needs_reports:
+            return
+
+        if source in self._conflicts:  # this node can never get the entries of another history
+            report = replace(report, position=(0, 0))
+        self._reports[source] = report
         self._try_to_rejoin()
 
     def _try_to_rejoin(self) -> None:
         self._show_fence()
-        own = self._own_report()
-        if self._core.configuration_index < self._shared_index and is_alone(own, self._reports.values()):
+        own_report = self._own_report()
+        if self._core.configuration_index < self._shared_index and is_alone(own_report, self._reports.values()):
             return  # no report names the forgotten voters yet
-        event = rejoin_event(own, self._reports.values())
+        event = rejoin_event(own_report, self._reports.values())
         if event is not None and self._core.fence is not None:  # ``Forgot`` may still be queued
             self._driver.take(event)
             self._has_rejoined = True
@@ -329,11 +348,11 @@ class LogGuard:
         core = self._core
         if core.fence is not None and core.fence.floor is None:
             return False  # it cannot tell yet whether that leader is current
-        problem = (
-            self._conflicts[message.source]
-            if message.source in self._conflicts
-            else contradiction(core, message, self._committed_index)
-        )
+
+        if message.source in self._conflicts:
+            problem = self._conflicts[message.source]
+        else:
+            problem = contradiction(core, message, self._committed_index)
         if problem and message.term >= core.term:
             self._diverge(f"the leader, node {message.source}, has another history: {problem}")
         return not problem

@@ -19,9 +19,11 @@ class LogReader:
     """Gives access to the whole log of one node, in memory or on disk."""
 
     def __init__(self, wal: Wal, driver: Driver, run_blocking: RunBlocking) -> None:
-        self.wal, self._driver, self._run_blocking = wal, driver, run_blocking
+        self.wal = wal
+        self._driver = driver
+        self._run_blocking = run_blocking
         self._log = driver.core.log
-        self._wanted: dict[NodeId, None] = {}  # the members that wait for entries, in order
+        self._waiting_peers: dict[NodeId, None] = {}  # the members that wait for entries, in order
         self._wake = Wakeup()
 
     async def read(self, first: int, last: int) -> tuple[Entry, ...]:
@@ -34,7 +36,10 @@ class LogReader:
             if self._log.base.index < first <= self._log.evicted:  # otherwise its segment was removed meanwhile
                 raise
             return ()
-        return entries if first > self._log.base.index else ()
+
+        if first <= self._log.base.index:  # compacted meanwhile
+            return ()
+        return entries
 
     def bytes_between(self, first: int, last: int) -> int:
         """Return the size of the entries from ``first`` to ``last`` that the log holds; of evicted ones, rounded up."""
@@ -44,17 +49,22 @@ class LogReader:
 
     def load(self, peer: NodeId) -> None:
         """Queue the Raft core's request for the entries that a member needs next."""
-        self._wanted[peer] = None
+        self._waiting_peers[peer] = None
         self._wake.notify()
 
     async def run(self) -> None:
         """Background task: read the entries that members need, and pass them to the core. Raises ``StorageError``."""
         while True:
             await self._wake.wait()
-            while self._wanted:
-                peer = next(iter(self._wanted))
-                progress = self._driver.core.progress.get(peer)
-                entries = () if progress is None else await self.read(progress.next, self._log.evicted)
-                del self._wanted[peer]  # only now, so that a repeated request does not read the same entries again
-                if entries:
-                    self._driver.take(Loaded(peer, entries))
+            while self._waiting_peers:
+                await self._load_for(next(iter(self._waiting_peers)))
+
+    async def _load_for(self, peer: NodeId) -> None:
+        progress = self._driver.core.progress.get(peer)
+        entries: tuple[Entry, ...] = ()
+        if progress is not None:  # otherwise the member is gone, or this node no longer leads
+            entries = await self.read(progress.next, self._log.evicted)
+
+        del self._waiting_peers[peer]  # only now, so that a repeated request does not read the same entries again
+        if entries:
+            self._driver.take(Loaded(peer, entries))

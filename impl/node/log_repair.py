@@ -102,20 +102,22 @@ class LogRepair:
     def _intact_log(self) -> RaftLog | None:
         try:
             names = check_formatted(self._disk, self._directory)
-            found = Recovery(self._directory, names, self._disk.read_file, self._identity, max_memory_bytes=0)
+            recovery = Recovery(self._directory, names, self._disk.read_file, self._identity, max_memory_bytes=0)
             with disk_operation("read", self._directory):
-                found.run()
-            found.check_tail(self._disk)
+                recovery.run()
+            recovery.check_tail(self._disk)
         except LogDamaged:
             return None
-        return RaftLog(found.entries, found.base)
+        return RaftLog(recovery.entries, recovery.base)
 
     def _cover(self, intact: RaftLog, snapshot: Base | None) -> bool:
         """See to it that a snapshot holds the entries before an intact log. Return False if that is impossible."""
-        if intact.base.index <= (snapshot.index if snapshot else 0):
+        covered_index = snapshot.index if snapshot else 0
+        if intact.base.index <= covered_index:
             return True
         if all_voters(intact.configuration) != {self._identity.node_id} and not self._for_backup:
             return False  # the state may be damaged too, and its snapshot could replace a peer's good one
+
         with self._open_state(self._identity) as state:
             if state is None or not intact.matches(state.source.applied_index, state.applied_term):
                 return False
@@ -143,15 +145,18 @@ class LogRepair:
 
         # The fence comes first: the new log no longer shows that anything is missing.
         folder = folder_for_segments(disk, directory)
-        unrepaired = folder.name if is_sole_voter and salvage.may_lack_end else file.stored.unrepaired
         damaged_end = max(file.stored.damaged_end, salvage.last_position())
-        integrity = replace(file.stored, fenced=_summary(damage), damaged_end=damaged_end, unrepaired=unrepaired)
+        integrity = replace(file.stored, fenced=_summary(damage), damaged_end=damaged_end)
+        if is_sole_voter and salvage.may_lack_end:
+            integrity = replace(integrity, unrepaired=folder.name)
         if not is_sole_voter:  # the new log may end before the other voters were added
             integrity = replace(integrity, shared_index=max(integrity.shared_index, end.configuration_index))
         file.save(integrity)
 
         last = _last(base, entries)
-        hard_state = salvage.hard_state if salvage.hard_state.term >= last.term else HardState(last.term)
+        hard_state = salvage.hard_state
+        if hard_state.term < last.term:  # the record of that term was lost
+            hard_state = HardState(last.term)
         replace_log(
             disk, directory, self._identity, hard_state, base, entries, segment_bytes=self._limits.segment_bytes
         )

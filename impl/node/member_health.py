@@ -61,6 +61,26 @@ class _Received(NamedTuple):
     due_index: int  # the member should have applied the log up to here by then
 
 
+def _with_report(health: MemberHealth, report: Report, due_index: int, age_s: float) -> MemberHealth:
+    """Add a member's own report to what heartbeats show. It should have applied the log up to ``due_index``."""
+    state = health.state
+    if health.reachable:
+        if report.disk_full:
+            state = "disk-full"
+        elif report.applied_index < due_index:
+            state = "lagging"
+
+    return msgspec.structs.replace(
+        health,
+        state=state,
+        applied_index=report.applied_index,
+        version=report.version or None,
+        alarms=report.alarms,
+        comparison=report.comparison.after(age_s) if report.comparison else None,
+        is_out_of_service=report.is_out_of_service,
+    )
+
+
 class HealthMonitor:
     """Answers the leader's requests for a ``Report`` and, on the leader, tracks the members' health."""
 
@@ -71,8 +91,12 @@ class HealthMonitor:
         own_report: Callable[[], Report],
         notify: Callable[[NodeId, int, bytes], None],
     ) -> None:
-        self._config, self._driver, self._own_report, self._notify = config, driver, own_report, notify
+        self._config = config
+        self._driver = driver
+        self._own_report = own_report
+        self._notify = notify
         self._timeout_s = answer_timeout_s(config)
+
         self._reports: dict[NodeId, _Received] = {}
         self._received_s: dict[NodeId, float] = {}  # the time of each member's last report
         self._leader: Leader | None = None  # the leadership that the checks belong to
@@ -85,58 +109,62 @@ class HealthMonitor:
     def members(self) -> dict[NodeId, MemberHealth]:
         """Return the health of all members, this node included. Empty unless this node is the leader."""
         core = self._driver.core
-        members = core.configuration.members if core.leader is not None else ()
-        return {member.node_id: self._health(member.node_id) for member in members}
+        if core.leader is None:
+            return {}
+        return {member.node_id: self._health(member.node_id) for member in core.configuration.members}
 
     def _health(self, node_id: NodeId) -> MemberHealth:
         progress = self._driver.core.progress.get(node_id)
-        report: Report | None
-        silent_ticks: int | None
         if progress is None:  # only the leader has none
-            report, due_index = self._own_report(), self._due_index
-            is_reachable, is_lagging, silent_ticks = True, self._driver.backlog > 0, 0
-        else:
-            report, due_index = self._reports.get(node_id, (None, 0))
-            is_reachable, silent_ticks = self._is_reachable(progress, self._timeout_s), progress.silent_ticks
-            is_lagging = progress.backlog > 0 or progress.has_lost or progress.match < max(self._due_index, 1)
+            return self._own_health()
+
+        health = self._health_from_heartbeats(progress)
+        received = self._reports.get(node_id)
+        if received is None:
+            return health
+        age_s = trio.current_time() - self._received_s[node_id]
+        return _with_report(health, received.report, received.due_index, age_s)
+
+    def _own_health(self) -> MemberHealth:
+        state = "lagging" if self._driver.catch_up.backlog else "healthy"
+        health = MemberHealth(state=state, reachable=True, last_contact_ms=0)
+        return _with_report(health, self._own_report(), self._due_index, age_s=0.0)
+
+    def _health_from_heartbeats(self, progress: Progress) -> MemberHealth:
+        is_reachable = self._is_reachable(progress, self._timeout_s)
         if not is_reachable:
             state = "unreachable"
-        elif report and report.disk_full:
-            state = "disk-full"
+        elif progress.backlog > 0 or progress.has_lost or progress.match < max(self._due_index, 1):
+            state = "lagging"
         else:
-            state = "lagging" if is_lagging or (report and report.applied_index < due_index) else "healthy"
-        comparison = report.comparison if report else None
-        if comparison is not None and progress is not None:
-            comparison = comparison.after(trio.current_time() - self._received_s[node_id])
-        return MemberHealth(
-            state=state,
-            reachable=is_reachable,
-            last_contact_ms=None if silent_ticks is None else silent_ticks * self._config.tick_ms,
-            applied_index=report.applied_index if report else None,
-            version=(report and report.version) or None,
-            alarms=report.alarms if report else {},
-            comparison=comparison,
-            is_out_of_service=report is not None and report.is_out_of_service,
-        )
+            state = "healthy"
+        return MemberHealth(state=state, reachable=is_reachable, last_contact_ms=self._silent_ms(progress))
+
+    def _silent_ms(self, progress: Progress) -> int | None:
+        """Return the time since a member last answered this leader, or None if it never has."""
+        if progress.silent_ticks is None:
+            return None
+        return progress.silent_ticks * self._config.tick_ms
 
     def _is_reachable(self, progress: Progress, timeout_s: float) -> bool:
-        silent_ticks = progress.silent_ticks
-        return (
-            progress.reachable and silent_ticks is not None and silent_ticks * self._config.tick_ms < timeout_s * 1000
-        )
+        silent_ms = self._silent_ms(progress)
+        return progress.reachable and silent_ms is not None and silent_ms < timeout_s * 1000
 
     async def confirm(self, deadline: float) -> None:
         """Wait until each member has answered a new heartbeat or counts as unreachable, so that one that has just
         failed does not look healthy. Waits at most half the remaining time. Raises ``NotDone`` if leadership is lost.
         """
-        core, now = self._driver.core, trio.current_time()
-        if (leader := core.leader) is None:
+        core = self._driver.core
+        started_s = trio.current_time()
+        leader = core.leader
+        if leader is None:
             return
-        last_round, until = leader.round, now + min(2 * self._timeout_s, (deadline - now) / 2)
+        last_round = leader.round
+        until = started_s + min(2 * self._timeout_s, (deadline - started_s) / 2)
 
         def is_awaited(peer: NodeId, progress: Progress) -> bool:
             if progress.silent_ticks is None:  # the leader or the member is new
-                return peer not in self._logged_down and trio.current_time() < now + self._timeout_s
+                return peer not in self._logged_down and trio.current_time() < started_s + self._timeout_s
             return progress.round_acked <= last_round and self._is_reachable(progress, self._timeout_s)
 
         self._request_reports(leader.progress)  # a member's report precedes its answer to the next heartbeat
@@ -150,35 +178,51 @@ class HealthMonitor:
         core = self._driver.core
         if core.leader is not self._leader:
             self._change_leader()
-        if (leader := core.leader) is None or (now := trio.current_time()) < self._next_check_s:
+        leader = core.leader
+        if leader is None:
             return
-        self._next_check_s = now + self._timeout_s
-        self._due_index, self._checked_index = self._checked_index, core.log.last_index
-        self._reports = {peer: one for peer, one in self._reports.items() if peer in leader.progress}
+        now_s = trio.current_time()
+        if now_s < self._next_check_s:
+            return
+
+        self._next_check_s = now_s + self._timeout_s
+        self._due_index = self._checked_index
+        self._checked_index = core.log.last_index
+        self._reports = {peer: received for peer, received in self._reports.items() if peer in leader.progress}
+
+        # A peer is logged only when a second check finds it unreachable.
         down = self._unreachable(leader, self._timeout_s)
         self._log_changes(leader, down & (self._suspects | self._logged_down))
         self._suspects = down
         self._request_reports(filter(self._may_have_news, leader.progress))
 
     def _change_leader(self) -> None:
-        former, core = self._leader, self._driver.core
+        former = self._leader
+        core = self._driver.core
         if former is not None and core.term == former.term:  # it stepped down unprovoked, as when it has no quorum
             down = self._unreachable(former, self._config.election_ticks * self._config.tick_ms / 1000)
             self._log_changes(former, down)
+
         self._leader = core.leader
-        self._reports, self._suspects = {}, set()
-        self._due_index = self._checked_index = core.commit_index  # or every member would be up to date at first
+        self._reports = {}
+        self._suspects = set()
+        self._due_index = core.commit_index  # or every member would be up to date at first
+        self._checked_index = core.commit_index
         self._next_check_s = -math.inf
 
     def _may_have_news(self, peer: NodeId) -> bool:
-        report, _ = self._reports.get(peer, (None, 0))
-        if report is None or report.disk_full or report.alarms:
+        if peer not in self._reports:
+            return True
+        report = self._reports[peer].report
+        if report.disk_full or report.alarms:
             return True
         return report.applied_index < self._checked_index
 
     def _unreachable(self, leader: Leader, timeout_s: float) -> set[NodeId]:
         return {
-            peer for peer, one in leader.progress.items() if not (one.leaving or self._is_reachable(one, timeout_s))
+            peer
+            for peer, progress in leader.progress.items()
+            if not progress.leaving and not self._is_reachable(progress, timeout_s)
         }
 
     def _log_changes(self, leader: Leader, down: set[NodeId]) -> None:

@@ -48,7 +48,8 @@ class MemberVersions:
     def peer_supports(self, node_id: NodeId, format_number: int) -> bool:
         """Return whether a member or a connected peer has announced that it can read a format."""
         if node_id in self._connected:
-            return self._records[node_id, self._connected[node_id]].format >= format_number
+            incarnation = self._connected[node_id]
+            return self._records[node_id, incarnation].format >= format_number
         return any(member.node_id == node_id and member.format >= format_number for member in self.members())
 
     def members(self) -> tuple[PeerVersion, ...]:
@@ -92,10 +93,13 @@ class MemberVersions:
         for pin in self._pins.all:
             assumed = PeerVersion(pin.node_id, pin.incarnation, ASSUMED, format=0, schema=schema, has_program=True)
             known = self._records.get(assumed.key, assumed)
-            records[assumed.key] = min(known, assumed) if known.revision == ASSUMED else known
+            if known.revision == ASSUMED:
+                known = min(known, assumed)
+            records[assumed.key] = known
         self._records = records
 
     def _is_newer(self, reported: PeerVersion) -> bool:
+        """Return whether a record from a third node should replace ours. A connected peer speaks for itself."""
         known = self._records.get(reported.key)
         if known is None or self._connected.get(reported.node_id) == reported.incarnation:
             return False

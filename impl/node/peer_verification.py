@@ -22,7 +22,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import NamedTuple, NoReturn
 
 import msgspec
@@ -93,19 +92,27 @@ class PeerVerifierStatistics(msgspec.Struct, frozen=True):
     superseded: bool  # peers know another directory for this node
 
 
-@dataclass(eq=False, repr=False)
 class PeerVerifier:
     """Checks the identity of each connecting peer, and rejects those that were replaced or reformatted."""
 
-    _identity: Identity
-    directory_id: str
-    _pins: Pins
-    _run_blocking: RunBlocking
-    _record_peer: Callable[[Hello], Awaitable[None]] = Application.record_peer
-    _record_announcement: Callable[[Hello], Awaitable[None]] = Application.record_peer
-    _foreign: ForeignPeers | None = None  # without it, only the peer's own directory and incarnation are checked
+    def __init__(
+        self,
+        identity: Identity,
+        directory_id: str,
+        pins: Pins,
+        run_blocking: RunBlocking,
+        record_peer: Callable[[Hello], Awaitable[None]] = Application.record_peer,
+        record_announcement: Callable[[Hello], Awaitable[None]] = Application.record_peer,
+        foreign: ForeignPeers | None = None,
+    ) -> None:
+        self._identity = identity
+        self.directory_id = directory_id
+        self._pins = pins
+        self._run_blocking = run_blocking
+        self._record_peer = record_peer
+        self._record_announcement = record_announcement
+        self._foreign = foreign  # without it, only the peer's own directory and incarnation are checked
 
-    def __post_init__(self) -> None:
         self.reported = UNKNOWN
         """This node's incarnation in the newest configuration that a peer has reported."""
         self._lock = trio.Lock()
@@ -130,24 +137,20 @@ class PeerVerifier:
         """
         if hello.incarnation == NO_INCARNATION:
             raise NotAdmitted  # the refusal tells it what this node knows
+
         presented = Pin(hello.source, hello.incarnation, hello.directory_id)
-        here = member_at(index, configuration, presented.node_id)
-        own = self._identity.incarnation
-        is_member = member_at(index, configuration, self._identity.node_id).incarnation == own
-        is_same_cluster = here.incarnation == presented.incarnation or hello.expects == own
-        async with self._lock:
-            why_foreign = await self._foreign.screen(hello) if self._foreign else ""
-            known = self._pins.directory_of(presented.node_id, presented.incarnation)
-            if known not in ("", presented.directory_id) or not presented.directory_id:
-                why = "its data directory differs from the recorded one"
-                self._refuse(presented, why, REPLACE_ADVICE, known_directory_id=known)
-            if why_foreign:
-                self._refuse(presented, why_foreign, SEPARATE_ADVICE)
+        listed = member_at(index, configuration, presented.node_id)
+        own_incarnation = self._identity.incarnation
+        is_member = member_at(index, configuration, self._identity.node_id).incarnation == own_incarnation
+        is_same_cluster = listed.incarnation == presented.incarnation or hello.expects == own_incarnation
+
+        async with self._lock:  # or two directories of one node could both pass before either is recorded
+            await self._check_directory(hello, presented)
             if is_member and hello.expects and not is_same_cluster:
-                why = "it knows another incarnation of this node"
-                self._refuse(presented, why, STOP_ONE_ADVICE, expected_incarnation=hello.expects)
-            shows = MemberAt(hello.configuration_index if is_same_cluster else 0, presented.incarnation)
-            self._compare(shows, presented, here)
+                problem = "it knows another incarnation of this node"
+                self._refuse(presented, problem, STOP_ONE_ADVICE, expected_incarnation=hello.expects)
+            claimed_index = hello.configuration_index if is_same_cluster else 0
+            self._check_incarnation(MemberAt(claimed_index, presented.incarnation), presented, listed)
             if self._foreign and not self._foreign.is_related(hello):
                 raise NotAdmitted  # one of the two waits to be added, perhaps to another cluster
 
@@ -157,19 +160,34 @@ class PeerVerifier:
             await self._record_announcement(hello)
             if is_same_cluster or not configuration.members:
                 await self._write(presented, self._record_peer(hello))
+
         if is_same_cluster:
             self.reported = max(self.reported, MemberAt(hello.configuration_index, hello.expects))
 
-    def _compare(self, shows: MemberAt, presented: Pin, here: MemberAt) -> None:
+    async def _check_directory(self, hello: Hello, presented: Pin) -> None:
+        """Reject a peer that was formatted again, or comes from another bootstrap or restore."""
+        # Screening comes first, because even a rejected peer may show that this node is the wrong one.
+        why_foreign = await self._foreign.screen(hello) if self._foreign else ""
+        known = self._pins.directory_of(presented.node_id, presented.incarnation)
+        if known not in ("", presented.directory_id) or not presented.directory_id:
+            problem = "its data directory differs from the recorded one"
+            self._refuse(presented, problem, REPLACE_ADVICE, known_directory_id=known)
+        if why_foreign:
+            self._refuse(presented, why_foreign, SEPARATE_ADVICE)
+
+    def _check_incarnation(self, claimed: MemberAt, presented: Pin, listed: MemberAt) -> None:
         """Reject a peer if a configuration at least as new as its own lists a different instance of its node id."""
-        present = self._present.get(presented.node_id, UNKNOWN)
-        known = here if here.incarnation and here.configuration_index >= present.configuration_index else present
-        is_newer = shows.configuration_index > known.configuration_index
+        last_accepted = self._present.get(presented.node_id, UNKNOWN)
+        known = last_accepted
+        if listed.incarnation and listed.configuration_index >= last_accepted.configuration_index:
+            known = listed
+
+        is_newer = claimed.configuration_index > known.configuration_index
         if known.incarnation not in (0, presented.incarnation) and not is_newer:
-            why = "another incarnation of the node is known here"
-            self._refuse(presented, why, REMOVE_ADVICE, known_incarnation=known.incarnation)
-        if shows.configuration_index >= present.configuration_index:
-            self._present[presented.node_id] = shows
+            problem = "another incarnation of the node is known here"
+            self._refuse(presented, problem, REMOVE_ADVICE, known_incarnation=known.incarnation)
+        if claimed.configuration_index >= last_accepted.configuration_index:
+            self._present[presented.node_id] = claimed
 
     async def _remember(self, presented: Pin, new_pins: list[Pin]) -> None:
         await self._write(presented, self._run_blocking(self._pins.add, new_pins))
@@ -190,17 +208,17 @@ class PeerVerifier:
             )
             raise NotAdmitted from error
 
-    def _refuse(self, presented: Pin, why: str, do: str, **known: str | int) -> NoReturn:
+    def _refuse(self, presented: Pin, problem: str, advice: str, **known: str | int) -> NoReturn:
         self._refused[presented.node_id] += 1
         if presented not in self._warned and len(self._warned) < MAX_REMEMBERED_WARNINGS:
             self._warned.add(presented)
             log.error(
-                f"{log_events.PEER_REFUSED}: {why}",
+                f"{log_events.PEER_REFUSED}: {problem}",
                 peer=presented.node_id,
                 incarnation=presented.incarnation,
                 directory_id=presented.directory_id,
                 **known,
-                do=do.format(node_id=presented.node_id),
+                do=advice.format(node_id=presented.node_id),
             )
         raise NotAdmitted
 

@@ -78,6 +78,7 @@ class Reads:
             index = ANY_INDEX if stale_index is None else await stale_index(deadline)
         else:
             index = await self.read_index(deadline, lease=consistency == "lease")
+
         try:
             answer = await self._applier.query(query, index, deadline)
         except DeadlineExceeded:
@@ -116,13 +117,16 @@ class Reads:
     # --- effects of the core -----------------------------------------------------------------------------------------
 
     def ready(self, ready: ReadReady) -> None:
-        self._counters.confirmed += self._futures.put(ready.token, ready.index)
+        was_waiting = self._futures.put(ready.token, ready.index)
+        if was_waiting:
+            self._counters.confirmed += 1
 
     def refused(self, refused: Refused) -> bool:
         """Raise ``NotDone`` in the pending read that Raft refused. Return False for any other kind of request."""
         error = NotDone(refused.reason, REFUSAL_DETAILS.get(refused.reason, refused.reason))
         is_ours = self._futures.put(refused.token, error)
-        self._counters.refused += is_ours
+        if is_ours:
+            self._counters.refused += 1
         return is_ours
 
     def statistics(self) -> ReadsStatistics:

@@ -130,7 +130,8 @@ class Rebuilder:
         attempts = count()
         while True:
             await self._has_diverged.wait()
-            if (part := self._outvoted) is not None:
+            part = self._outvoted
+            if part is not None:
                 with suppress(DiskFull):
                     await self._replace_snapshot(part, next(attempts))
                 await self.run_blocking(self._incoming.clear)
@@ -152,7 +153,9 @@ class Rebuilder:
             await self.snapshotter.remove_older()
 
     async def _try_to_return(self, attempt: int) -> None:
-        if (evidence := self._evidence) is not None:
+        """Rebuild the state if it is known to differ, and return to service if a new comparison confirms it."""
+        evidence = self._evidence
+        if evidence is not None:
             await self.run_blocking(create_marker, self.environment.disk, self.data_dir, DIFFERED)
             sources = evidence.tally.identical() or evidence.tally.agreeing()
             await self._rebuild(sources[attempt % len(sources)], evidence.round.index)
@@ -160,6 +163,7 @@ class Rebuilder:
         if self._reason == UNVERIFIED and not self.comparisons.versions.supports(FORMAT_6):
             self.alarms.clear(DIVERGED)  # a mere suspicion must not keep the node down for a whole upgrade
             return
+
         await self.driver.leader_known.wait()
         part = await self.comparisons.compare(is_full=True)
         if part is not None and part.result in TRUSTED:
@@ -188,20 +192,24 @@ class Rebuilder:
         """Store a snapshot of ``source`` from ``index`` on, and return it if it can become this node's newest."""
         core = self.driver.core
         await self.run_blocking(self._incoming.clear)
+        newest_index = core.snapshot.index if core.snapshot else 0
         self._source = source
         try:
-            base = await self._fetch(source, max(index, core.snapshot.index if core.snapshot else 0))
+            base = await self._fetch(source, max(index, newest_index))
         finally:
             self._source = None
         if base is None:
             return None
 
+        # The snapshot is usable only once this node has applied the same entry. An empty job waits for that.
         with trio.move_on_after(self.comparisons.peer_timeout_s):
-            await self.applier.schedule(lambda _: None, lambda _: None, base.index)()
+            wait_until_applied = self.applier.schedule(lambda _: None, lambda _: None, base.index)
+            await wait_until_applied()
         if self.applier.applied_index < base.index or core.log.term_at(base.index) != base.term:
             return None
         if self.comparisons.must_abstain:
             return None
+
         snapshot = await self.snapshotter.copy_from(self._incoming, base)
         await self.run_blocking(self._incoming.clear)
         if core.snapshot is not None and core.snapshot.index > base.index:
@@ -210,25 +218,29 @@ class Rebuilder:
 
     async def _fetch(self, source: NodeId, index: int) -> Base | None:
         """Receive a snapshot and return its last entry, or None if the transfer stalls."""
-        wanted = _Fetch(index, 0)
+        request = _Fetch(index, 0)
         deadline = trio.current_time() + self.comparisons.peer_timeout_s
         while trio.current_time() < deadline:
-            self.notify(source, FETCH_KIND, msgspec.msgpack.encode(wanted))
-            if (chunk := await self._next_chunk(wanted)) is None:
+            self.notify(source, FETCH_KIND, msgspec.msgpack.encode(request))
+            chunk = await self._next_chunk(request)
+            if chunk is None:
                 continue
-            stored = await self.run_blocking(self._incoming.store, *msgspec.structs.astuple(chunk))
+
+            stored = await self.run_blocking(
+                self._incoming.store, chunk.base, chunk.offset, chunk.data, chunk.total_bytes
+            )
             if stored.complete:
                 return chunk.base
             if not stored.bytes:
                 return None  # it arrived damaged
-            wanted = _Fetch(chunk.base.index, stored.bytes)
+            request = _Fetch(chunk.base.index, stored.bytes)
             deadline = trio.current_time() + self.comparisons.peer_timeout_s
         return None
 
-    async def _next_chunk(self, wanted: _Fetch) -> _Chunk | None:
+    async def _next_chunk(self, request: _Fetch) -> _Chunk | None:
         with trio.move_on_after(RESEND_S):
             async for chunk in self._chunks:
-                if (chunk.base.index, chunk.offset) >= (wanted.index, wanted.offset):  # otherwise, it is a duplicate
+                if (chunk.base.index, chunk.offset) >= (request.index, request.offset):  # otherwise, it is a duplicate
                     return chunk
         return None
 
@@ -254,11 +266,12 @@ class Rebuilder:
                 with suppress(NotDone):  # the snapshot is gone, and the peer asks again
                     await self._serve(peer, self._fetches.pop(peer))
 
-    async def _serve(self, peer: NodeId, wanted: _Fetch) -> None:
-        snapshot = await self.snapshotter.confirmed(wanted.index)
+    async def _serve(self, peer: NodeId, request: _Fetch) -> None:
+        snapshot = await self.snapshotter.confirmed(request.index)
         if snapshot is None:
             return
-        offset = wanted.offset if snapshot.base.index == wanted.index else 0
+
+        offset = request.offset if snapshot.base.index == request.index else 0
         self.transfers.note_request(peer, snapshot.base.index, offset)
         limit_bytes = self.environment.limits.snapshot_chunk_bytes
         with self.snapshotter.held(snapshot):

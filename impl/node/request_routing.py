@@ -17,7 +17,6 @@ counts as all of them.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
-from dataclasses import InitVar, dataclass
 from functools import partial
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -101,21 +100,29 @@ class RequestRouterStatistics(msgspec.Struct):
     awaited_replies: int = 0  # those of them that are still tracked (gauge)
 
 
-@dataclass(eq=False, repr=False)
 class RequestRouter:
     """Sends this node's requests to the leader with retries, and executes those forwarded by other nodes."""
 
-    _node_id: NodeId
-    _run_id: str
-    _driver: Driver
-    tokens: InitVar[Tokens]
-    _send: Callable[[WireMessage], bool]
-    kinds: InitVar[Iterable[RequestKind[Any, Any]]]
-    _group: int = 0
-    _limits: Limits = DEFAULT_LIMITS
-    _is_member: Callable[[], bool] = lambda: True
+    def __init__(
+        self,
+        node_id: NodeId,
+        run_id: str,
+        driver: Driver,
+        tokens: Tokens,
+        send: Callable[[WireMessage], bool],
+        kinds: Iterable[RequestKind[Any, Any]],
+        group: int = 0,
+        limits: Limits = DEFAULT_LIMITS,
+        is_member: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._node_id = node_id
+        self._run_id = run_id
+        self._driver = driver
+        self._send = send
+        self._group = group
+        self._limits = limits
+        self._is_member = is_member
 
-    def __post_init__(self, tokens: Tokens, kinds: Iterable[RequestKind[Any, Any]]) -> None:
         self._kinds = {kind.number: kind for kind in kinds}
         self._futures: Futures[bytes] = Futures(tokens)
         self._asked: dict[Token, NodeId] = {}  # the leader that each open request was sent to
@@ -171,6 +178,7 @@ class RequestRouter:
         if failed is None and self.open + count > self.max_open:
             self._counters.failed += count
             raise self._overloaded()
+
         self.open += count
         maybe_done = False  # an interrupted attempt may have succeeded
         join_deadline = deadline
@@ -178,7 +186,7 @@ class RequestRouter:
             while True:
                 try:
                     if failed is not None:
-                        raise failed
+                        raise failed  # handled like an attempt of this loop
                     answer = await attempt()
                 except NotDone as error:
                     problem = error
@@ -197,14 +205,14 @@ class RequestRouter:
                             "an earlier attempt may have succeeded; the retry's response does not show whether it did"
                         )
                     return answer
+
                 join_deadline = min(join_deadline, current_time() + JOIN_WAIT_S)
-                end = deadline
-                if problem.reason in RETRIED and (detail := self._non_member_detail()):
-                    problem, end = NotDone(problem.reason, detail), join_deadline
-                if problem.reason not in RETRIED or current_time() + self._limits.retry_pause_s >= end:
+                final = self._final_error(problem, deadline, join_deadline)
+                if final is not None:
                     if maybe_done:
-                        raise OutcomeUnknown(f"an earlier attempt may have succeeded; the last: {problem.detail}")
-                    raise problem
+                        raise OutcomeUnknown(f"an earlier attempt may have succeeded; the last: {final.detail}")
+                    raise final
+
                 failed = None
                 await trio.sleep(self._limits.retry_pause_s)
                 self._counters.repeated += count
@@ -213,6 +221,17 @@ class RequestRouter:
             raise
         finally:
             self.open -= count
+
+    def _final_error(self, problem: NotDone, deadline: float, join_deadline: float) -> NotDone | None:
+        """Return the error that ends a request, or None to retry. A non-member gives up at ``join_deadline``."""
+        if problem.reason not in RETRIED:
+            return problem
+        if detail := self._non_member_detail():
+            problem = NotDone(problem.reason, detail)
+            deadline = join_deadline
+        if current_time() + self._limits.retry_pause_s >= deadline:
+            return problem
+        return None
 
     def _overloaded(self) -> NotDone:
         return NotDone(reasons.OVERLOADED, f"node {self._node_id} has {self.open} requests in progress")
@@ -254,6 +273,7 @@ class RequestRouter:
         leader = self._driver.core.leader_id or await self.leader(deadline)
         if leader == self._node_id:
             return await kind.execute(request, deadline)
+
         self._counters.forwarded += 1
         with self._futures.open(deadline) as future:
             self._asked[future.token] = leader
@@ -281,10 +301,10 @@ class RequestRouter:
 
     def notify(self, target: NodeId, kind: int, body: bytes) -> None:
         """Send a one-way message to one node, which handles it like a broadcast."""
-        self._send(self._message(target, kind, 0, body, 0))
+        self._send(self._message(target, kind, token=0, body=body, timeout_ms=0))
 
     def _message(self, target: NodeId, kind: int, token: Token, body: bytes, timeout_ms: int) -> Forward:
-        return Forward(self._group, self._node_id, target, self._run_id, token, kind, body, timeout_ms)
+        return Forward(self._group, self._node_id, target, self._run_id, token, kind, body=body, timeout_ms=timeout_ms)
 
     def finish(self, message: ForwardReply) -> None:
         """Deliver the leader's reply to the task that forwarded the request, if that task is still waiting."""
@@ -304,8 +324,8 @@ class RequestRouter:
 
     def lost(self, peer: NodeId) -> None:
         """Fail the requests forwarded to ``peer`` with ``LeaderChanged``, because messages to it may have been lost."""
-        for token, asked in self._asked.items():
-            if asked == peer:
+        for token, leader in self._asked.items():
+            if leader == peer:
                 self._futures.put(token, LeaderChanged())
 
     def leader_changed(self) -> None:
@@ -335,13 +355,20 @@ class RequestRouter:
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             self._reply(message, "not-done", reason=reasons.BAD_REQUEST, detail=str(error))
             return None
+
         self.open += size
-        taken = _ForwardedRequest(message, kind, request, current_time() + message.timeout_ms / 1000, size)
+        deadline = current_time() + message.timeout_ms / 1000
+        forwarded = _ForwardedRequest(message, kind, request, deadline, size)
         if kind.execute_batch is None:
-            return [taken]
-        batch = self._pending_batches.setdefault(message.kind, [])
-        batch.append(taken)
-        return batch if len(batch) == 1 else None
+            return [forwarded]
+
+        # The first request starts a task. Those that arrive before it runs join its list.
+        if message.kind in self._pending_batches:
+            self._pending_batches[message.kind].append(forwarded)
+            return None
+        batch = [forwarded]
+        self._pending_batches[message.kind] = batch
+        return batch
 
     async def serve(self, requests: Sequence[_ForwardedRequest]) -> None:
         """Execute forwarded requests of one kind and send the replies."""
@@ -351,19 +378,20 @@ class RequestRouter:
             if kind.execute_batch is None:
                 outcomes = [await _outcome(kind.execute(requests[0].request, requests[0].deadline))]
             else:
-                outcomes = await kind.execute_batch([(taken.request, taken.deadline) for taken in requests])
+                outcomes = await kind.execute_batch([(forwarded.request, forwarded.deadline) for forwarded in requests])
         finally:
-            self.open -= sum([taken.size for taken in requests])
-        for taken, outcome in zip(requests, outcomes, strict=True):
+            self.open -= sum([forwarded.size for forwarded in requests])
+
+        for forwarded, outcome in zip(requests, outcomes, strict=True):
             match outcome:
                 case NotDone():
-                    self._reply(taken.message, "not-done", reason=outcome.reason, detail=outcome.detail)
+                    self._reply(forwarded.message, "not-done", reason=outcome.reason, detail=outcome.detail)
                 case OutcomeUnknown():
-                    self._reply(taken.message, "unknown", detail=outcome.detail)
+                    self._reply(forwarded.message, "unknown", detail=outcome.detail)
                 case LeaderChanged():
-                    self._reply(taken.message, "overtaken")
+                    self._reply(forwarded.message, "overtaken")
                 case _:
-                    self._reply(taken.message, "ok", reply=kind.encode_response(outcome))
+                    self._reply(forwarded.message, "ok", reply=kind.encode_response(outcome))
 
     def _reply(self, message: Forward, outcome: str, *, reply: bytes = b"", reason: str = "", detail: str = "") -> None:
         answer = ForwardReply(

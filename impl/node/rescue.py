@@ -65,7 +65,8 @@ async def rescue_on_request(node: RescuedNode, disk: Disk, snapshots: SnapshotSt
             raise state
         with closing(state):
             store = SnapshotStore(disk, folder, node.identity, has_accounts=snapshots.has_accounts)
-            saved = await node.run_blocking(store.save, node.driver.core.base_at(state.applied_index), state.write_to)
+            base = node.driver.core.base_at(state.applied_index)
+            saved = await node.run_blocking(store.save, base, state.write_to)
         log.warning("rescued the state into a backup", file=str(saved.path), index=saved.base.index)
 
     while True:

@@ -151,9 +151,7 @@ class MemberView(msgspec.Struct, frozen=True):
     url: str  # client address
     role: str  # "voter", "learner", "joining" (votes once the change is done) or "leaving" (votes until then)
     match_index: int  # last entry known to be durable on the member; 0 if unknown
-    behind: (
-        int  # entries that it lacks, plus those that it has not applied while catching up; at least 1 if unreachable
-    )
+    behind: int  # entries that it lacks, or has not applied while catching up; at least 1 if unreachable
     health: MemberHealth = MemberHealth()
 
 
@@ -177,9 +175,13 @@ def cluster_status(
     """Return the overall health of a cluster that has a leader, given the role and the state of each member."""
     for voters in (("voter", "joining"), ("voter", "leaving")):  # a change needs a majority of both sets
         states = [state for role, state in members if role in voters]
-        if 2 * sum(state in ("healthy", "lagging", "alarm", "unknown") for state in states) <= len(states):
+        working = [state for state in states if state in ("healthy", "lagging", "alarm", "unknown")]
+        if 2 * len(working) <= len(states):
             return "unavailable"
-    return "degraded" if changing or any(state != "healthy" for _, state in members) else "healthy"
+
+    if changing or any(state != "healthy" for _, state in members):
+        return "degraded"
+    return "healthy"
 
 
 class BackupView(msgspec.Struct, frozen=True):

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 
 import msgspec
 import structlog
@@ -53,20 +52,28 @@ class _Transfer(msgspec.Struct):
         return min(self.requested_s + limits.transfer_active_s, self.progressed_s + limits.transfer_stalled_s)
 
 
-@dataclass(eq=False, repr=False)
 class SnapshotTransfers:
     """Handles a node's outgoing and incoming snapshot transfers."""
 
-    _store: SnapshotStore
-    _driver: Driver
-    _run_blocking: RunBlocking
-    _send: Callable[[Message], object]
-    _missing: Callable[[Base, SnapshotMissing], None]  # called when a snapshot cannot be read
-    _renew: Callable[[], Awaitable[bool]]  # see ``Snapshotter.renew``
-    _limits: Limits = DEFAULT_LIMITS
+    def __init__(
+        self,
+        store: SnapshotStore,
+        driver: Driver,
+        run_blocking: RunBlocking,
+        send: Callable[[Message], object],
+        missing: Callable[[Base, SnapshotMissing], None],
+        renew: Callable[[], Awaitable[bool]],
+        limits: Limits = DEFAULT_LIMITS,
+    ) -> None:
+        self._store = store
+        self._driver = driver
+        self._run_blocking = run_blocking
+        self._send = send
+        self._missing = missing  # called when a snapshot cannot be read
+        self._renew = renew  # see ``Snapshotter.renew``
+        self._limits = limits
 
-    def __post_init__(self) -> None:
-        self._wanted: dict[NodeId, SendChunk] = {}
+        self._requests: dict[NodeId, SendChunk] = {}
         self._transfers: dict[NodeId, _Transfer] = {}  # only those whose snapshot is readable
         self._begun: dict[NodeId, tuple[Base, int]] = {}  # member -> last snapshot sent, byte offset
         self._renewed_for: set[NodeId] = set()  # members that have got nothing of the snapshot taken for them
@@ -85,10 +92,10 @@ class SnapshotTransfers:
         """Make outgoing transfers verify the snapshot's checksums again. Called when the newest snapshot changes."""
         self._begun.clear()
 
-    def send_chunk(self, wanted: SendChunk) -> None:
+    def send_chunk(self, request: SendChunk) -> None:
         """Queue the Raft core's request to read a chunk of a snapshot and send it to another member."""
-        self._wanted[wanted.target] = wanted
-        self.note_request(wanted.target, wanted.base.index, wanted.offset)
+        self._requests[request.target] = request
+        self.note_request(request.target, request.base.index, request.offset)
         self._send_wake.set()
 
     def note_request(self, peer: NodeId, index: int, offset: int) -> None:
@@ -97,7 +104,9 @@ class SnapshotTransfers:
         reached = (index, offset)
         transfer = self._transfers.get(peer)
         if transfer is None or now >= transfer.requested_s + self._limits.transfer_active_s:
-            transfer = self._transfers[peer] = _Transfer(reached, now, now)  # the one before is over
+            transfer = _Transfer(reached, now, now)  # the one before is over
+            self._transfers[peer] = transfer
+
         transfer.requested_s = now
         if reached > transfer.reached:
             transfer.reached = reached
@@ -108,51 +117,62 @@ class SnapshotTransfers:
         while True:
             await self._send_wake.wait()
             self._send_wake = trio.Event()
-            while self._wanted:
-                wanted = self._wanted.pop(next(iter(self._wanted)))
-                if self._may_renew(wanted) and await self._renew():
-                    self._renewed_for.add(wanted.target)
-                    self._wanted.pop(wanted.target, None)
-                    self._driver.post(Unreachable(wanted.target))
-                    continue
-                try:
-                    data, total_bytes = await self._run_blocking(
-                        self._store.read, wanted.base, wanted.offset, wanted.limit_bytes, self._begins(wanted)
-                    )
-                except SnapshotMissing as error:
-                    self._transfers.pop(wanted.target, None)
-                    self._missing(wanted.base, error)
-                    self._driver.post(Unreachable(wanted.target))
-                    continue
-                end = wanted.offset + len(data)
-                self._begun[wanted.target] = wanted.base, (end if end == total_bytes else wanted.offset)
-                self._renewed_for.discard(wanted.target)
-                self._counters.sent_chunks += 1
-                self._counters.sent_bytes += len(data)
-                self._send(self._message(wanted, data, total_bytes))
+            while self._requests:
+                peer = next(iter(self._requests))
+                await self._serve(self._requests.pop(peer))
 
-    def _may_renew(self, wanted: SendChunk) -> bool:
+    async def _serve(self, request: SendChunk) -> None:
+        """Send one chunk, or make the core start over with another snapshot."""
+        peer = request.target
+        if self._may_renew(request) and await self._renew():
+            self._renewed_for.add(peer)
+            self._requests.pop(peer, None)
+            self._driver.post(Unreachable(peer))
+            return
+
+        try:
+            data, total_bytes = await self._run_blocking(
+                self._store.read, request.base, request.offset, request.limit_bytes, self._begins(request)
+            )
+        except SnapshotMissing as error:
+            self._transfers.pop(peer, None)
+            self._missing(request.base, error)
+            self._driver.post(Unreachable(peer))
+            return
+
+        # After the last chunk, a request for offset 0 is a restart, even if the snapshot has only one chunk.
+        is_last = request.offset + len(data) == total_bytes
+        position = total_bytes if is_last else request.offset
+        self._begun[peer] = (request.base, position)
+        self._renewed_for.discard(peer)
+
+        self._counters.sent_chunks += 1
+        self._counters.sent_bytes += len(data)
+        self._send(self._message(request, data, total_bytes))
+
+    def _may_renew(self, request: SendChunk) -> bool:
         """Return whether a transfer begins, for which no snapshot has been taken yet, while no other is active."""
-        now, others = trio.current_time(), (one for peer, one in self._transfers.items() if peer != wanted.target)
+        now = trio.current_time()
+        others = (transfer for peer, transfer in self._transfers.items() if peer != request.target)
         is_alone = all(other.ends_s(self._limits) <= now for other in others)
-        return is_alone and self._begins(wanted) and wanted.target not in self._renewed_for
+        return is_alone and self._begins(request) and request.target not in self._renewed_for
 
-    def _begins(self, wanted: SendChunk) -> bool:
+    def _begins(self, request: SendChunk) -> bool:
         """Return whether a chunk request starts or restarts a snapshot transfer, and is not just a retransmission."""
-        return wanted.offset == 0 and self._begun.get(wanted.target) != (wanted.base, 0)
+        return request.offset == 0 and self._begun.get(request.target) != (request.base, 0)
 
-    def _message(self, wanted: SendChunk, data: bytes, total_bytes: int) -> InstallSnapshot:
+    def _message(self, request: SendChunk, data: bytes, total_bytes: int) -> InstallSnapshot:
         settings = self._driver.core.settings
         return InstallSnapshot(
             group=settings.group,
             source=settings.node_id,
-            target=wanted.target,
-            term=wanted.term,
-            base=wanted.base,
-            offset=wanted.offset,
+            target=request.target,
+            term=request.term,
+            base=request.base,
+            offset=request.offset,
             data=data,
             total_bytes=total_bytes,
-            round=wanted.round,
+            round=request.round,
         )
 
     # --- receiving ---------------------------------------------------------------------------------------------------

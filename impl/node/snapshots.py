@@ -25,7 +25,6 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -117,34 +116,47 @@ class _Draft:
             self._writer.abort()
 
 
-@dataclass(eq=False, repr=False)
 class Snapshotter:
     """Takes, retains and reads the snapshots of one node."""
 
-    _store: SnapshotStore
-    _config: NodeConfig
-    _driver: Driver
-    _applier: Applier[Any]
-    _log_reader: LogReader
-    _run_blocking: RunBlocking
-    _transfers: SnapshotTransfers
-    _comparisons: Comparisons
-    newest: Snapshot | None
-    """The newest snapshot that is complete on this node."""
-    _limits: Limits = DEFAULT_LIMITS
+    def __init__(
+        self,
+        store: SnapshotStore,
+        config: NodeConfig,
+        driver: Driver,
+        applier: Applier[Any],
+        log_reader: LogReader,
+        run_blocking: RunBlocking,
+        transfers: SnapshotTransfers,
+        comparisons: Comparisons,
+        newest: Snapshot | None,
+        limits: Limits = DEFAULT_LIMITS,
+    ) -> None:
+        self._store = store
+        self._config = config
+        self._driver = driver
+        self._applier = applier
+        self._log_reader = log_reader
+        self._run_blocking = run_blocking
+        self._transfers = transfers
+        self._comparisons = comparisons
+        self.newest = newest
+        """The newest snapshot that is complete on this node."""
+        self._limits = limits
 
-    def __post_init__(self) -> None:
         self._counted_index = self._applier.applied_index  # the applier's index is ahead while a batch is on the worker
         self._entries_since = self._counted_index - self._newest_index
         self._bytes_since = self._log_reader.bytes_between(self._newest_index + 1, self._counted_index)
         self._due = trio.Event()
         self._taking = trio.Lock()
         self._requests = 0  # tasks that wait for the next comparison to write a snapshot
+
         self._confirmed: Base | None = None  # of the last snapshot that this process knows a majority to agree with
         self._unconfirmed = self._store.sibling("unconfirmed")
         self._unconfirmed_lock = trio.Lock()  # held while a backup uses that store
         self._may_have_leftovers = True  # in that store, from before a crash
         self._is_lost = False  # the newest snapshot is lost, and not replaced yet
+
         self._readers: Counter[int] = Counter()  # active backup readers, by snapshot index
         self._reading = trio.Lock()  # held by one backup at a time, which leaves threads for other work
         self._counters = SnapshotStatistics()
@@ -154,6 +166,10 @@ class Snapshotter:
     @property
     def _newest_index(self) -> int:
         return self.newest.base.index if self.newest is not None else 0
+
+    @property
+    def _newest_bytes(self) -> int:
+        return self.newest.size_bytes if self.newest is not None else 0
 
     @property
     def progress_bytes(self) -> int:
@@ -185,10 +201,11 @@ class Snapshotter:
     def _is_due(self, share: float = 1.0) -> bool:
         """Return whether the log has grown by this share of what requires a snapshot."""
         config = self._config
-        newest_bytes = self.newest.size_bytes if self.newest else 0
         if self._entries_since < share * config.snapshot_entries and self._bytes_since < share * config.snapshot_bytes:
             return self._is_lost
-        return newest_bytes <= config.snapshot_bytes or self._log_bytes >= share * newest_bytes * LOG_TO_SNAPSHOT_RATIO
+        if self._newest_bytes <= config.snapshot_bytes:
+            return True
+        return self._log_bytes >= share * self._newest_bytes * LOG_TO_SNAPSHOT_RATIO
 
     @property
     def _log_bytes(self) -> int:
@@ -201,7 +218,11 @@ class Snapshotter:
         if before is None or self._driver.core.durability.disk_full:
             return False
         is_long = self._log_bytes >= max(before.size_bytes * RENEWAL_RATIO, self._limits.max_log_memory_bytes)
-        return is_long and await self.take() not in (None, before)
+        if not is_long:
+            return False
+
+        after = await self.take()
+        return after is not None and after != before
 
     async def take_when_due(self) -> None:
         """Background task: take snapshots as the configured limits require. Raises ``StorageError``."""
@@ -216,8 +237,8 @@ class Snapshotter:
 
     async def _take_due(self) -> None:
         """Make one attempt at the snapshot that is due, and pause if it fails."""
-        taken = self._counters.taken
-        failed = self._counters.failed
+        taken_before = self._counters.taken
+        failed_before = self._counters.failed
         pause_s = self._limits.snapshot_pause_s
         if not self._needs_confirmation:
             await self._take_alone(self._store)
@@ -229,11 +250,12 @@ class Snapshotter:
                     "its snapshot is damaged or missing, and too few voters are up to date to confirm another: start "
                     "the missing voters, or see 'When a majority is lost' in docs/operations/recovery.md",
                 )
-            if self._counters.failed == failed:
+            if self._counters.failed == failed_before:  # the peers may just not have been ready
                 pause_s = ASK_S
             if part is not None:
                 pause_s = max(pause_s, self._comparisons.min_pause_s)
-        if self._counters.taken == taken and self._is_due():
+
+        if self._counters.taken == taken_before and self._is_due():
             await trio.sleep(pause_s)
 
     def _is_needed_for_quorum(self) -> bool:
@@ -241,14 +263,14 @@ class Snapshotter:
         one."""
         core = self._driver.core
         timeout_ticks = self._config.election_ticks
-        heard = {
-            peer: one
-            for peer, one in core.progress.items()
-            if one.silent_ticks is not None and one.silent_ticks < timeout_ticks
+        responsive = {
+            peer: progress
+            for peer, progress in core.progress.items()
+            if progress.silent_ticks is not None and progress.silent_ticks < timeout_ticks
         }
-        current = [peer for peer, one in heard.items() if one.match >= core.log.base.index]
-        has_quorum_with_all = has_quorum(core.configuration, [core.node_id, *heard])
-        return has_quorum_with_all and not has_quorum(core.configuration, [core.node_id, *current])
+        up_to_date = [peer for peer, progress in responsive.items() if progress.match >= core.log.base.index]
+        has_quorum_with_all = has_quorum(core.configuration, [core.node_id, *responsive])
+        return has_quorum_with_all and not has_quorum(core.configuration, [core.node_id, *up_to_date])
 
     async def _wait_for_transfers(self) -> None:
         """Wait until no snapshot is being sent to a peer, or the newest snapshot is found damaged or missing."""
@@ -276,17 +298,21 @@ class Snapshotter:
         return self.newest is not None and self.newest.base == self._confirmed and self._newest_index >= index
 
     async def _take_with_peers(self, index: int, attempts: int) -> Snapshot | None:
-        taken = self._counters.taken
+        taken_before = self._counters.taken
 
         def is_done() -> bool:
-            return self._has_confirmed(index) or (self._counters.taken > taken and self._newest_index >= index)
+            return self._has_confirmed(index) or (self._counters.taken > taken_before and self._newest_index >= index)
 
         self._requests += 1
         try:
             for _ in range(attempts):
-                failed = self._counters.failed
+                failed_before = self._counters.failed
                 part = await self._comparisons.compare(is_full=False, unless=is_done)
-                if part is None or (part.was_read and (part.result not in TRUSTED or self._counters.failed > failed)):
+                if part is None:
+                    break
+                # Another attempt helps only if this node missed the round or abandoned its export.
+                has_failed = part.result not in TRUSTED or self._counters.failed > failed_before
+                if part.was_read and has_failed:
                     break
         finally:
             self._requests -= 1
@@ -297,8 +323,11 @@ class Snapshotter:
             return False
         if self._requests or self._is_lost:
             return True
-        is_large = max(self.newest.size_bytes if self.newest else 0, self._bytes_since) >= SHARED_EXPORT_BYTES
-        return trio.current_time() >= self._transfers.sends_until_s() and self._is_due(0.5 if is_large else 1.0)
+        if trio.current_time() < self._transfers.sends_until_s():
+            return False
+        is_large = max(self._newest_bytes, self._bytes_since) >= SHARED_EXPORT_BYTES
+        share = 0.5 if is_large else 1.0
+        return self._is_due(share)
 
     async def export(self, part: Participation, on_outvoted: Callable[[Participation], None]) -> None:
         """Read the state for a comparison. If a snapshot is wanted, write it meanwhile, and keep it if confirmed.
@@ -359,6 +388,7 @@ class Snapshotter:
                 snapshot = await self._run_blocking(self._write, base, state, store)
             finally:
                 state.close()
+
             if store is self._unconfirmed:
                 return snapshot
             await self._keep(snapshot, started_s, is_confirmed=False)
@@ -372,7 +402,9 @@ class Snapshotter:
 
     async def _keep(self, snapshot: Snapshot, started_s: float, *, is_confirmed: bool) -> None:
         self._counters.taken += 1
-        seconds = self._counters.last_seconds = trio.current_time() - started_s
+        seconds = trio.current_time() - started_s
+        self._counters.last_seconds = seconds
+
         self.adopt(snapshot, is_confirmed=is_confirmed)
         await self.remove_older()
         index = snapshot.base.index
@@ -409,21 +441,23 @@ class Snapshotter:
 
     def _before_kept(self, last: int) -> int:
         """Return the index before the entries up to ``last`` that fit both ``keep_entries`` and ``snapshot_bytes``."""
-        lowest, size_of = max(last - self._config.keep_entries, 0), self._log_reader.bytes_between
-        return bisect_left(
-            range(last), True, lowest, key=lambda at: size_of(at + 1, last) <= self._config.snapshot_bytes
-        )
+
+        def fits(index: int) -> bool:
+            return self._log_reader.bytes_between(index + 1, last) <= self._config.snapshot_bytes
+
+        lowest = max(last - self._config.keep_entries, 0)
+        return bisect_left(range(last), True, lo=lowest, key=fits)  # the first index that fits
 
     def _compaction_limit(self, end: int) -> int:
         """Return the highest index up to ``end`` that can be compacted. Entries are kept for lagging members, but no
         more than would trigger a snapshot."""
-        core, max_entries, max_bytes = self._driver.core, self._config.snapshot_entries, self._config.snapshot_bytes
-        served = [progress.match for progress in core.progress.values() if progress.replicating]
-        return min(
-            match
-            for match in (end, *served)
-            if end - match <= max_entries and self._log_reader.bytes_between(match + 1, end) <= max_bytes
-        )
+        limit = end
+        for progress in self._driver.core.progress.values():
+            if not progress.replicating or end - progress.match > self._config.snapshot_entries:
+                continue
+            if self._log_reader.bytes_between(progress.match + 1, end) <= self._config.snapshot_bytes:
+                limit = min(limit, progress.match)
+        return limit
 
     def _base_at(self, index: int) -> Base | None:
         """Return the metadata (``Base``) for a new snapshot at log index ``index``. Return None if an existing snapshot
@@ -465,9 +499,10 @@ class Snapshotter:
             return self.progress_bytes
 
         async def prepare() -> Snapshot | None:
-            failed = self._counters.failed
+            failed_before = self._counters.failed
             snapshot = await self.verified(fresh=fresh)
-            if snapshot is None and self._needs_confirmation and self._counters.failed == failed:
+            if snapshot is None and self._needs_confirmation and self._counters.failed == failed_before:
+                # No majority confirms the state now, which is when an operator needs a backup most.
                 await stack.enter_async_context(self._unconfirmed_lock)
                 stack.push_async_callback(self._remove_unconfirmed)
                 self._unconfirmed.has_accounts = self._store.has_accounts
@@ -501,8 +536,8 @@ class Snapshotter:
 
     async def verified(self, *, fresh: bool) -> Snapshot | None:
         """Return the newest snapshot; take a new one if ``fresh`` is set or there is no intact one. None on failure."""
-        snapshot = None if fresh else self.newest
-        if snapshot is None:
+        snapshot = self.newest
+        if fresh or snapshot is None:
             snapshot = await self._take_for_backup()
         if snapshot is not None and not await self._verify(snapshot):
             snapshot = await self._take_for_backup()  # the previous one is damaged or missing
@@ -547,7 +582,8 @@ class Snapshotter:
             yield
         finally:
             self._readers[index] -= 1
-            self._readers += Counter()  # drops zero counts
+            if not self._readers[index]:
+                del self._readers[index]
 
     async def read(self, snapshot: Snapshot, offset: int, limit_bytes: int, *, reverify: bool = False) -> bytes:
         """Return a chunk of a snapshot file. Raises ``NotDone`` if the snapshot is gone."""
@@ -581,7 +617,7 @@ class Snapshotter:
         return msgspec.structs.replace(
             self._counters,
             newest_index=self._newest_index,
-            newest_bytes=self.newest.size_bytes if self.newest else 0,
+            newest_bytes=self._newest_bytes,
             entries_since=self._entries_since,
             held=len(self._readers),
         )

@@ -24,6 +24,10 @@ class Round(msgspec.Struct, frozen=True, array_like=True):
     configuration: Configuration  # only its voters
     invited: tuple[NodeId, ...]  # the members that the leader could reach
 
+    def satisfies(self, *, is_full: bool) -> bool:
+        """Return whether this round does all that a request asks for. A full round satisfies any."""
+        return self.is_full or not is_full
+
 
 class Reading(msgspec.Struct, frozen=True, array_like=True):
     """What a member found in its state. One that could not take part has neither a digest nor damage."""
@@ -41,7 +45,8 @@ class Tally:
         self.readings: dict[NodeId, Reading] = {}
 
     def _digests(self) -> dict[NodeId, StateDigest]:
-        return {member: one.digest for member, one in sorted(self.readings.items()) if one.digest is not None}
+        readings = sorted(self.readings.items())
+        return {member: reading.digest for member, reading in readings if reading.digest is not None}
 
     def groups(self) -> list[list[NodeId]]:
         """Return the members that have a digest, grouped by it."""
@@ -52,26 +57,32 @@ class Tally:
 
     def agreeing(self) -> list[NodeId]:
         """Return the members with the agreed digest; none if no digest is agreed."""
-        return next((group for group in self.groups() if len(group) > 1 and has_quorum(self._configuration, group)), [])
+        for group in self.groups():
+            if len(group) > 1 and has_quorum(self._configuration, group):
+                return group
+        return []
 
     def result(self, member: NodeId) -> ComparisonResult:
         reading = self.readings.get(member, Reading())
         if reading.is_damaged:
             return "diverged"
-        if (own := reading.digest) is None:
+        digest = reading.digest
+        if digest is None:
             return "unconfirmed"
 
         agreeing = self.agreeing()
         if member in agreeing:
             return "confirmed"
-        differing = {
-            peer for peer, one in self._digests().items() if one.method == own.method and one.value != own.value
-        }
+
+        comparable = {peer: other for peer, other in self._digests().items() if other.method == digest.method}
+        differing = {peer for peer, other in comparable.items() if other.value != digest.value}
         if differing.intersection(agreeing):
             return "diverged"
         if differing:
             return "disputed"
-        return "alone" if has_quorum(self._configuration, [member]) else "unconfirmed"
+        if has_quorum(self._configuration, [member]):
+            return "alone"
+        return "unconfirmed"
 
     def identical(self) -> list[NodeId]:
         """Return the agreeing members whose hint a quorum shares."""
@@ -83,7 +94,8 @@ class Tally:
         agreeing = self.agreeing()
         if member not in agreeing:
             return False
-        return not has_quorum(self._configuration, [peer for peer in agreeing if digests[peer] == digests[member]])
+        identical = [peer for peer in agreeing if digests[peer] == digests[member]]
+        return not has_quorum(self._configuration, identical)
 
     def is_final(self, member: NodeId) -> bool:
         """Return whether further readings cannot change what a member concludes."""

@@ -53,10 +53,11 @@ class Trace:
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
-            self._size = self._before = os.lseek(self._descriptor, 0, os.SEEK_END)
+            self._size = os.lseek(self._descriptor, 0, os.SEEK_END)
             if self._size and os.pread(self._descriptor, 1, self._size - 1) != b"\n":
-                self._put(b"\n")
-                self._size = self._before = self._size + 1
+                self._put(b"\n")  # ends a line that a kill has torn
+                self._size += 1
+            self._before = self._size
         except OSError as error:
             log.warning("cannot open the trace file", file=str(path), why=str(error.strerror))
             self._close_file()
@@ -85,17 +86,20 @@ class Trace:
         """Write the buffered lines. Never raises."""
         if not self._lines or not self.recording:
             return
+
         data = b"".join(self._lines)
         self._lines.clear()
         if self._size + len(data) > self._limit_bytes:
             self._end(f"the trace has reached its limit of {self._limit_bytes} bytes")
             return
+
         try:
             self._put(data)
         except OSError as error:
             self._end(f"the trace cannot be written: {error.strerror}")
             return
-        self._before, self._size = self._size, self._size + len(data)
+        self._before = self._size
+        self._size += len(data)
 
     def close(self) -> None:
         """Write the last lines, and close the file."""
@@ -109,15 +113,16 @@ class Trace:
 
     def _put(self, data: bytes) -> None:
         while data:
-            data = data[self._write(self._descriptor, data) :]
+            written = self._write(self._descriptor, data)
+            data = data[written:]
 
-    def _end(self, why: str) -> None:
+    def _end(self, reason: str) -> None:
         """Truncate the file to a line boundary and write the end marker, dropping the last write if space is short."""
-        log.warning("tracing stopped", file=str(self._path), why=why)
+        log.warning("tracing stopped", file=str(self._path), why=reason)
         for kept in (self._size, self._before):
             with suppress(OSError):
                 os.ftruncate(self._descriptor, kept)
                 os.lseek(self._descriptor, kept, os.SEEK_SET)
-                self._put(self._encoder.end(why))
+                self._put(self._encoder.end(reason))
                 break
         self._close_file()

@@ -56,8 +56,9 @@ class WorkerThread(Worker):
         self._is_busy = False
         self._result: Any = None
         self._error: BaseException | None = None
-        self._done, self._signal_done = -1, -1  # the ends of the pipe
-        self._is_done: Readable | None = None  # the read end
+        self._done = -1  # the read end of the pipe
+        self._signal_done = -1  # its write end
+        self._is_done: Readable | None = None
 
     def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
         self._start()
@@ -75,10 +76,13 @@ class WorkerThread(Worker):
                     self._consume_signal()
             raise
         self._consume_signal()
-        error, self._error = self._error, None
+
+        error = self._error
+        self._error = None
         if error is not None:
             raise error
-        result, self._result = self._result, None
+        result = self._result
+        self._result = None
         return result
 
     def _consume_signal(self) -> None:
