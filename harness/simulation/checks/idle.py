@@ -104,7 +104,7 @@ class IdleChecker:
             ("index of the newest snapshot", snapshots.newest_index, newest),
             ("size of the newest snapshot", snapshots.newest_bytes, sizes.get(newest, 0)),
             ("count of entries since the snapshot", snapshots.entries_since, raft.applier.applied_index - newest),
-            ("backlog", raft.driver.backlog, 0),
+            ("backlog", raft.driver.catch_up.backlog, 0),
             ("count of full disks", now.disk_full, 0),
         ):
             yield name, value, true, true
