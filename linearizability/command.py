@@ -16,7 +16,7 @@ import shlex
 import sys
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -76,7 +76,8 @@ class Option(NamedTuple):
 
 
 _MODELS = ", ".join([*models.BUILT_IN, *models.OTHER_GUARANTEES])
-_FORMATS, _MEANINGS = ", ".join(formats.FORMATS), ", ".join(MEANINGS)
+_FORMATS = ", ".join(formats.FORMATS)
+_MEANINGS = ", ".join(MEANINGS)
 
 OPTIONS = (
     Option("--model", "model", str, "NAME", f"The model: {_MODELS}, one from a plug-in, or FILE.py:CLASS."),
@@ -159,7 +160,8 @@ def _write_ci_reports(arguments: Arguments, outcome: _Outcome, seconds: float) -
     if arguments.junit is None and arguments.markdown is None:
         return outcome
     verdict = next((verdict for verdict in Verdict if EXIT_CODES[verdict] is outcome.code), Verdict.UNKNOWN)
-    options = _format_options(arguments, "model", "level", "format", "partition", "replies", "initial")
+    repeated = ("model", "level", "format", "partition", "replies", "initial")
+    options = _format_options(arguments, *repeated)
     deadline = "" if arguments.deadline_s == DEADLINE_S else f" --deadline {arguments.deadline_s:g}"
     command = f"{arguments.program} {shlex.quote(str(arguments.history))}{options}{deadline} --explain"
     result = CheckResult(str(arguments.history), verdict, seconds, command, outcome.reason, outcome.details)
@@ -175,7 +177,8 @@ def _format_options(arguments: Arguments, *names: str) -> str:
 
 
 def _run(arguments: Arguments) -> _Outcome:
-    file, format = arguments.history, arguments.format or None
+    file = arguments.history
+    format = arguments.format or None
     try:
         if Path(file).is_dir():
             raise HistoryError("is a directory. Name a history file, such as a run's history.jsonl", source=str(file))
@@ -215,25 +218,32 @@ def _run(arguments: Arguments) -> _Outcome:
     except MemoryError:
         raise
     except Exception as error:
-        what = " ".join([f"{type(error).__name__}: {error}", *getattr(error, "__notes__", ())])
-        why = f"the model {name_of(model)!r} failed on this history: {what}"
+        exception = " ".join([f"{type(error).__name__}: {error}", *getattr(error, "__notes__", ())])
+        reason = f"the model {name_of(model)!r} failed on this history: {exception}"
         recorded = recorded or History(str(file), ())
-        result = Result(Verdict.UNKNOWN, name_of(model), len(recorded.operations), 0.0, reason=why, progress=why)
+        result = Result(Verdict.UNKNOWN, name_of(model), len(recorded.operations), 0.0, reason=reason, progress=reason)
         reported = _json_report(model, recorded, result, arguments, end)
         text = _text_report(model, recorded, result, False, end)
+
     write_error = _write_report(model, recorded, result, arguments)
-    try:
-        with writing_to(sys.stdout):
-            print(json.dumps(reported) if arguments.as_json else "\n".join(text))
-    except OutputLost as lost:
-        write_error = f"the verdict ({result.verdict}) cannot be written to standard output: {lost}"
-    else:
-        if arguments.as_json:
-            _print_stderr("\n".join(text))
+    write_error = _print_result(result, reported, text, as_json=arguments.as_json) or write_error
     if write_error:
         _print_stderr(f"error: {write_error}")
         return _Outcome(ExitCode.USAGE, write_error, "\n".join(text))
     return _Outcome(EXIT_CODES[result.verdict], text[1], "\n".join([text[0], *text[2:]]))
+
+
+def _print_result(result: Result, reported: dict[str, Any], text: list[str], *, as_json: bool) -> str:
+    """Print a result. Return the error message if standard output cannot be written, or else ""."""
+    try:
+        with writing_to(sys.stdout):
+            print(json.dumps(reported) if as_json else "\n".join(text))
+    except OutputLost as lost:
+        return f"the verdict ({result.verdict}) cannot be written to standard output: {lost}"
+
+    if as_json:
+        _print_stderr("\n".join(text))
+    return ""
 
 
 def _parse_initial(model: Model[Any], arguments: Arguments) -> Any:
@@ -289,14 +299,9 @@ def _json_report(
         "reason": result.reason,
         "progress": result.progress,
     }
-    if result.guarantee:
-        reported["guarantee"] = result.guarantee
-        reported["anomalies"] = dict(result.anomalies)
-        reported["allowed_anomalies"] = list(result.allowed_anomalies)
-    if isinstance(model, ListAppend):
-        reported["level"] = model.level.name
-        reported["weakest_violated"] = result.weakest_violated
-        reported["cycle"] = [edge._asdict() for edge in result.cycle]
+
+    reported |= _guarantee_fields(model, result)
+
     if result.evidence:
         reported["evidence"] = [call.input for call in result.evidence]
     if result.coverage:
@@ -305,10 +310,25 @@ def _json_report(
         reported["warnings"] = list(result.warnings)
     if end is not None:
         reported["followed_to"] = str(end)
+
     if arguments.explain:
         reported["contradiction"] = [_format_operation(model, op) for op in result.core]
         reported["explained_order"] = [op.index for op in result.explained_order]
         reported["states"] = [format_state(model, state) for state in result.states]
+    return reported
+
+
+def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
+    """Return the JSON fields that only guarantees other than linearizability have."""
+    reported: dict[str, Any] = {}
+    if result.guarantee:
+        reported["guarantee"] = result.guarantee
+        reported["anomalies"] = dict(result.anomalies)
+        reported["allowed_anomalies"] = list(result.allowed_anomalies)
+    if isinstance(model, ListAppend):
+        reported["level"] = model.level.name
+        reported["weakest_violated"] = result.weakest_violated
+        reported["cycle"] = [edge._asdict() for edge in result.cycle]
     return reported
 
 
@@ -356,7 +376,8 @@ def _text_report(
 ) -> list[str]:
     reason, *more = reason_lines(result)
     if result.cycle:  # the drawing has the other sentences
-        reason, more = split_reason(reason, None)[0], ["", *cycle_lines(result.cycle), ""]
+        reason = split_reason(reason, None)[0]
+        more = ["", *cycle_lines(result.cycle), ""]
     where = _invalid_partition(model, result)
     is_named = where is None or where in reason
     text = [
@@ -364,6 +385,7 @@ def _text_report(
         reason if is_named else f"in {where}: {reason}",
         *more,
     ]
+
     if result.anomalies:
         text.append(counts_sentence(result.anomalies))
     if result.allowed_anomalies:
@@ -376,6 +398,7 @@ def _text_report(
     if end is not None:
         text.append(STOP_MESSAGES[end])
     text += [f"warning: {warning}" for warning in result.warnings]
+
     if explain and result.core:
         heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
         text.append("the reply, and the calls that produced the state:" if result.core_is_of_state else f"{heading}:")
@@ -388,7 +411,9 @@ def _likely_initial_value(model: Model[Any], recorded: History) -> str:
     if not isinstance(model, Register):
         return ""
     written_from = min((op.call for op in recorded.operations if op.input[0] != "read"), default=None)
-    early = (op for op in recorded.operations if written_from is None or (op.ret is not None and op.ret < written_from))
+    early: Sequence[Operation] = recorded.operations
+    if written_from is not None:
+        early = [op for op in early if op.ret is not None and op.ret < written_from]
     values = (op.output for op in early if isinstance(op.output, int | float | str))
     return next(map(json.dumps, values), "")
 

@@ -38,8 +38,10 @@ MAX_OPERATIONS_FOR_STATES = 5_000
 MAX_OPERATIONS_FOR_CORE = 300
 """If a monitor gave a reason, longer histories are not searched for a core."""
 
-MAX_NAMED_OPERATIONS, MAX_NAMED_STATES, MAX_NAMED_CONCURRENT = 8, 3, 3
-"""Limits on the operations, states and concurrent calls that one sentence lists."""
+# Limits on the operations, states and concurrent calls that one sentence lists.
+MAX_NAMED_OPERATIONS = 8
+MAX_NAMED_STATES = 3
+MAX_NAMED_CONCURRENT = 3
 
 MIN_CORE_BUDGET = 600
 """Configurations and operations available for finding a core, however fast the check was: a few milliseconds."""
@@ -131,37 +133,63 @@ def explain_violation(model: Model[Any], violation: Violation, limits: Limits, *
 
 
 def _explain(model: Model[Any], violation: Violation, limits: Limits) -> Finding:
-    known, operations, offending = violation.contradiction, violation.operations, violation.offending
+    """Return the best explanation within the limits: a few contradicting operations, or else the state before the
+    first impossible reply, or else that reply alone."""
+    known = violation.contradiction
+    operations = violation.operations
+    offending = violation.offending
     budget = violation.configurations + len(operations) + MIN_STATE_BUDGET  # for each step: about what the check took
+    if known is not None and _is_sufficient(known, violation):
+        return Finding.of(known, _brief_state_before(model, violation, limits, budget))
+
     before: StateBefore | None = None
-    found: Core | None = None
-    is_sufficient = known is not None and (
-        len(known.operations) <= MAX_CORE_SIZE or known.anomaly is not None or violation.is_indivisible
-    )
-    with suppress(Exhausted):
-        if not violation.is_indivisible and not (is_sufficient and len(operations) > MAX_OPERATIONS_FOR_STATES):
-            last = offending or (_last_return_of(known) if is_sufficient else None)
-            before = state_before(model, fast_check_of(model), operations, last, limits, budget, is_brief=is_sufficient)
-        if not is_sufficient:
-            from_monitor = violation.run_monitor() if before is None else None
-            if from_monitor is None or len(operations) <= MAX_OPERATIONS_FOR_CORE:
-                found = _find_core(model, violation, before, limits)
-            if from_monitor is not None and found is None:
-                text = prefix_partition(from_monitor.words, violation.where)
-                return Finding(text, from_monitor.operations, from_monitor.is_minimal, from_monitor.anomaly)
-            if found is None and before is None and known is None and offending is None:
-                offending = locate_violation(model, operations, limits, MAX_LOCATING_CHECKS * budget)
-                if offending is not None:
-                    before = state_before(model, fast_check_of(model), operations, offending, limits, budget)
-    if known is not None and is_sufficient:
-        return Finding.of(known, before)
-    if found is not None:
-        text = model.explain(found.operations) or _describe_core(model, found, violation.where)
-        return Finding(text, found.operations, found.is_minimal, model.classify(found.operations), before=before)
+    core: Core | None = None
+    with suppress(Exhausted):  # the verdict stands; explain it with what was found so far
+        if not violation.is_indivisible:
+            before = state_before(model, fast_check_of(model), operations, offending, limits, budget)
+
+        from_monitor = violation.run_monitor() if before is None else None
+        if from_monitor is None or len(operations) <= MAX_OPERATIONS_FOR_CORE:
+            core = _find_core(model, violation, before, limits)
+        if from_monitor is not None and core is None:
+            text = prefix_partition(from_monitor.words, violation.where)
+            return Finding(text, from_monitor.operations, from_monitor.is_minimal, from_monitor.anomaly)
+
+        if core is None and before is None and known is None and offending is None:
+            offending = locate_violation(model, operations, limits, MAX_LOCATING_CHECKS * budget)
+            if offending is not None:
+                before = state_before(model, fast_check_of(model), operations, offending, limits, budget)
+
+    if core is not None:
+        text = model.explain(core.operations) or _describe_core(model, core, violation.where)
+        return Finding(text, core.operations, core.is_minimal, model.classify(core.operations), before=before)
     if before is not None:
         return explain_by_state(model, before, violation)
     if known is not None:
         return Finding.of(known)
+    return _explain_by_reply(model, violation, offending)
+
+
+def _is_sufficient(known: Contradiction, violation: Violation) -> bool:
+    """Return whether a fast check's contradiction can be reported without searching for a smaller one."""
+    return len(known.operations) <= MAX_CORE_SIZE or known.anomaly is not None or violation.is_indivisible
+
+
+def _brief_state_before(model: Model[Any], violation: Violation, limits: Limits, budget: int) -> StateBefore | None:
+    """Return the state before a contradiction that is already known, if it is cheap to find."""
+    if violation.is_indivisible or len(violation.operations) > MAX_OPERATIONS_FOR_STATES:
+        return None
+
+    last = violation.offending or _last_return_of(violation.contradiction)
+    try:
+        return state_before(model, fast_check_of(model), violation.operations, last, limits, budget, is_brief=True)
+    except Exhausted:
+        return None
+
+
+def _explain_by_reply(model: Model[Any], violation: Violation, offending: Operation | None) -> Finding:
+    """Report the impossible reply, with all calls before it if they are few."""
+    operations = violation.operations
     last = offending or _last_return(operations)
     past = tuple(op for op in operations if op.call <= (last.ret or 0))
     if len(past) > MAX_CORE_SIZE:
@@ -182,17 +210,28 @@ def _find_core(model: Model[Any], violation: Violation, before: StateBefore | No
     offending = before.offending if before is not None else violation.offending or _last_return(operations)
     if model.explanation_model() is not None:
         return irreducible_core(model, operations, offending, limits)
+
     if before is None:
-        found = quick_core(model, operations, offending, False, limits, 2 * CORE_TRIALS * len(operations))
-        return found if found is not None and len(found.operations) <= MAX_CORE_SIZE else None
+        budget = 2 * CORE_TRIALS * len(operations)
+        core = quick_core(model, operations, offending, is_first=False, limits=limits, budget=budget)
+        return core if core is not None and len(core.operations) <= MAX_CORE_SIZE else None
+
     is_read = model.only_reads(offending.input, offending.output)
     min_budget = MIN_READ_CORE_BUDGET if is_read and before.is_short else MIN_CORE_BUDGET
     if len(operations) * CORE_TRIALS <= min_budget:
-        found = quick_core(model, operations, offending, True, limits, min_budget, before)
-        return found if found is not None and found.is_minimal and len(found.operations) <= MAX_CORE_SIZE else None
+        core = quick_core(model, operations, offending, is_first=True, limits=limits, budget=min_budget, before=before)
+        return core if core is not None and core.is_minimal and len(core.operations) <= MAX_CORE_SIZE else None
+    return _contradicting_pair(model, operations, before, limits, None if is_read else violation.configurations)
+
+
+def _contradicting_pair(
+    model: Model[Any], operations: Sequence[Operation], before: StateBefore, limits: Limits, budget: int | None
+) -> Core | None:
+    """Return the impossible reply and one call that contradicts it, if one of the two likeliest calls does."""
     if before.since is None:
         return None
-    budget = None if is_read else violation.configurations
+
+    offending = before.offending
     # The reply was possible before ``since``, and all returns before it are explained: neither suffices alone.
     for guess in {op.index: op for op in (*before.causes[-1:], before.since)}.values():
         if is_contradiction(model, operations, (guess, offending), limits, budget):
@@ -275,13 +314,15 @@ def _concurrent_updates(model: Model[Any], before: StateBefore, operations: Sequ
     """Return the state-changing operations that were in progress when the first impossible reply arrived."""
     end = before.offending.ret or 0
     reported = {before.offending.index, *(op.index for op in before.causes)}
-    return [
-        op
-        for op in operations
-        if op.call <= end and op.index not in reported
-        if op.outcome is Outcome.PENDING or (op.ret is not None and op.ret > end)  # not those of unknown outcome
-        if not model.only_reads(op.input, op.output)
-    ]
+    updates = []
+    for op in operations:
+        if op.call > end or op.index in reported:
+            continue
+        # A call of unknown outcome is not in progress: its client gave up.
+        is_in_progress = op.outcome is Outcome.PENDING or (op.ret is not None and op.ret > end)
+        if is_in_progress and not model.only_reads(op.input, op.output):
+            updates.append(op)
+    return updates
 
 
 def format_state(model: Model[Any], state: Any) -> str:

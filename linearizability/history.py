@@ -43,7 +43,13 @@ UNKNOWN: Final = Unknown.UNKNOWN
 
 
 class Outcome(enum.StrEnum):
-    """How an operation ended: it happened, certainly did not, may have (unknown), or is still in progress."""
+    """How an operation ended.
+
+    * ``OK``: it happened.
+    * ``FAIL``: it certainly did not happen.
+    * ``UNKNOWN``: the client gave up, as after a timeout. It may take effect at any later time, or never.
+    * ``PENDING``: it was still in progress when the recording ended. It is checked like ``UNKNOWN``.
+    """
 
     OK = "ok"
     FAIL = "fail"
@@ -51,7 +57,9 @@ class Outcome(enum.StrEnum):
     PENDING = "pending"
 
 
-OK, FAIL, PENDING = Outcome.OK, Outcome.FAIL, Outcome.PENDING
+OK = Outcome.OK
+FAIL = Outcome.FAIL
+PENDING = Outcome.PENDING
 
 by_call = attrgetter("call", "index")
 """The sort key of all lists of operations in this package: call time, then index."""
@@ -62,8 +70,11 @@ class CheckError(Exception):
 
 
 class HistoryError(CheckError):
-    """A malformed history. ``fault`` is what is wrong and ``advice`` how to fix it. ``source`` is the file's path or
-    "", and ``line`` counts from 1, or is 0."""
+    """A malformed history.
+
+    ``fault`` is what is wrong and ``advice`` how to fix it. ``source`` is the file's path or "", and ``line`` counts
+    from 1, or is 0. If a model begins ``fault`` with "operation" and an index, the ``check`` command adds the line.
+    """
 
     def __init__(self, fault: str, *, source: str = "", line: int = 0, advice: str = "") -> None:
         position = source + (f", line {line}" if line else "")
@@ -78,9 +89,13 @@ class HistoryError(CheckError):
 class Operation:
     """One call by the client ``process``.
 
-    ``index`` is unique in the history; in a file it is that of the ``invoke`` record. ``call`` and ``ret`` are instants
-    of one clock, usually nanoseconds; ``ret`` is None if the operation may still take effect. ``input`` and ``output``
-    are interpreted by the model.
+    * ``index``: unique in the history. In a file it is that of the ``invoke`` record.
+    * ``call``: an instant before the request was sent. All instants are from one clock, usually in nanoseconds.
+    * ``ret``: an instant after the reply arrived, or None if the operation may still take effect. Operations that share
+      an instant are concurrent.
+    * ``input``: the request, which the model interprets. Built-in models take a pair such as ``("write", 1)``.
+    * ``output``: the reply, or ``UNKNOWN``.
+    * ``outcome``: whether it happened. An ok operation needs a ``ret``, and a pending one has none.
     """
 
     index: int
@@ -120,12 +135,26 @@ _set_index, _set_process, _set_call, _set_ret, _set_input, _set_output, _set_out
 )
 
 
+def rewrite(op: Operation, input: Any, output: Any) -> Operation:
+    """Return ``op`` with another input and output. Models do this for every operation, so it bypasses ``__init__``."""
+    copy = object.__new__(Operation)
+    _set_index(copy, op.index)
+    _set_process(copy, op.process)
+    _set_call(copy, op.call)
+    _set_ret(copy, op.ret)
+    _set_input(copy, input)
+    _set_output(copy, output)
+    _set_outcome(copy, op.outcome)
+    return copy
+
+
 @dataclass(frozen=True, slots=True)
 class Record:
     """One record of a history file: a call, a completion, a fault or an observation.
 
-    ``time`` is in nanoseconds from the start of the run. ``type`` is "invoke", "ok", "fail" or "info". ``utc`` is the
-    wall-clock time, if the recorder wrote it.
+    ``index`` numbers the record, and ``line`` is its line in the file. ``time`` is in nanoseconds from the start of the
+    run. ``process`` is a client's number, or a name such as "nemesis". ``type`` is "invoke", "ok", "fail" or "info".
+    ``f`` names the operation, and ``value`` is its argument or reply. ``utc`` is the wall-clock time, if recorded.
     """
 
     index: int
@@ -140,12 +169,14 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The contents of one recording.
+    """The contents of one recording, as ``linearizability.formats.read`` returns it.
 
-    ``operations`` are the checker's input: ok, unknown and pending ones, in call order. ``failed`` ones matter only
-    to a model with a ``guarantee``. ``faults`` (process ``nemesis``) and ``observations`` (process ``cluster``) are
-    kept for reports. ``records`` is the number of records read. ``counts_lines`` means that the file has no times, so
-    instants are line or record numbers.
+    * ``source``, ``format``: the file's path and the name of its format.
+    * ``operations``: the input of ``check``: the ok, unknown and pending operations, in call order.
+    * ``failed``: the failed operations, which matter only to a model with a ``guarantee``.
+    * ``faults``, ``observations``: the records of the processes ``nemesis`` and ``cluster``, for reports.
+    * ``records``: the number of records read.
+    * ``counts_lines``: the file has no times, so instants are line or record numbers.
     """
 
     source: str
@@ -165,10 +196,13 @@ def validated(operations: Iterable[Operation]) -> list[Operation]:
     pending one with a return.
     """
     kept: list[Operation] = []
-    is_sorted, latest = True, -math.inf
+    is_sorted = True
+    latest = -math.inf
     indices: list[int] = []  # checked for duplicates at the end, which is three times faster
     for op in operations:
-        index, call, ret = op.index, op.call, op.ret
+        index = op.index
+        call = op.call
+        ret = op.ret
         indices.append(index)
         if op.outcome is not OK or ret is None or ret < call:
             if op.outcome is FAIL:
@@ -178,6 +212,7 @@ def validated(operations: Iterable[Operation]) -> list[Operation]:
             is_sorted = False
         latest = call
         kept.append(op)
+
     if len(set(indices)) < len(indices):
         duplicate = next(index for index, count in Counter(indices).items() if count > 1)
         raise HistoryError(

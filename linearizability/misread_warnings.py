@@ -7,7 +7,7 @@ cannot be trusted, the history is rejected; otherwise the result gets a warning.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -68,20 +68,19 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
     """Return an error if every request seems to have a key but the model is a single object; else None."""
     if model.name not in BUILT_IN | OTHER_GUARANTEES or model.name in KEYED_MODELS or isinstance(model, Keyed):
         return None
-    fields, evidence = set(), None
+
+    fields = set()
+    evidence = None
     for op in operations:
         if op.process is INITIAL:
             continue
-        f, value = op.input if type(op.input) is tuple and len(op.input) == 2 else (None, None)
-        if isinstance(value, dict) and "key" in value:
-            field, is_evidence = "key", f in WITHOUT_ARGUMENT
-        elif isinstance(value, list | tuple) and len(value) == 2 and type(value[0]) in (int, str, Keyword, Tagged):
-            is_keyed_cas = f == "cas" and isinstance(value[1], list | tuple) and len(value[1]) == 2
-            field, is_evidence = "0", is_keyed_cas or (f in WITHOUT_ARGUMENT and value[1] is None)
-        else:
+        field, is_evidence = _key_field(op.input)
+        if field is None:
             return None
         fields.add(field)
-        evidence = evidence or (op if is_evidence else None)
+        if is_evidence and evidence is None:
+            evidence = op
+
     if evidence is None or len(fields) > 1:
         return None
     return HistoryError(
@@ -90,16 +89,37 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
     )
 
 
+def _key_field(input: Any) -> tuple[str | None, bool]:
+    """Return the field of a request that may be a key, or None, and whether the request makes no sense otherwise."""
+    if type(input) is not tuple or len(input) != 2:
+        return None, False
+
+    f, value = input
+    if isinstance(value, dict) and "key" in value:
+        return "key", f in WITHOUT_ARGUMENT
+    if isinstance(value, list | tuple) and len(value) == 2 and type(value[0]) in (int, str, Keyword, Tagged):
+        is_keyed_cas = f == "cas" and isinstance(value[1], list | tuple) and len(value[1]) == 2
+        return "0", is_keyed_cas or (f in WITHOUT_ARGUMENT and value[1] is None)
+    return None, False
+
+
+def _answered_updates(operations: Sequence[Operation], names: Container[str]) -> list[Operation]:
+    """Return the successful updates whose reply is more than an echo of the request."""
+    answered = []
+    for op in operations:
+        if op.output is None or op.input[0] not in names or op.outcome is not OK:
+            continue
+        if op.output is not UNKNOWN and op.output is not op.input[1] and not equal(op.output, op.input[1]):
+            answered.append(op)
+    return answered
+
+
 def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequence[Operation]) -> list[str]:
     updates = UPDATES.get(model.name)
     if updates is None or (isinstance(model, WithReplies) and model.meaning == ACK):
         return []
-    ignored = [
-        op
-        for op in operations
-        if op.output is not None and op.input[0] in updates.names and op.outcome is OK
-        if op.output is not UNKNOWN and op.output is not op.input[1] and not equal(op.output, op.input[1])
-    ]
+
+    ignored = _answered_updates(operations, updates.names)
     if keyed is not None:
         ignored = [keyed.without_key(op)[1] for op in ignored]
     if isinstance(model, WithReplies):
@@ -107,6 +127,7 @@ def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequenc
     ignored = [op for op in ignored if _is_informative(model.name, op)]
     if not ignored:
         return []
+
     count = "1 reply to an update was" if len(ignored) == 1 else f"{len(ignored)} replies to updates were"
     options = " or ".join(f"--replies {meaning}" for meaning in updates.meanings) or "--model fenced-lock"
     return [
@@ -117,7 +138,8 @@ def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequenc
 
 def _is_informative(name: str, op: Operation) -> bool:
     """Return whether a reply that the model ignores by default says more than that the request succeeded."""
-    (f, sent), reply = op.input, op.output
+    f, sent = op.input
+    reply = op.output
     if type(reply) is bool:
         return reply and name == "set"
     if name in KEY_VALUE_MODELS:

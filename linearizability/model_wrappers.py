@@ -147,7 +147,9 @@ class CopyingModel(ModelWrapper):
         return None if variant is None else CopyingModel(variant)
 
 
-Wrapped, Copying = ModelWrapper, CopyingModel  # the released names
+# The released names.
+Wrapped = ModelWrapper
+Copying = CopyingModel
 
 
 def _hashable(state: Any) -> Hashable:

@@ -138,7 +138,7 @@ class Recording:
             self._instant += 1
             process = self._processes.setdefault(caller, len(self._processes))
             index = len(self._operations)
-            self._operations.append(Operation(index, process, self._instant, None, input, UNKNOWN, Outcome.PENDING))
+            self._operations.append(Operation(index, process, self._instant, None, input, outcome=Outcome.PENDING))
         return index
 
     def _assign_to_caller(self, index: int) -> None:
@@ -257,9 +257,14 @@ def _request_value(call: Callable[..., Any], args: tuple[Any, ...], named: dict[
     if named:
         with suppress(TypeError, ValueError):  # wrong arguments, which the call itself reports, or no known signature
             bound = inspect.signature(call).bind(*args, **named)
-            args, named = bound.args, bound.kwargs
+            args = bound.args
+            named = bound.kwargs
     parts = (*args, named) if named else args
-    return None if not parts else parts[0] if len(parts) == 1 else parts
+    if not parts:
+        return None
+    if len(parts) == 1:
+        return parts[0]
+    return parts
 
 
 def _current_caller() -> Any:

@@ -36,9 +36,11 @@ def shorten(text: str) -> str:
     if len(text) <= MAX_DESCRIPTION_CHARACTERS:
         return text
     half = MAX_DESCRIPTION_CHARACTERS // 2
-    first, last = text[:half], text[-half:]
+    first = text[:half]
+    last = text[-half:]
     if ", " in first[half // 2 :] and ", " in last[: half // 2]:  # a list: cut between elements, never in a number
-        first, last = first[: first.rindex(", ") + 1], last[last.index(", ") + 2 :]
+        first = first[: first.rindex(", ") + 1]
+        last = last[last.index(", ") + 2 :]
     return f"{first} ... {last}"
 
 

@@ -1,8 +1,6 @@
 """Defines verdicts, exit codes and the results of a check.
 
-``valid``: an order that explains every reply was found and replayed against the model. ``invalid``: no order exists.
-``unknown``: the check did not finish, or there was nothing to check. A history is invalid if one partition is, and
-valid only if all are. A model with another ``guarantee`` than linearizability says in its reason what ``valid`` proves.
+A history is invalid if one partition is, and valid only if all are.
 """
 
 from __future__ import annotations
@@ -19,6 +17,14 @@ NO_VERDICT = "no verdict: "
 
 
 class Verdict(enum.StrEnum):
+    """The answer of a check. Each member equals its name in lower case.
+
+    * ``VALID``: an order that explains every reply was found and replayed against the model. If the model has another
+      ``guarantee``, the reason says what was proved.
+    * ``INVALID``: no such order exists, or the guarantee is violated.
+    * ``UNKNOWN``: the check reached a limit, or there was nothing to check.
+    """
+
     VALID = "valid"
     INVALID = "invalid"
     UNKNOWN = "unknown"
@@ -71,10 +77,14 @@ class Decision:
 class PartitionResult:
     """The result for one partition.
 
-    ``events`` counts its returns, ``explained`` those that some order explains, and ``configurations`` those that the
-    search visited. If invalid, ``offending`` is the first operation whose return no order explains. If valid and
-    requested, ``witness`` is an order of the operations taken to have happened. ``method`` is "search" or the name of a
-    fast check.
+    * ``label``, ``verdict``: its key in the result of ``Model.partition``, and its own verdict.
+    * ``operations``, ``events``: the numbers of its operations and of their returns.
+    * ``explained``: the number of returns that some order explains.
+    * ``configurations``: the number of states that the search visited.
+    * ``offending``: if invalid, the first operation whose return no order explains.
+    * ``witness``: if valid and requested, an order of the operations taken to have happened.
+    * ``progress``: if unknown, how far the check got.
+    * ``method``: "search", or the name of the fast check that decided it.
     """
 
     label: Hashable
@@ -91,7 +101,10 @@ class PartitionResult:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """The result for a history.
+    """The result of ``check``.
+
+    ``verdict`` is the answer, ``model`` the model's name, and ``seconds`` the duration of the check. ``partitions`` has
+    a ``PartitionResult`` for each independent part of the history.
 
     ``operations`` counts the operations checked, without failed ones. ``reason`` explains the verdict. If unknown,
     ``progress`` says how far the check got. ``warnings`` list what the model ignored or may have misread. If invalid:
@@ -146,8 +159,8 @@ class Result:
     @property
     def offending(self) -> Operation | None:
         """Return the operation at whose return the history becomes invalid, if known."""
-        found = [p.offending for p in self.partitions if p.offending is not None]
-        return min(found, key=lambda op: (op.ret or 0, op.index), default=None)
+        candidates = [part.offending for part in self.partitions if part.offending is not None]
+        return min(candidates, key=lambda op: (op.ret or 0, op.index), default=None)
 
 
 def describe_check(result: Result) -> str:

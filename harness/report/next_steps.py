@@ -57,7 +57,8 @@ def _syncs(run: RecordedRun) -> str:
 
 def _traces(run: RecordedRun) -> str:
     """Render the HTML instructions for recording the nodes' traces and checking them against the specification."""
-    folder, replay = PurePosixPath(run.verdict.run_dir or "runs/latest"), run.verdict.replay or ""
+    folder = PurePosixPath(run.verdict.run_dir or "runs/latest")
+    replay = run.verdict.replay or ""
     purpose = "This finds the first step that violates the specification, if there is one."
     if run.params.get("trace") is True:
         check = copyable("", "trace", shlex.join(["telegraft", "model", "trace", str(folder)]))
@@ -79,24 +80,27 @@ def _logs(run: RecordedRun) -> str:
     text = f"Read the node logs in <code>{escaped(str(folder))}</code>."
     if not run.core or not run.wall_clock.steps:
         return f"<li><p>{text}</p></li>"
+
     times = [run.wall_clock.at(at) for op in run.core for at in (op.call, run.end_time(op)) if at is not None]
-    found = search_text(times, (run.folder / "nodes").glob("*.log"))
-    if found:
+    pattern = search_text(times, (run.folder / "nodes").glob("*.log"))
+    if pattern:
         text += " The conflicting operations have these times in the logs:"
         items = "".join(_by_time(run, op) for op in run.core)
-        command = copyable("", "logs", f"grep {shlex.quote(found)} {shlex.quote(str(folder))}/*.log")
+        command = copyable("", "logs", f"grep {shlex.quote(pattern)} {shlex.quote(str(folder))}/*.log")
     else:
         text += (
             f" No line has the time of the contradiction, {min(times)[DATE_END:SECOND_END]} UTC. Search for the "
             "requests and responses below, and for earlier restarts, lost connections and leader changes."
         )
-        items, command = "".join(_by_content(run, op) for op in run.core), ""
+        items = "".join(_by_content(run, op) for op in run.core)
+        command = ""
     return f"<li><p>{text}</p><ul>{items}</ul>{command}</li>"
 
 
 def _by_time(run: RecordedRun, op: Operation) -> str:
     until = run.end_time(op)
-    start, end = run.wall_clock.at(op.call), "no response" if until is None else run.wall_clock.at(until)
+    start = run.wall_clock.at(op.call)
+    end = "no response" if until is None else run.wall_clock.at(until)
     times = f"<code>{start}</code> to <code>{end}</code>"
     return f"<li><b>#{op.index}</b> {escaped(op.input[0])}, {times}{_log_file(run.completion_field(op, 'node'))}</li>"
 
@@ -119,8 +123,9 @@ def search_text(times: Iterable[str], logs: Iterable[Path]) -> str:
     with a precision of seconds and then of minutes. If there are no logs, the input format is used.
     """
     known = sorted(times)
-    first, last = known[0][:SECOND_END], known[-1]
-    shared = first[: next((n for n, one in enumerate(first) if one != last[n]), SECOND_END)]
+    first = known[0][:SECOND_END]
+    last = known[-1]
+    shared = first[: next((n for n, char in enumerate(first) if char != last[n]), SECOND_END)]
     files = [log for log in logs if log.is_file()]
     if not files:
         return shared

@@ -58,14 +58,14 @@ def node_logs(run: RecordedRun) -> str:
     except ValueError as error:
         raise ReportError(f"{error}. Remove the file; it is optional.") from error
     spans = intervals(run)
-    found: dict[int, list[Line]] = {}
+    lines_by_node: dict[int, list[Line]] = {}
     for node, growth in sorted(logs.items()):
         path = run.folder / "nodes" / f"{node}.log"
-        found[node] = [line for span in spans for line in read_lines(path, growth, span)]
-    if not any(found.values()):
+        lines_by_node[node] = [line for span in spans for line in read_lines(path, growth, span)]
+    if not any(lines_by_node.values()):
         return ""
-    kept = {node: select_lines(run, lines) for node, lines in found.items()}
-    hidden = sum(map(len, found.values())) - sum(1 + line.similar for lines in kept.values() for line in lines)
+    kept = {node: select_lines(run, lines) for node, lines in lines_by_node.items()}
+    hidden = sum(map(len, lines_by_node.values())) - sum(1 + line.similar for lines in kept.values() for line in lines)
     times = " and ".join(f"from {_seconds(max(begin, 0))} to {_seconds(end)}" for begin, end in spans)
     text = (
         f"Log lines {times}, around the contradiction and its faults. Times are when the harness read each line, about "
@@ -78,15 +78,15 @@ def node_logs(run: RecordedRun) -> str:
 
 def intervals(run: RecordedRun) -> list[tuple[int, int]]:
     """Return the sorted, disjoint time intervals around the operations that prove a violation and concurrent faults."""
-    found: list[tuple[int, int]] = []
+    spans: list[tuple[int, int]] = []
     for op in run.core:
         begin, end = _times(op, run)
         around = [fault for fault in run.faults if fault.start <= end and fault.end_or(run.end) >= begin]
         begin = min([begin, *(fault.start for fault in around)]) - MARGIN_NS
         end = max([end, *(fault.end_or(run.end) for fault in around)]) + MARGIN_NS
-        found.append((begin, end))
+        spans.append((begin, end))
     merged: list[tuple[int, int]] = []
-    for begin, end in sorted(found):
+    for begin, end in sorted(spans):
         if merged and begin <= merged[-1][1]:
             merged[-1] = merged[-1][0], max(end, merged[-1][1])
         else:
@@ -103,10 +103,13 @@ def read_lines(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Li
             content = log.read(min(last - first, MAX_READ_BYTES) + min(first, 1))
     except OSError:  # the folder was copied without it
         return
+
     offset = first
     if first:  # skip a partial first line, using the preceding byte
         cut = 1 if content[:1] == b"\n" else content.find(b"\n") + 1 or len(content)
-        offset, content = first - 1 + cut, content[cut:]
+        offset = first - 1 + cut
+        content = content[cut:]
+
     for line in content.splitlines(keepends=True):
         text = format_line(ANSI_COLOR.sub("", line.decode(errors="replace")).expandtabs(4).strip())
         if text:

@@ -29,7 +29,8 @@ COUNTS_DIFFER = (
 
 def render(run: RecordedRun) -> str:
     """Render the report as one HTML document."""
-    logs, has_core = run.log_lengths(), bool(run.core)
+    logs = run.log_lengths()
+    has_core = bool(run.core)
     main = [
         banner(run),
         contradictions(run),
@@ -80,6 +81,7 @@ def banner(run: RecordedRun) -> str:
     facts += [(outcome.value, count(outcomes[outcome])) for outcome in run.outcomes]
     clients = {run.lane_of[op.process] for op in run.operations}
     facts += [("clients", count(len(clients))), ("faults", count(len(run.faults)))]
+
     changes = verdict.leader_changes if verdict.leader_changes is not None else max(len(run.leaders) - 1, 0)
     if verdict.has_leader:
         facts.append(("leader changes", count(changes)))
@@ -87,6 +89,7 @@ def banner(run: RecordedRun) -> str:
     facts.append(("duration", duration(duration_ns)))
     if verdict.check_s is not None:
         facts.append(("checked in", duration(verdict.check_s * 1e9)))
+
     if verdict.seed is not None:
         facts.append(("seed", str(verdict.seed)))
     if verdict.system is not None:
@@ -95,6 +98,7 @@ def banner(run: RecordedRun) -> str:
             facts.append(("ports never cut", ", ".join(verdict.system.uncut)))
     if verdict.bug:
         facts.append(("injected bug", verdict.bug))
+
     replay = sections.copyable("replay", "replay", verdict.replay) if verdict.replay else ""
     if verdict.adapter.go_on:
         next_run = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
@@ -150,12 +154,17 @@ def contradiction_rows(run: RecordedRun) -> list[Row]:
 
 
 def _row(run: RecordedRun, op: Operation, remark: str) -> Row:
-    lane, node = run.lanes[run.lane_of[op.process]], run.completion_field(op, "node")
+    lane = run.lanes[run.lane_of[op.process]]
+    node = run.completion_field(op, "node")
     is_open = run.outcome(op) is DisplayOutcome.UNKNOWN  # may take effect even after its client gave up
+    heading = f"#{op.index} · {lane} · {op.input[0]}"
+    if node is not None:
+        heading += f" · node {node}"
+
     return Row(
         index=op.index,
         name=lane,
-        heading=f"#{op.index} · {lane} · {op.input[0]}" + (f" · node {node}" if node is not None else ""),
+        heading=heading,
         request=run.request_text(op),
         response=run.response_text(op),
         call=run.ticks(op.call),

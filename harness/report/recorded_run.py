@@ -279,11 +279,36 @@ def _json(value: object) -> str:
 def read_run(run_dir: Path) -> RecordedRun:
     """Read the three files of a run folder. Raises ``ReportError``; params.json may be absent."""
     if not any((run_dir / name).exists() for name in ("verdict.json", "history.jsonl")):
-        what = "holds no run" if run_dir.is_dir() else "is a file" if run_dir.exists() else "does not exist"
-        raise ReportError(f"{run_dir} {what}: expected a run folder, for example runs/latest.")
+        if run_dir.is_dir():
+            problem = "holds no run"
+        elif run_dir.exists():
+            problem = "is a file"
+        else:
+            problem = "does not exist"
+        raise ReportError(f"{run_dir} {problem}: expected a run folder, for example runs/latest.")
+
     verdict = _read_verdict(run_dir / "verdict.json")
     params = _read_params(run_dir / "params.json")
-    reader, ends, wall_clock = jsonl.Reader(str(run_dir / "history.jsonl")), dict[int, Record](), WallClock()
+    history, ends, wall_clock = _read_history(run_dir)
+    name = None if verdict.system else RUN_CLASSES.get(str(params.get("model", "chat")))
+    run_class: type[RecordedRun] = resolve_name(name) if name else RecordedRun
+    run = run_class(run_dir, history, ends, verdict, params, wall_clock)
+
+    missing = set(verdict.core) - {op.index for op in run.operations} if verdict.verdict == "invalid" else set()
+    if missing:
+        raise ReportError(
+            f"{run_dir / 'verdict.json'}: the contradiction names record {min(missing)}, but history.jsonl has no "
+            f"invocation with that index. The files belong to different runs; check the history again with "
+            f"`telegraft check {shlex.quote(str(run_dir / 'history.jsonl'))} --model chat`."
+        )
+    return run
+
+
+def _read_history(run_dir: Path) -> tuple[History, dict[int, Record], WallClock]:
+    """Return a run's history, the completion record of each operation by index, and its wall-clock times."""
+    reader = jsonl.Reader(str(run_dir / "history.jsonl"))
+    ends = dict[int, Record]()
+    wall_clock = WallClock()
     try:
         with open_history(run_dir / "history.jsonl") as file:
             for line, text in numbered_lines(file, reader.source):
@@ -296,17 +321,7 @@ def read_run(run_dir: Path) -> RecordedRun:
         raise ReportError(f"{error}. If the file cannot be restored, run again with the seed of the run.") from error
     except OSError as error:
         raise ReportError(f"{reader.source} cannot be read: {error.strerror}. Specify a run folder.") from error
-    name = None if verdict.system else RUN_CLASSES.get(str(params.get("model", "chat")))
-    run_class: type[RecordedRun] = resolve_name(name) if name else RecordedRun
-    run = run_class(run_dir, reader.history(), ends, verdict, params, wall_clock)
-    missing = set(verdict.core) - {op.index for op in run.operations} if verdict.verdict == "invalid" else set()
-    if missing:
-        raise ReportError(
-            f"{run_dir / 'verdict.json'}: the contradiction names record {min(missing)}, but history.jsonl has no "
-            f"invocation with that index. The files belong to different runs; check the history again with "
-            f"`telegraft check {shlex.quote(str(run_dir / 'history.jsonl'))} --model chat`."
-        )
-    return run
+    return reader.history(), ends, wall_clock
 
 
 def _read_verdict(path: Path) -> Verdict:

@@ -8,8 +8,9 @@ from typing import Any
 from linearizability.report import headline
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split_reason
 
-DURING, BEFORE = ", during: ", ", before: "
-"""The clauses in which a description of lost writes names faults. They are part of stored verdicts."""
+# The clauses in which a description of lost writes names faults. They are part of stored verdicts.
+DURING = ", during: "
+BEFORE = ", before: "
 
 POWER_LOSS_HINT = "Power loss discarded unsynced writes in this run, so the cause may be a missing fsync."
 
@@ -21,7 +22,9 @@ def title(record: Mapping[str, Any]) -> str:
 
 def statements(record: Mapping[str, Any]) -> list[str]:
     """Return sentences that summarize a violation: the short reason, the count per anomaly, and the active faults."""
-    reason, lost, faults = record.get("reason") or "", record.get("lost") or "", record.get("fault_context", "")
+    reason = record.get("reason") or ""
+    lost = record.get("lost") or ""
+    faults = record.get("fault_context", "")
     if record.get("core"):  # its operations are listed below the headline, with the details
         reason = split_reason(reason, record.get("class"))[0]
     elif not record.get("evidence"):

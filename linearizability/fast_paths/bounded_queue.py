@@ -27,8 +27,9 @@ from linearizability.verdict import Verdict
 
 METHOD = "bounded-queue"
 
-CONFIGURATIONS_PER_OPERATION, MAX_CONFIGURATIONS = 1_000, 1_000_000
-"""The budget of all searches together."""
+# The budget of all searches together.
+CONFIGURATIONS_PER_OPERATION = 1_000
+MAX_CONFIGURATIONS = 1_000_000
 
 MOVES_PER_TURN = 500
 
@@ -50,7 +51,8 @@ class _PrunedQueue(ModelWrapper):
 
     def __init__(self, model: Model[Any], start: Any, times: dict[Any, _Times]) -> None:
         super().__init__(model)
-        self._start, self._times = start, times
+        self._start = start
+        self._times = times
 
     def init(self) -> Any:
         return self._start
@@ -80,16 +82,10 @@ def check(
 
     budget = min(MAX_CONFIGURATIONS, CONFIGURATIONS_PER_OPERATION * len(operations))
     limits = Limits(clock, math.inf, budget, max_bytes=None)
-    taken = {op.output: op for op in takes if op.outcome is OK}
-    unanswered = min((op.call for op in takes if op.outcome is not OK or op.output is UNKNOWN), default=NEVER)
-    times = {}
-    for put in puts:
-        if put.outcome is OK and put.output is not UNKNOWN:
-            take = taken.get(put.input[1])
-            span = (unanswered, NEVER) if take is None else (take.call, end(take))
-            times[put.input[1]] = _Times(put.call, end(put), *span)
+    times = _times_by_value(puts, takes)
     capacities = _capacities(operations, puts, takes)
     searches = [Search(_PrunedQueue(model, empty(capacity), times), operations, limits) for capacity in capacities]
+
     with suppress(Exhausted):
         while searches:
             furthest = max(searches, key=lambda search: search.explained)  # it gets half of the moves
@@ -102,6 +98,24 @@ def check(
     return None
 
 
+def _times_by_value(puts: Sequence[Operation], takes: Sequence[Operation]) -> dict[Any, _Times]:
+    """Return the intervals in which each accepted value can have entered and left the queue."""
+    taken = {op.output: op for op in takes if op.outcome is OK}
+    unanswered = min((op.call for op in takes if op.outcome is not OK or op.output is UNKNOWN), default=NEVER)
+
+    times = {}
+    for put in puts:
+        if put.outcome is OK and put.output is not UNKNOWN:
+            take = taken.get(put.input[1])
+            span = (unanswered, NEVER) if take is None else (take.call, end(take))
+            times[put.input[1]] = _Times(put.call, end(put), *span)
+    return times
+
+
+def _reply_times(operations: Sequence[Operation]) -> list[float]:
+    return sorted(end(op) for op in operations if op.outcome is OK and op.output is not UNKNOWN)
+
+
 def _capacities(operations: Sequence[Operation], puts: Sequence[Operation], takes: Sequence[Operation]) -> range:
     """Return the capacities to try: at least the greatest length that the queue certainly reached, and at most the
     length that it can have had whenever it rejected an enqueue."""
@@ -109,10 +123,12 @@ def _capacities(operations: Sequence[Operation], puts: Sequence[Operation], take
     for op in certain:
         if op.input[0] == "capacity" and op.output is not UNKNOWN:
             return range(op.output, op.output + 1)
-    put_calls, take_calls = sorted(op.call for op in puts), sorted(op.call for op in takes)
-    put_ends, take_ends = (
-        sorted(end(op) for op in some if op.outcome is OK and op.output is not UNKNOWN) for some in (puts, takes)
-    )
+
+    put_calls = sorted(op.call for op in puts)
+    take_calls = sorted(op.call for op in takes)
+    put_ends = _reply_times(puts)
+    take_ends = _reply_times(takes)
+
     least = max((count - bisect_right(take_calls, instant) for count, instant in enumerate(put_ends, 1)), default=1)
     refusals = (op for op in certain if op.input[0] == "full")
     most = min((bisect_right(put_calls, end(op)) - bisect_left(take_ends, op.call) for op in refusals), default=0)

@@ -39,7 +39,8 @@ def _events(grouped: ValueHistory) -> list[tuple[int, int, int]]:
     events = [(op.call, EMPTY_CALLED, number) for number, op in enumerate(grouped.empty)]
     events += [(op.call, UNANSWERED_CALLED, number) for number, op in enumerate(grouped.unanswered)]
     for number, lifetime in enumerate(grouped.lifetimes):
-        put, take = lifetime.put, lifetime.take
+        put = lifetime.put
+        take = lifetime.take
         events.append((put.call, PUT_CALLED, number))
         if put.ret is not None:
             events.append((put.ret, PUT_RETURNED, number))
@@ -56,14 +57,17 @@ def priority_queue_order(
     lifetimes = grouped.lifetimes
     if any(lifetime.peeks for lifetime in lifetimes):
         return None
+
     order: list[Operation] = []
     states = [NOT_YET] * len(lifetimes)
     inside: list[tuple[int, int]] = []  # a heap by rank; may hold values that are gone
     waiting: list[tuple[int, int]] = []  # a heap by rank
     waiting_empty: list[Operation] = []
     spare = 0  # takes without a response
+
     for _, kind, number in ticking(_events(grouped), tick):
         if kind == PUT_RETURNED:
+            # A put takes effect as late as possible, so that its value blocks the fewest takes.
             if states[number] == NOT_YET:
                 states[number] = INSIDE
                 order.append(lifetimes[number].put)
@@ -75,12 +79,15 @@ def priority_queue_order(
             waiting_empty.append(grouped.empty[number])
         elif kind == UNANSWERED_CALLED:
             spare += 1
+
+        # Apply every waiting take that no value in the queue blocks.
         while waiting or waiting_empty:
             while inside and states[inside[0][1]] == GONE:
                 heappop(inside)
             if waiting and (not inside or waiting[0][0] <= inside[0][0]):
                 value = heappop(waiting)[1]
-                put, take = lifetimes[value].put, lifetimes[value].certain_take
+                put = lifetimes[value].put
+                take = lifetimes[value].certain_take
                 if states[value] == NOT_YET:
                     order.append(put)
                 if take is not None:
@@ -94,7 +101,10 @@ def priority_queue_order(
                 states[inside[0][1]] = GONE
             else:
                 break
-    return None if waiting_empty or any(lifetimes[value].certain_take for _, value in waiting) else order
+
+    if waiting_empty or any(lifetimes[value].certain_take for _, value in waiting):
+        return None
+    return order
 
 
 def stack_order(grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | None:
@@ -112,7 +122,8 @@ class _StackSweep:
     so that the latest comes first."""
 
     def __init__(self, grouped: ValueHistory) -> None:
-        self._lifetimes, self._empty = grouped.lifetimes, grouped.empty
+        self._lifetimes = grouped.lifetimes
+        self._empty = grouped.empty
         self._called = [NOTHING] * len(self._lifetimes)  # the push, by value
         self._returned = [NOTHING] * len(self._lifetimes)
         self._is_gone = [False] * len(self._lifetimes)
@@ -144,7 +155,8 @@ class _StackSweep:
 
     def _apply_waiting(self, now: int) -> None:
         """Add to the order every waiting operation that the values on the stack no longer block."""
-        inside, waiting = self._inside, self._waiting
+        inside = self._inside
+        waiting = self._waiting
         while waiting or self._waiting_empty:
             while inside and self._is_gone[inside[0][1]]:
                 heappop(inside)
@@ -176,7 +188,8 @@ class _StackSweep:
         self._place(value, pushed, -len(self._placed), now)
 
     def _place(self, value: int, pushed: int, rank: int, popped: int) -> None:
-        lifetime, placed = self._lifetimes[value], self._placed
+        lifetime = self._lifetimes[value]
+        placed = self._placed
         self._is_gone[value] = True
         placed.append((pushed, rank, lifetime.put))
         if lifetime.certain_take is not None:

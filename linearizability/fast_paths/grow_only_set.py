@@ -125,7 +125,8 @@ def _schedule(levels: list[Level], uninformative: list[Operation]) -> list[Opera
 
     placed: list[Placed] = []
     for level, (added, read) in enumerate(levels):
-        opens, closed = least[2 * level], least[2 * level + 1]
+        opens = least[2 * level]
+        closed = least[2 * level + 1]
         placed += [(max(opens, op.call), level, 0, op) for op in added]
         placed += [(max(closed, op.call), level, 1, op) for op in read]
     return sort_by_instant(placed, uninformative)
@@ -133,7 +134,10 @@ def _schedule(levels: list[Level], uninformative: list[Operation]) -> list[Opera
 
 def _with_witnesses(levels: list[Level], suspects: list[Operation]) -> list[Operation]:
     """Return ``suspects`` plus, for each addition among them, the smallest read that contains the added element."""
-    return suspects + [read[0] for op in suspects for added, read in levels if read and op in added]
+    witnesses = []
+    for op in suspects:
+        witnesses += [reads[0] for added, reads in levels if reads and op in added]
+    return suspects + witnesses
 
 
 def _latest_call(operations: list[Operation]) -> Bound:

@@ -15,7 +15,7 @@ A take of unknown value may have removed any value, so there are no splits from 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 
 from linearizability.fast_paths.intervals import NEVER, end
@@ -52,6 +52,7 @@ def split(operations: Sequence[Operation], puts: str, takes: str) -> list[list[O
         values.append(value)
         if value is None:
             continue
+
         span = spans.setdefault(value, Span())
         span.last_call = max(span.last_call, op.call)
         if op.outcome is Outcome.OK:
@@ -60,16 +61,31 @@ def split(operations: Sequence[Operation], puts: str, takes: str) -> list[list[O
             span.balance += 1
         elif f == takes and op.outcome is Outcome.OK:
             span.balance -= 1
-    cuts: list[float] = []
-    reach = -NEVER
-    for span in sorted(spans.values(), key=lambda span: span.first_return):
-        if (cuts[-1] if cuts else -NEVER) < reach <= span.first_return and reach < open_from:
-            cuts.append(reach)
-        reach = max(reach, NEVER if span.balance else span.last_call)
-    found: list[list[Operation]] = [[] for _ in range(len(cuts) + 1)]
+
+    cuts = _empty_instants(spans.values(), open_from)
+    return _cut(operations, values, spans, cuts)
+
+
+def _cut(
+    operations: Sequence[Operation], values: Sequence[Hashable], spans: dict[Hashable, Span], cuts: Sequence[float]
+) -> list[list[Operation]]:
+    """Split the operations at ``cuts``. All operations on a value go to the part in which its span ends."""
+    parts: list[list[Operation]] = [[] for _ in range(len(cuts) + 1)]
     for op, value in zip(operations, values, strict=True):
         latest: float = op.call
         if value is not None:
             latest = NEVER if spans[value].balance else spans[value].last_call
-        found[bisect_left(cuts, latest)].append(op)
-    return [part for part in found if part]
+        parts[bisect_left(cuts, latest)].append(op)
+    return [part for part in parts if part]
+
+
+def _empty_instants(spans: Iterable[Span], open_from: float) -> list[float]:
+    """Return the instants between the spans of values, before ``open_from``: the first take of an unknown value."""
+    cuts: list[float] = []
+    reach = -NEVER
+    for span in sorted(spans, key=lambda span: span.first_return):
+        last_cut = cuts[-1] if cuts else -NEVER
+        if last_cut < reach <= span.first_return and reach < open_from:
+            cuts.append(reach)
+        reach = max(reach, NEVER if span.balance else span.last_call)
+    return cuts

@@ -61,15 +61,41 @@ def run_check(
     An invalid verdict names the earliest return that cannot be linearized (unless a prefix is undecided) and the
     contradiction up to that return. If ``is_read`` is given, the contradiction is minimized.
     """
-    found = decide(operations)
-    if found is None:
+    decision = decide(operations)
+    if decision is None:
         return None
-    if not isinstance(found, Refutation):
-        return FastResult(Verdict.VALID, method, found)
+    if not isinstance(decision, Refutation):
+        return FastResult(Verdict.VALID, method, decision)
+
+    past, refutation, offending = _shortest_invalid_prefix(operations, decision, decide)
+    if not refutation.suspects:
+        return FastResult(Verdict.INVALID, method, offending=offending)
+
+    core = refutation.suspects
+    reason = refutation.reason
+    is_minimal = False
+    if is_read is not None:
+        core, reason, is_minimal = minimize_refutation(past, refutation, is_read, decide)
+
+    # The prefix has lost the later replies, so report the operations as they were recorded.
+    recorded = {op.index: op for op in operations}
+    in_call_order = tuple(recorded[op.index] for op in sorted(core, key=by_call))
+    contradiction = Contradiction(in_call_order, reason, offending=offending, is_minimal=is_minimal)
+    return FastResult(Verdict.INVALID, method, contradiction=contradiction)
+
+
+def _shortest_invalid_prefix(
+    operations: Sequence[Operation], refutation: Refutation, decide: Decide
+) -> tuple[Sequence[Operation], Refutation, Operation | None]:
+    """Bisect an invalid history. Return its shortest invalid prefix, the refutation of that prefix, and its last
+    return, which is None if a shorter prefix was undecided."""
     returns = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (end(op), op.call))
-    good, bad = 0, len(returns)  # the first ``good`` returns are linearizable, the first ``bad`` are not
-    past, is_earliest = operations, True
-    last = max((end(op) for op in found.suspects if op.outcome is Outcome.OK), default=-NEVER)
+    good = 0  # this many returns are linearizable
+    bad = len(returns)  # this many are not
+    past = operations
+    is_earliest = True
+
+    last = max((end(op) for op in refutation.suspects if op.outcome is Outcome.OK), default=-NEVER)
     likely = bisect_right(returns, last, key=end)  # usually the last return of the suspects
     guesses = [likely - 1, likely]
     while bad - good > 1:
@@ -79,31 +105,30 @@ def run_check(
         prefix = history_prefix(operations, instant, returns[middle : bisect_right(returns, instant, key=end)])
         outcome = decide(prefix)
         if isinstance(outcome, Refutation):
-            bad, found, past = middle, outcome, prefix
+            bad = middle
+            refutation = outcome
+            past = prefix
         else:
             good = middle
             is_earliest = is_earliest and outcome is not None
+
     offending = returns[bad - 1] if is_earliest else None
-    if not found.suspects:
-        return FastResult(Verdict.INVALID, method, offending=offending)
-    core, reason, is_minimal = found.suspects, found.reason, False
-    if is_read is not None:
-        core, reason, is_minimal = minimize_refutation(past, found, is_read, decide)
-    recorded = {op.index: op for op in operations}
-    select_core = tuple(recorded[op.index] for op in sorted(core, key=by_call))
-    contradiction = Contradiction(select_core, reason, offending=offending, is_minimal=is_minimal)
-    return FastResult(Verdict.INVALID, method, contradiction=contradiction)
+    return past, refutation, offending
 
 
 def history_prefix(operations: Sequence[Operation], instant: float, later: Sequence[Operation] = ()) -> list[Operation]:
     """Return the history as of ``instant``: later calls are dropped, and later returns become unknown outcomes.
     Operations in ``later`` count as returning later even if they return at ``instant``."""
     tied = {op.index for op in later}
-    return [
-        op if end(op) <= instant and op.index not in tied else replace(op, ret=None, outcome=Outcome.UNKNOWN)
-        for op in operations
-        if op.call <= instant
-    ]
+    prefix = []
+    for op in operations:
+        if op.call > instant:
+            continue
+        if end(op) <= instant and op.index not in tied:
+            prefix.append(op)
+        else:
+            prefix.append(replace(op, ret=None, outcome=Outcome.UNKNOWN))
+    return prefix
 
 
 def minimize_refutation(

@@ -44,7 +44,8 @@ class Conflict(NamedTuple):
 
 def deadline_conflict(grouped: ValueHistory, late: MissedDeadline, names: Vocabulary) -> Conflict:
     """Return the conflict for a value that had to be removed before some reply, but that no removal can have taken."""
-    lifetime, blocked = grouped.lifetimes[late.number], late.demand.operation
+    lifetime = grouped.lifetimes[late.number]
+    blocked = late.demand.operation
     reason = f"no operation can have {names.was_taken} {literal(lifetime.value)} before operation {blocked.index}"
     if blocked.input[0] == "empty":
         return Conflict([lifetime], [blocked], f"{reason} found the {names.collection} empty")
@@ -74,7 +75,8 @@ def cite_puts(found: Contradiction, history: Sequence[Operation], names: Vocabul
     """Append to a contradiction's reason which operations inserted its values, unless it already lists them."""
     values = {value_of(op, names) for op in found.operations if op.input[0] != "empty"}
     listed = {op.index for op in found.operations}
-    puts = [op for op in history if op.input[0] == names.puts and op.input[1] in values and op.index not in listed]
+    unlisted_puts = (op for op in history if op.input[0] == names.puts and op.index not in listed)
+    puts = [op for op in unlisted_puts if op.input[1] in values]
     arrivals = [
         f"; {shorten(literal(op.input[1]))} was {names.was_put} by operation {op.index}" for op in puts[:MAX_PUTS_CITED]
     ]
@@ -92,10 +94,13 @@ def minimize(model: Model[Any], history: Sequence[Operation], found: Refutation,
     values = {value_of(op, names) for op in found.suspects}
     related = [op for op in history if op.input[0] != "empty" and value_of(op, names) in values]
     last = max((op for op in related if op.outcome is Outcome.OK), key=end)
+
     # A take without a response may account for a value; the take that really returned it must then be reported too.
-    lost = [op for op in history if op.input[0] == names.takes and op.output is UNKNOWN and op.call <= end(last)]
     if UNKNOWN not in values:
-        related = sorted([*related, *[op for op in lost if op.ret is None][: len(values)]], key=by_call)
+        takes = (op for op in history if op.input[0] == names.takes and op.call <= end(last))
+        lost = [op for op in takes if op.output is UNKNOWN and op.ret is None]
+        related = sorted([*related, *lost[: len(values)]], key=by_call)
+
     core = irreducible_core(model, related, last, Limits(time.monotonic))
     return Contradiction(core.operations, found.reason, is_minimal=core.is_minimal)
 
@@ -112,6 +117,7 @@ def select_core(
     explanation."""
     if is_short(history):
         return ()
+
     trial = {op.index: op for op in empty}
     for lifetime in subset:
         peeks = lifetime.peeks
@@ -122,6 +128,13 @@ def select_core(
             trial[lifetime.certain_take.index] = lifetime.certain_take
     if not is_invalid(sorted(trial.values(), key=by_call)):
         trial.update((op.index, op) for lifetime in subset for op in lifetime.peeks)
+    return _essential_operations(trial, names, is_invalid)
+
+
+def _essential_operations(
+    trial: dict[int, Operation], names: Vocabulary, is_invalid: IsInvalid
+) -> tuple[Operation, ...]:
+    """Relax each operation of the invalid history ``trial`` in place. Return those without which it would be valid."""
     core = [op for op in trial.values() if op.outcome is Outcome.OK]
     order = {names.takes: 1, names.puts: 2}
     for op in sorted(core, key=lambda op: (order.get(op.input[0], 0), op.index)):
@@ -150,7 +163,8 @@ def _presence(lifetime: Lifetime) -> _Presence:
     if lifetime.certain_take is None:
         return _Presence(lifetime, lifetime.present_from, lifetime.present_until, frozenset(), True)
     responses = [*lifetime.peeks, lifetime.certain_take]
-    first, last = min(responses, key=end), max(responses, key=by_call)
+    first = min(responses, key=end)
+    last = max(responses, key=by_call)
     # A response with the value already proves the put, so the core can omit it.
     by = frozenset((first, last) if end(first) < end(lifetime.put) else (last,))
     return _Presence(lifetime, min(end(lifetime.put), end(first)), last.call, by, False)

@@ -52,22 +52,49 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
     history = _classify(operations, tick)
     if history is None:
         return None
+
     holds: list[Hold] = []
     for acquire, release in sorted(history.held, key=lambda pair: (end(pair[0]), pair[0].index)):
         before = holds[-1] if holds else None
         if before is not None and (before.release is None or before.release.call > end(acquire)):
-            core = tuple(sorted((before.acquire, acquire), key=by_call))
-            reason = (
-                f"operations {core[0].index} and {core[1].index} both acquired the mutex with no release in between"
-            )
             offending = None if history.refused else acquire  # a refusal may be an earlier violation
-            return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(core, reason, offending=offending))
+            return _two_holders(before.acquire, acquire, offending)
         _append_hold(holds, acquire, release)
+
     if history.refused and history.unknown and not (holds and holds[-1].release is None):
         _append_hold(holds, history.unknown[0], None)
+
+    placed = _place_refusals(history.refused, holds, operations)
+    if isinstance(placed, FastResult):
+        return placed
+
+    placed += _place_holds(holds)
+    return FastResult(Verdict.VALID, METHOD, sort_by_instant(placed, history.uninformative))
+
+
+def _two_holders(first: Operation, second: Operation, offending: Operation | None) -> FastResult:
+    core = tuple(sorted((first, second), key=by_call))
+    reason = f"operations {core[0].index} and {core[1].index} both acquired the mutex with no release in between"
+    return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(core, reason, offending=offending))
+
+
+def _place_holds(holds: Sequence[Hold]) -> list[Placed]:
+    """Place each acquisition and its release. A release of unknown outcome is needed only if another hold follows."""
+    placed: list[Placed] = []
+    for turn, hold in enumerate(holds):
+        placed.append((hold.begins, turn, 0, hold.acquire))
+        if hold.release is not None and (hold.release.outcome is Outcome.OK or turn + 1 < len(holds)):
+            placed.append((hold.ends, turn, 2, hold.release))
+    return placed
+
+
+def _place_refusals(
+    refused: Sequence[Operation], holds: Sequence[Hold], operations: Sequence[Operation]
+) -> list[Placed] | FastResult:
+    """Place each refusal in a hold that it overlaps, or return the verdict invalid if one overlaps none."""
     placed: list[Placed] = []
     begins = [hold.begins for hold in holds]
-    for op in sorted(history.refused, key=end):
+    for op in sorted(refused, key=end):
         turn = bisect_right(begins, op.call) - 1
         if turn < 0 or holds[turn].ends < op.call:
             turn += 1
@@ -76,11 +103,7 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
                     return FastResult(Verdict.INVALID, METHOD, offending=op)
                 return _refused_while_free(op, holds[turn - 1] if turn else None)
         placed.append((max(op.call, begins[turn]), turn, 1, op))
-    for turn, hold in enumerate(holds):
-        placed.append((hold.begins, turn, 0, hold.acquire))
-        if hold.release is not None and (hold.release.outcome is Outcome.OK or turn + 1 < len(holds)):
-            placed.append((hold.ends, turn, 2, hold.release))
-    return FastResult(Verdict.VALID, METHOD, sort_by_instant(placed, history.uninformative))
+    return placed
 
 
 def _append_hold(holds: list[Hold], acquire: Operation, release: Operation | None) -> None:
@@ -111,11 +134,13 @@ def _classify(operations: Sequence[Operation], tick: Callable[[], None]) -> Mute
     holding: dict[Process, Operation] = {}
     ended: dict[Process, float] = {}
     for op in ticking(operations, tick):
-        f, is_certain = op.input[0], op.outcome is Outcome.OK
+        f = op.input[0]
+        is_certain = op.outcome is Outcome.OK
         if f in ("refused", "not released"):
             if is_certain:
                 (history.refused if f == "refused" else history.uninformative).append(op)
             continue
+
         if (not is_certain and op.ret is not None) or ended.get(op.process, -NEVER) >= op.call:
             return None  # the order of two calls that share an instant is unknown
         ended[op.process] = end(op)
@@ -130,5 +155,6 @@ def _classify(operations: Sequence[Operation], tick: Callable[[], None]) -> Mute
             history.held.append((holding.pop(op.process), op))
         else:
             return None
+
     history.held.extend((acquire, None) for acquire in holding.values())
     return history

@@ -92,34 +92,52 @@ def replay_order(
     """Replay ``order`` on a sequential collection. Return it with any removals of unknown outcome that it needs, or
     None if it is illegal. ``order`` holds all operations that certainly happened, and the insertions of unknown outcome
     whose values were observed."""
-    latest: list[float] = [NEVER]  # earliest return from each position on
-    for op in reversed(order):
-        latest.append(latest[-1] if op.ret is None or latest[-1] < op.ret else op.ret)
-    latest.reverse()
-    uncertain_takes = {p.value: p.take for p in grouped.lifetimes if p.take is not None and p.take.outcome is not OK}
+    latest = _earliest_returns(order)
+    uncertain_takes = {
+        lifetime.value: lifetime.take
+        for lifetime in grouped.lifetimes
+        if lifetime.take is not None and lifetime.take.outcome is not OK
+    }
     spare = deque(grouped.unanswered)
-    found: list[Operation] = []
+
+    replayed: list[Operation] = []
     for place, op in enumerate(order):
         if op.call > latest[place + 1]:
             return None
+
         f, value = op.input
         if f == names.puts:
             collection.put(value)
-            found.append(op)
+            replayed.append(op)
             continue
-        wanted = None if f == "empty" else op.output
-        while (blocker := collection.blocker(wanted)) is not None:
+
+        # A value in the way must have been removed by a take whose reply was lost.
+        observed = None if f == "empty" else op.output
+        while (blocker := collection.blocker(observed)) is not None:
             take = uncertain_takes.get(blocker)
             if take is None or take.call > latest[place]:
                 if not spare or spare[0].call > latest[place]:
                     return None
                 take = spare.popleft()
             collection.take(blocker)
-            found.append(take)
-        if wanted is not None:
-            if not collection.holds(wanted):
+            replayed.append(take)
+
+        if observed is not None:
+            if not collection.holds(observed):
                 return None
             if f == names.takes:
-                collection.take(wanted)
-        found.append(op)
-    return found
+                collection.take(observed)
+        replayed.append(op)
+    return replayed
+
+
+def _earliest_returns(order: Sequence[Operation]) -> list[float]:
+    """Return the earliest return from each position of ``order`` on. Nothing called later can be placed there."""
+    earliest = NEVER
+    returns = [earliest]
+    for op in reversed(order):
+        if op.ret is not None and op.ret < earliest:
+            earliest = op.ret
+        returns.append(earliest)
+    returns.reverse()
+    return returns

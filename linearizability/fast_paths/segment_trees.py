@@ -40,12 +40,17 @@ class LevelHistory:
         moments = sorted([(op.call, False) for op in operations] + [(end(op), True) for op in operations])
         begins: dict[float, int] = {}  # level of the calls at an instant
         ends: dict[float, int] = {}
-        level, is_after_return = 0, False
+
+        # A new level begins with each call that follows a return.
+        level = 0
+        is_after_return = False
         for instant, is_return in moments:
-            level += is_after_return and not is_return
+            if is_after_return and not is_return:
+                level += 1
             is_after_return = is_return
             (ends if is_return else begins).setdefault(instant, level)
         self.levels = level + 1
+
         self.lifetimes = lifetimes
         self.covers: list[tuple[int, int]] = []
         self.last_calls: list[int] = []
@@ -56,14 +61,17 @@ class LevelHistory:
             until = self.levels if lifetime.take is None else max([begins[op.call] for op in own])
             self.covers.append((known + 1, max(known + 1, until)))
             self.last_calls.append(until)
+
             pushed = begins[lifetime.put.call]
             popped = self.levels if lifetime.take is None else ends[end(lifetime.take)]
             requirements.append(Requirement(pushed, known, number, lifetime.put))
             for peek in lifetime.peeks:
-                first, last = max(begins[peek.call], pushed), min(ends[end(peek)], popped)
+                first = max(begins[peek.call], pushed)
+                last = min(ends[end(peek)], popped)
                 requirements.append(Requirement(first, last, number, peek))
             if lifetime.certain_take is not None:
                 requirements.append(Requirement(until, popped, number, lifetime.certain_take))
+
         self.requirements = sorted(requirements, key=lambda required: required[:3])
         self.found_empty = [Requirement(begins[op.call], ends[end(op)], -1, op) for op in empty]
 
@@ -104,7 +112,8 @@ class StabbingTree:
 
     def _next(self, level: int, begin: int, after: int) -> int | None:
         """Return the first index in [begin, after) whose time range ends at the slot ``level`` or later, or None."""
-        node, last = begin + self._size, self._last
+        node = begin + self._size
+        last = self._last
         if begin >= after:
             return None
         while last[node] < level:
@@ -118,12 +127,14 @@ class StabbingTree:
         return node - self._size if node - self._size < after else None
 
     def _remove(self, place: int) -> None:
-        last, node = self._last, place + self._size
+        last = self._last
+        node = place + self._size
         last[node] = -1
         while node > 1:
-            one, other = last[node], last[node ^ 1]
+            own_last = last[node]
+            sibling_last = last[node ^ 1]
             node >>= 1
-            greater = one if one > other else other
+            greater = own_last if own_last > sibling_last else sibling_last
             if last[node] == greater:
                 return  # nothing changes further up
             last[node] = greater
@@ -169,7 +180,8 @@ class CoverageTree:
 
     def mark_processed(self, level: int) -> None:
         """Exclude the time slot ``level`` from later results of ``least_covered``."""
-        least, node = self._least, level + self._size
+        least = self._least
+        node = level + self._size
         least[node] = self.NONE
         while node > 1:
             node >>= 1
@@ -180,7 +192,8 @@ class CoverageTree:
 
     def next_uncovered(self, level: int) -> int:
         """Return the first time slot at or after ``level`` in which no value is certainly present."""
-        leaf, above = level + self._size, [0]
+        leaf = level + self._size
+        above = [0]
         for height in range(self._size.bit_length() - 1, 0, -1):
             above.append(above[-1] + self._added[leaf >> height])
         node = leaf
@@ -197,19 +210,24 @@ class CoverageTree:
 
     def sole_value(self, level: int) -> int:
         """Return the index of the only value that is certainly present in the time slot ``level``."""
-        node, found = level + self._size, 0
+        node = level + self._size
+        value = 0
         while node:
-            found += self._numbers[node]
+            value += self._numbers[node]
             node >>= 1
-        return found
+        return value
 
     def uncover(self, value: int) -> None:
         """Remove a value from the counts of all time slots in which it is certainly present."""
         first, after = self._covers[value]
         if first == after:
             return
-        least, added, numbers = self._least, self._added, self._numbers
-        first, after = first + self._size, after + self._size
+
+        least = self._least
+        added = self._added
+        numbers = self._numbers
+        first = first + self._size
+        after = after + self._size
         left, right = first, after  # as in ``_nodes``, without the cost of a generator
         while left < right:
             if left & 1:
@@ -224,19 +242,22 @@ class CoverageTree:
                 numbers[right] -= value
             left >>= 1
             right >>= 1
+
+        # Recompute the minima above both ends of the range.
         left, right = first >> 1, (after - 1) >> 1
         while left:
-            one, other = least[2 * left], least[2 * left + 1]
-            least[left] = (one if one < other else other) + added[left]
+            left_child, right_child = least[2 * left], least[2 * left + 1]
+            least[left] = (left_child if left_child < right_child else right_child) + added[left]
             if left != right:
-                one, other = least[2 * right], least[2 * right + 1]
-                least[right] = (one if one < other else other) + added[right]
+                left_child, right_child = least[2 * right], least[2 * right + 1]
+                least[right] = (left_child if left_child < right_child else right_child) + added[right]
             left >>= 1
             right >>= 1
 
     def _nodes(self, first: int, after: int) -> Iterator[int]:
         """Yield the tree nodes that together span the time slots [first, after)."""
-        first, after = first + self._size, after + self._size
+        first = first + self._size
+        after = after + self._size
         while first < after:
             if first & 1:
                 yield first

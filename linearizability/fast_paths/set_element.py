@@ -48,9 +48,11 @@ def _common_order(operations: Sequence[Operation]) -> list[Operation] | None:
     hits: list[Operation] = []
     misses: list[Operation] = []
     add = remove = None
-    known, element = NEVER, operations[0].input[1]
+    known = NEVER
+    element = operations[0].input[1]
     for op in operations:
-        (f, value), ret = op.input, op.ret
+        f, value = op.input
+        ret = op.ret
         if op.outcome is not OK or ret is None or value != element:
             return None
         if f == "add" and add is None:
@@ -66,19 +68,24 @@ def _common_order(operations: Sequence[Operation]) -> list[Operation] | None:
             continue
         if ret < known:
             known = ret
+
     if add is None:
         return None
     order = [add, *hits] if remove is None else [add, *hits, remove]
+
+    # The lookups are in call order. Those called before the element was known to be present go first.
     early = 0
     for op in misses:
-        early += op.call <= known
+        if op.call <= known:
+            early += 1
     misses[early:early] = order
     return misses
 
 
 def _is_linearization(order: Sequence[Operation]) -> bool:
     """Return whether an order of completed operations respects real time and explains every response."""
-    is_present, called = False, -NEVER
+    is_present = False
+    called = -NEVER
     for op in order:
         if op.call > called:
             called = op.call
@@ -113,6 +120,18 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
             (hits if op.output else misses).append(op)
         else:
             uninformative.append(op)
+
+    return _order_element(add, remove, hits, misses, uninformative)
+
+
+def _order_element(
+    add: Operation | None,
+    remove: Operation | None,
+    hits: list[Operation],
+    misses: list[Operation],
+    uninformative: list[Operation],
+) -> list[Operation] | Refutation | None:
+    """Order an element's only addition, its only removal and its lookups, or return a contradiction."""
     if hits:
         element = hits[0].input[1]
         if add is None:
@@ -122,13 +141,15 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
             return Refutation([early, add], f"{literal(element)} was found in the set before it was added")
     elif add is not None and add.outcome is not OK:
         add = None
+
+    # A removal of unknown outcome may or may not have happened.
     removals = [remove] if remove is None or remove.outcome is OK else [None, remove]
     refutation: Refutation | None = None
     for removal in removals:
-        found = _assign_instants(add, removal, hits, misses)
-        if not isinstance(found, Refutation):
-            return sort_by_instant(found, uninformative)
-        refutation = found
+        placed = _assign_instants(add, removal, hits, misses)
+        if not isinstance(placed, Refutation):
+            return sort_by_instant(placed, uninformative)
+        refutation = placed
     return refutation
 
 
@@ -138,14 +159,18 @@ def _assign_instants(
     """Choose the time at which each operation takes effect, or return a contradiction if that is impossible."""
     if add is None:
         return [(op.call, 0, 0, op) for op in ([remove, *misses] if remove is not None else misses)]
+
     evidence = [add, *hits]
-    first, last = min(evidence, key=end), max(evidence, key=lambda op: op.call)
-    known, until = end(first), float(last.call)
+    first = min(evidence, key=end)
+    last = max(evidence, key=lambda op: op.call)
+    known = end(first)
+    until = float(last.call)
     late = max(misses, key=lambda op: op.call, default=None)
     if (remove is None or remove.call <= known) and (late is None or late.call <= known):
         placed: list[Placed] = [(op.call, 0, 0, op) for op in misses]
         placed += [(max(known, op.call), 1, op is not add, op) for op in evidence]
         return [*placed, (remove.call, 0, 0, remove)] if remove is not None else placed
+
     element = add.input[1]
     if remove is None:
         assert late is not None
@@ -157,7 +182,9 @@ def _assign_instants(
         if late is None or late.call <= known:
             return Refutation(suspects, f"{literal(element)} was present after its removal, but was not added again")
         return Refutation(suspects, f"{literal(element)} was missing after it was added; its removal ended too early")
-    known, until = min(known, end(remove)), max(until, remove.call)
+
+    known = min(known, end(remove))
+    until = max(until, remove.call)
     begins = min(known, until)
     placed = [(max(begins, op.call), 1, op is not add, op) for op in evidence]
     placed.append((until, 2, 0, remove))

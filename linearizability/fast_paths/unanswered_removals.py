@@ -53,7 +53,8 @@ def assignments(
     Each comes with a flag that is true if its failure proves the history invalid. A value must be removed before
     another if its ``rank_above`` exceeds the other's ``rank_below``. Both lists are indexed like ``grouped.lifetimes``.
     """
-    lifetimes, unanswered = grouped.lifetimes, grouped.unanswered
+    lifetimes = grouped.lifetimes
+    unanswered = grouped.unanswered
     if not unanswered and all(p.take is None or p.take.outcome is OK for p in lifetimes):
         yield lifetimes, True
         return
@@ -74,46 +75,52 @@ def find_deadlines(
 
 
 def _demands(grouped: ValueHistory, ranks: Sequence[float]) -> list[Demand]:
-    found = [Demand(-NEVER, op.call, end(op), op) for op in grouped.empty]
+    demands = [Demand(-NEVER, op.call, end(op), op) for op in grouped.empty]
     for rank, lifetime in zip(ranks, grouped.lifetimes, strict=True):
-        take, called = lifetime.certain_take, lifetime.put.call
+        take = lifetime.certain_take
+        called = lifetime.put.call
         by = NEVER
         if take is not None:
             by = end(take)
-            found.append(Demand(rank, lifetime.present_until, by, take))
-        found += [Demand(rank, max(op.call, called), min(end(op), by), op) for op in lifetime.peeks]
-    return found
+            demands.append(Demand(rank, lifetime.present_until, by, take))
+        demands += [Demand(rank, max(op.call, called), min(end(op), by), op) for op in lifetime.peeks]
+    return demands
 
 
 def _earliest_demands(demands: Sequence[Demand], remaining: Sequence[UntakenValue]) -> dict[int, Demand]:
     """Map each value in ``remaining`` to the earliest-ending operation (``Demand``) that needs it gone, if any."""
     if not remaining:
         return {}
+
     starts = sorted(demand.after for demand in demands)
     least: list[Demand | None] = [None] * (len(starts) + 1)  # a Fenwick tree, from the latest start to the earliest
     by_rank = sorted(demands, key=lambda demand: demand.rank)
-    found: dict[int, Demand] = {}
+
+    earliest: dict[int, Demand] = {}
     done = 0
     for rank, known, number in sorted(remaining, key=lambda value: value.rank):
+        # Insert the demands of lower rank, which this value would block.
         while done < len(by_rank) and by_rank[done].rank < rank:
             demand = by_rank[done]
             done += 1
             place = len(starts) + 1 - bisect_right(starts, demand.after)
             while place < len(least):
-                now = least[place]
-                if now is None or demand.by < now.by:
+                stored = least[place]
+                if stored is None or demand.by < stored.by:
                     least[place] = demand
                 place += place & -place
+
+        # Of those that start after the value is known to be present, find the one that ends first.
         place = len(starts) - bisect_right(starts, known)
         first: Demand | None = None
         while place:
-            now = least[place]
-            if now is not None and (first is None or now.by < first.by):
-                first = now
+            stored = least[place]
+            if stored is not None and (first is None or stored.by < first.by):
+                first = stored
             place &= place - 1
         if first is not None:
-            found[number] = first
-    return found
+            earliest[number] = first
+    return earliest
 
 
 def assign_takes(

@@ -136,6 +136,7 @@ def build_order(history: LevelHistory, ranks: Sequence[int], tick: Callable[[], 
     for required in history.requirements:
         if required.operation is not history.lifetimes[required.value].put:
             own[required.value].append(required)
+
     # By level: 0 for values that were there or leave at once, 1 for an empty collection, 2 for values that stay.
     placed: list[tuple[int, int, int, int, int, Operation]] = []
     by_rank = sorted(range(len(ranks)), key=ranks.__getitem__)
@@ -144,7 +145,10 @@ def build_order(history: LevelHistory, ranks: Sequence[int], tick: Callable[[], 
         while ranks[by_rank[covered]] < ranks[value]:
             uncovered.cover(*history.covers[by_rank[covered]])
             covered += 1
-        lifetime, put_level = history.lifetimes[value], history.covers[value][0] - 1
+
+        # Each peek and take needs a level at which no value of lower rank is certainly present.
+        lifetime = history.lifetimes[value]
+        put_level = history.covers[value][0] - 1
         at: list[tuple[int, int, Operation]] = []
         for required in own[value]:
             level = uncovered.next(max(required.first, put_level))
@@ -154,18 +158,21 @@ def build_order(history: LevelHistory, ranks: Sequence[int], tick: Callable[[], 
                     return required
             at.append((level, 2 if required.operation is lifetime.take else 1, required.operation))
         at.append((min([put_level, *(level for level, _, _ in at)]), 0, lifetime.put))
+
         begins = at[-1][0]
         leaves_at_once = lifetime.certain_take is not None and max(level for level, _, _ in at) == begins
         for level, kind, op in at:
             stays = level == begins and not leaves_at_once
             rank = -ranks[value] if stays else ranks[value]
             placed.append((level, 2 if stays else 0, rank, value, kind, op))
+
     if history.found_empty:
         for cover in history.covers:
             uncovered.cover(*cover)
         placed += [(uncovered.next(required.first), 1, 0, 0, 0, required.operation) for required in history.found_empty]
-    placed.sort(key=lambda each: (*each[:5], each[5].index))
-    return [each[5] for each in placed]
+
+    placed.sort(key=lambda entry: (*entry[:5], entry[5].index))
+    return [entry[5] for entry in placed]
 
 
 def _blocking_values(lifetimes: Sequence[Lifetime], ranks: Sequence[int], required: Requirement) -> Conflict:
@@ -174,8 +181,10 @@ def _blocking_values(lifetimes: Sequence[Lifetime], ranks: Sequence[int], requir
     op = required.operation
     lower_ranked = [other for other, rank in zip(lifetimes, ranks, strict=True) if rank < ranks[required.value]]
     history = LevelHistory([lifetime, *lower_ranked], [])
-    (same,) = (each for each in history.requirements if each.operation is op)
-    subset, level = [lifetime], same.first
+    (same,) = (other for other in history.requirements if other.operation is op)
+
+    subset = [lifetime]
+    level = same.first
     while level <= same.last:
         covering = [n for n, (first, after) in enumerate(history.covers) if n and first <= level < after]
         if not covering:
@@ -183,6 +192,7 @@ def _blocking_values(lifetimes: Sequence[Lifetime], ranks: Sequence[int], requir
         value = max(covering, key=lambda n: history.covers[n][1])
         subset.append(history.lifetimes[value])
         level = history.covers[value][1]
+
     values = ", then ".join(literal(other.value) for other in subset[1:])
     reason = (
         f"operation {op.index} returned {literal(lifetime.value)}, but throughout that call the queue held {values}"

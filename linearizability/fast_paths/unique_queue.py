@@ -95,19 +95,32 @@ def _find_contradiction(
     grouped = group_by_value(operations, QUEUE, tick)
     assert grouped is not None
     draft = Contradiction((), NOT_FIFO, offending=offending)
+
     taken = [p for p in grouped.lifetimes if p.certain_take is not None]
     pair = None if offending is not None and offending.input[0] == "empty" else conflicting_pair(taken)
     if pair is not None:
         return _minimize(model, operations, [op for lifetime in pair for op in lifetime.operations()], draft)
+
     lifetimes = next(lifetimes for lifetimes, is_conclusive in _take_assignments(grouped) if is_conclusive)
-    early = [op for op in grouped.empty if offending is None or end(op) <= end(offending)]
-    for empty in (early, grouped.empty):
-        refused = empty_instants(lifetimes, empty)
-        if isinstance(refused, Refutation):
-            found = explain_false_empty(operations, lifetimes, refused.suspects[0], QUEUE, _is_invalid)
-            return found and replace(found, offending=offending)
+    false_empty = _false_empty(lifetimes, grouped.empty, offending)
+    if false_empty is not None:
+        contradiction = explain_false_empty(operations, lifetimes, false_empty, QUEUE, _is_invalid)
+        return contradiction and replace(contradiction, offending=offending)
+
     pair = conflicting_pair(lifetimes)
     return None if pair is None else _not_dequeued(operations, pair, draft)
+
+
+def _false_empty(
+    lifetimes: Sequence[Lifetime], empty: list[Operation], offending: Operation | None
+) -> Operation | None:
+    """Return an operation that wrongly found the queue empty, preferably one that returned by ``offending``."""
+    early = [op for op in empty if offending is None or end(op) <= end(offending)]
+    for candidates in (early, empty):
+        instants = empty_instants(lifetimes, candidates)
+        if isinstance(instants, Refutation):
+            return instants.suspects[0]
+    return None
 
 
 def _minimize(
@@ -142,6 +155,11 @@ def _not_dequeued(operations: Sequence[Operation], pair: Sequence[Lifetime], dra
 
 def conflicting_pair(lifetimes: Sequence[Lifetime]) -> tuple[Lifetime, Lifetime] | None:
     """Return two values that must each precede the other, the earlier one first, or None."""
+    return _overtaking_pair(lifetimes) or _pair_at_head(lifetimes)
+
+
+def _overtaking_pair(lifetimes: Sequence[Lifetime]) -> tuple[Lifetime, Lifetime] | None:
+    """Return a value, and one that was certainly enqueued after it but reached the head before it left; or None."""
     by_presence = sorted(lifetimes, key=lambda lifetime: lifetime.present_from)
     before = 0
     latest: Lifetime | None = None  # greatest ``last_call`` among the values certainly enqueued earlier
@@ -152,14 +170,21 @@ def conflicting_pair(lifetimes: Sequence[Lifetime]) -> tuple[Lifetime, Lifetime]
             before += 1
         if latest is not None and latest.last_call > lifetime.first_return:
             return latest, lifetime
-    latest = None  # the last value that stayed at the head for some time
+    return None
+
+
+def _pair_at_head(lifetimes: Sequence[Lifetime]) -> tuple[Lifetime, Lifetime] | None:
+    """Return two values that must have been at the head at the same time, or None."""
+    latest: Lifetime | None = None  # the last value that stayed at the head for some time
     stays = sorted(
-        (each for each in lifetimes if each.first_return < each.last_call), key=lambda lifetime: lifetime.first_return
+        (lifetime for lifetime in lifetimes if lifetime.first_return < lifetime.last_call),
+        key=lambda lifetime: lifetime.first_return,
     )
     for lifetime in stays:
         if latest is not None and latest.last_call > lifetime.first_return:
             return latest, lifetime
         latest = lifetime
+
     starts = [lifetime.first_return for lifetime in stays]
     for lifetime in lifetimes:
         if lifetime.first_return >= lifetime.last_call:
@@ -195,7 +220,8 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 def _take_assignments(grouped: ValueHistory) -> Iterator[tuple[Sequence[Lifetime], bool]]:
     """Yield ways to assign the dequeues that have no response to values. Each comes with a flag that is true if its
     failure proves the history invalid."""
-    lifetimes, unanswered = grouped.lifetimes, grouped.unanswered
+    lifetimes = grouped.lifetimes
+    unanswered = grouped.unanswered
     untaken = [n for n, p in enumerate(lifetimes) if p.certain_take is None]
     untaken.sort(key=lambda number: lifetimes[number].present_from)
     assigned = list(lifetimes)
@@ -216,21 +242,27 @@ def _order_values(lifetimes: Sequence[Lifetime], tick: Callable[[], None]) -> tu
     by_call = sorted(left, key=lambda n: lifetimes[n].put.call, reverse=True)
     called: list[tuple[float, int]] = []  # values whose enqueue is early enough, by ``last_call``
     order: list[Lifetime] = []
+
     while left:
         if len(order) % OPERATIONS_PER_TICK == 0:
             tick()
+
+        # Values that are already ordered are removed lazily, when they reach the end of a list.
         while by_presence[-1] not in left:
             by_presence.pop()
         while by_return[-1] not in left:
             by_return.pop()
         while len(by_return) > 1 and by_return[-2] not in left:
             del by_return[-2]
+
+        # A value can be next only if no other was certainly enqueued before it.
         known = lifetimes[by_presence[-1]].present_from
         while by_call and lifetimes[by_call[-1]].put.call <= known:
             number = by_call.pop()
             heapq.heappush(called, (lifetimes[number].last_call, number))
         while called and called[0][1] not in left:
             heapq.heappop(called)
+
         first = by_return[-1]  # checked separately: its own peeks may put ``first_return`` before ``last_call``
         behind = lifetimes[by_return[-2]].first_return if len(by_return) > 1 else NEVER
         if called and called[0][1] != first and called[0][0] <= lifetimes[first].first_return:

@@ -89,6 +89,19 @@ def decide(
         else:
             uninformative.append(op)
 
+    zones = _zones(writes, reads, initial)
+    if isinstance(zones, Refutation):
+        return zones
+    placed = _place_zones(zones)
+    if isinstance(placed, Refutation):
+        return placed
+    return sort_by_instant(_assign_instants(placed), uninformative)
+
+
+def _zones(
+    writes: dict[Hashable, Operation], reads: dict[Hashable, list[Operation]], initial: Hashable
+) -> list[Zone] | Refutation:
+    """Return the zone of each value that the register held, or a refutation if a read has no write before it."""
     zones: list[Zone] = []
     for value, seen in reads.items():
         write = writes.get(value)
@@ -100,16 +113,24 @@ def decide(
         first_end = -NEVER if write is None else min(end(write), *map(end, seen))
         last_call = max(op.call for op in (*seen, *([write] if write is not None else [])))
         zones.append(Zone(write, seen, first_end, last_call))
+
     for value, write in writes.items():
         if value not in reads and write.outcome is Outcome.OK:
             zones.append(Zone(write, [], end(write), write.call))
+    return zones
 
+
+def _place_zones(zones: Sequence[Zone]) -> list[tuple[float, float, Zone]] | Refutation:
+    """Give each zone an interval in which the register holds its value, or return two zones that conflict."""
+    # A forward zone needs its whole interval, so no two may overlap.
     forward = sorted((zone for zone in zones if zone.is_forward), key=lambda zone: (zone.first_end, zone.last_call))
-    for one, other in pairwise(forward):
-        if other.first_end < one.last_call:
-            a, b = literal(one.value), literal(other.value)
+    for earlier, later in pairwise(forward):
+        if later.first_end < earlier.last_call:
+            a, b = literal(earlier.value), literal(later.value)
             reason = f"the register held {a} after {b} and {b} after {a}, but each was written only once"
-            return Refutation([*one.evidence(), *other.evidence()], reason)
+            return Refutation([*earlier.evidence(), *later.evidence()], reason)
+
+    # Every other zone needs one instant outside all forward zones.
     placed: list[tuple[float, float, Zone]] = [(zone.first_end, zone.last_call, zone) for zone in forward]
     passed = 0
     for zone in sorted((zone for zone in zones if not zone.is_forward), key=lambda zone: zone.last_call):
@@ -126,7 +147,7 @@ def decide(
                     reason = f"the initial value {a} was read after {b} had been written"
                 return Refutation([*around.evidence(), *zone.evidence()], reason)
         placed.append((instant, instant, zone))
-    return sort_by_instant(_assign_instants(placed), uninformative)
+    return placed
 
 
 def _assign_instants(placed: list[tuple[float, float, Zone]]) -> list[Placed]:

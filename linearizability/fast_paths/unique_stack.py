@@ -97,15 +97,18 @@ def decide(grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] |
 
 def _by_elimination(grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | Conflict | None:
     # A value that was certainly pushed after another one has to be gone when that one is on top.
-    known, pushed = ([p.present_from for p in grouped.lifetimes], [float(p.put.call) for p in grouped.lifetimes])
+    known = [p.present_from for p in grouped.lifetimes]
+    pushed = [float(p.put.call) for p in grouped.lifetimes]
     for lifetimes, is_conclusive in assignments(grouped, known, pushed):
         if isinstance(lifetimes, MissedDeadline):
             return deadline_conflict(grouped, lifetimes, STACK)
+
         uncovered = empty_instants(lifetimes, grouped.empty)
         if isinstance(uncovered, Refutation):
             if is_conclusive:
                 return Conflict(lifetimes, uncovered.suspects, uncovered.reason)
             continue
+
         history = LevelHistory(lifetimes, grouped.empty)
         eliminated, left = eliminate(history, tick)
         if not left:
@@ -125,6 +128,7 @@ def _with_earlier_deadlines(
         lifetimes = assign_takes(grouped.lifetimes, grouped.unanswered, deadlines)
         if isinstance(lifetimes, MissedDeadline):
             return None
+
         uncovered = empty_instants(lifetimes, grouped.empty)
         if isinstance(uncovered, Refutation):
             by = end(uncovered.suspects[0])
@@ -135,10 +139,12 @@ def _with_earlier_deadlines(
                 return None
             deadlines.update((number, Demand(0, 0, by, uncovered.suspects[0])) for number in late)
             continue
+
         history = LevelHistory(lifetimes, grouped.empty)
         eliminated, left = eliminate(history, tick)
         if not left:
             return replay_order(build_order(history, eliminated, tick), Lifo(), STACK, grouped)
+
         changed: set[int] = set()
         for subset in sorted(closures(history, left, left[:: len(left) // START_VALUES + 1]), key=len):
             if changed.isdisjoint(subset):
@@ -195,6 +201,7 @@ def eliminate(history: LevelHistory, tick: Callable[[], None]) -> tuple[list[int
     missing = [0] * len(history.covers)
     for required in history.requirements:
         missing[required.value] += 1
+
     waiting: list[list[int]] = [[] for _ in history.covers]
     eliminated: list[int] = []
     uncovered: list[int] = []  # levels that no value covers any more
@@ -203,20 +210,25 @@ def eliminate(history: LevelHistory, tick: Callable[[], None]) -> tuple[list[int
         steps += 1
         if steps % OPERATIONS_PER_TICK == 0:
             tick()
+
         if uncovered:
-            level, owner = uncovered.pop(), None
+            level = uncovered.pop()
+            owner = None
         else:
             count, level = levels.least_covered()
             if count > 1:
                 break
             levels.mark_processed(level)
             owner = levels.sole_value(level) if count else None
+
         if owner is None:
-            found = list(unmet.pop_containing(level, 0, len(history.requirements)))
+            satisfied = list(unmet.pop_containing(level, 0, len(history.requirements)))
         else:
             waiting[owner].append(level)
-            found = list(by_value.pop_containing(level, *by_value.range_of(owner)))
-        for required in found:
+            satisfied = list(by_value.pop_containing(level, *by_value.range_of(owner)))
+
+        # A value can be eliminated once all its operations have a level. That may uncover further levels.
+        for required in satisfied:
             (by_value if owner is None else unmet).discard(required)
             missing[required.value] -= 1
             if not missing[required.value]:
@@ -232,23 +244,35 @@ def build_order(history: LevelHistory, eliminated: Sequence[int], tick: Callable
     own: list[list[Requirement]] = [[] for _ in eliminated]
     for required in history.requirements:
         own[required.value].append(required)
+
     placed = [
         PlacedOperation(-1, levels.next_uncovered(required.first), 0, required.operation)
         for required in history.found_empty
     ]
-    taken = sorted({each.level for each in placed})  # the levels of all operations placed so far
+    taken = sorted({entry.level for entry in placed})  # the levels of all operations placed so far
+
     for place, value in enumerate(ticking(eliminated, tick)):
         levels.uncover(value)
-        lifetime, before = history.lifetimes[value], bisect_left(taken, history.last_calls[value])
+        lifetime = history.lifetimes[value]
+        before = bisect_left(taken, history.last_calls[value])
         for required in own[value]:
             level = levels.next_uncovered(max(required.first, taken[before - 1]) if before else required.first)
-            kind = 0 if required.operation is lifetime.put else 2 if required.operation is lifetime.take else 1
+            if required.operation is lifetime.put:
+                kind = 0
+            elif required.operation is lifetime.take:
+                kind = 2
+            else:
+                kind = 1
             placed.append(PlacedOperation(place, level, kind, required.operation))
-        for level in sorted({each.level for each in placed[-len(own[value]) :]}):
+        for level in sorted({entry.level for entry in placed[-len(own[value]) :]}):
             at = bisect_left(taken, level)
             if at == len(taken) or taken[at] != level:
                 taken.insert(at, level)
-    last_calls = [history.last_calls[value] for value in eliminated]
+    return _interleave(placed, [history.last_calls[value] for value in eliminated])
+
+
+def _interleave(placed: Sequence[PlacedOperation], last_calls: Sequence[int]) -> list[Operation]:
+    """Sort the operations of all values into one order. ``last_calls`` has the level of each value's last call."""
 
     def compare(one: PlacedOperation, other: PlacedOperation) -> int:
         if one.place == other.place:
@@ -257,7 +281,7 @@ def build_order(history: LevelHistory, eliminated: Sequence[int], tick: Callable
             return -compare(other, one)
         return 1 if last_calls[other.place] <= one.level else -1  # the other value is there before this level, or after
 
-    return [each.operation for each in sorted(placed, key=cmp_to_key(compare))]
+    return [entry.operation for entry in sorted(placed, key=cmp_to_key(compare))]
 
 
 def conflicting_subset(history: LevelHistory, left: Sequence[int]) -> list[int]:
@@ -285,7 +309,7 @@ def closures(history: LevelHistory, left: Sequence[int], starts: Sequence[int]) 
 
     def chain(required: Requirement) -> list[int] | None:
         """Return the fewest other values that together are on the stack throughout an operation, or None."""
-        found: list[int] = []
+        blockers: list[int] = []
         level = required.first
         while level <= required.last:
             reaching = [
@@ -294,16 +318,15 @@ def closures(history: LevelHistory, left: Sequence[int], starts: Sequence[int]) 
             if not reaching:
                 return None
             level, value = max(reaching)
-            found.append(value)
-        return found
+            blockers.append(value)
+        return blockers
 
     def closure(value: int) -> list[int]:
-        found, at = [value], 0
-        while at < len(found):
-            chains = [some for required in blocked[found[at]] if (some := chain(required)) is not None]
-            shortest = min(chains, key=lambda some: len(set(some) - set(found)))
-            found += [other for other in dict.fromkeys(shortest) if other not in found]
-            at += 1
-        return found
+        members = [value]
+        for member in members:  # grows
+            chains = [blockers for blockers in map(chain, blocked[member]) if blockers is not None]
+            shortest = min(chains, key=lambda blockers: len(set(blockers) - set(members)))
+            members += [other for other in dict.fromkeys(shortest) if other not in members]
+        return members
 
     return [closure(value) for value in starts]

@@ -54,14 +54,30 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
             adds.append(op)
         elif f != "read":
             return None
+        elif is_informative(op):
+            reads.append(op)
         else:
-            (reads if is_informative(op) else uninformative).append(op)
+            uninformative.append(op)
 
     unit = adds[0].input[1] if adds else 1
     for op in reads:
         if op.output < 0 or op.output % unit or op.output > unit * len(adds):
             return Refutation([op], f"{op.output} is not a sum of the added amounts")
+
     reads.sort(key=lambda op: op.output)
+    bounds = _position_bounds(reads, unit)
+    if isinstance(bounds, Refutation):
+        return bounds
+
+    lower, upper = bounds
+    chosen = _choose_additions(adds, lower, upper)
+    if chosen is None:
+        return Refutation([], "")
+    return _build_order(chosen, reads, unit, lower, upper, uninformative)
+
+
+def _position_bounds(reads: Sequence[Operation], unit: int) -> tuple[list[float], list[float]] | Refutation:
+    """Return the earliest and the latest instants of the first, second, ... addition, or two reads that conflict."""
     positions = max((op.output // unit for op in reads), default=0)
 
     # Index p is position p + 1; the last entry is for all later positions.
@@ -73,20 +89,21 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
             after[count] = (op.call, op)
         if count and end(op) < by[count - 1][0]:
             by[count - 1] = (end(op), op)
+
+    # Additions take effect in order, so a bound also holds for the positions beyond it.
     for p in range(1, positions + 1):
         after[p] = max(after[p], after[p - 1], key=lambda bound: bound[0])
     for p in reversed(range(positions)):
         by[p] = min(by[p], by[p + 1], key=lambda bound: bound[0])
-    for p in range(positions):
-        late, early = after[p], by[p]
-        if late[0] > early[0]:
-            assert late[1] is not None
-            assert early[1] is not None
-            return Refutation([early[1], late[1]], "a read saw fewer additions than an earlier read")
 
-    lower, upper = [bound[0] for bound in after], [bound[0] for bound in by]
-    chosen = _choose_additions(adds, lower, upper)
-    return Refutation([], "") if chosen is None else _build_order(chosen, reads, unit, lower, upper, uninformative)
+    for p in range(positions):
+        called, late_read = after[p]
+        returned, early_read = by[p]
+        if called > returned:
+            assert late_read is not None
+            assert early_read is not None
+            return Refutation([early_read, late_read], "a read saw fewer additions than an earlier read")
+    return [instant for instant, _ in after], [instant for instant, _ in by]
 
 
 def _match(adds: Sequence[Operation], after: list[float], by: list[float]) -> dict[int, Operation]:

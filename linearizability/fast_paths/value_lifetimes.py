@@ -54,14 +54,20 @@ class Lifetime:
     present_until: float  # before this instant it had certainly not been taken
 
     def __init__(self, put: Operation, take: Operation | None, peeks: tuple[Operation, ...] = ()) -> None:
-        self.put, self.take, self.peeks = put, take, peeks
+        self.put = put
+        self.take = take
+        self.peeks = peeks
         self.certain_take = take if take is not None and take.outcome is OK else None
         self.value = put.input[1]
+
         last_call = NEVER if take is None else take.call
         first_return = NEVER if take is None or take.ret is None else take.ret
         for peek in peeks:
-            last_call, first_return = max(last_call, peek.call), min(first_return, end(peek))
-        self.last_call, self.first_return = last_call, first_return
+            last_call = max(last_call, peek.call)
+            first_return = min(first_return, end(peek))
+
+        self.last_call = last_call
+        self.first_return = first_return
         self.present_from = first_return if put.ret is None or first_return < put.ret else put.ret
         self.present_until = last_call if last_call > put.call else put.call
 
@@ -100,31 +106,31 @@ def group_by_value(operations: Sequence[Operation], names: Vocabulary, tick: Cal
     twice: list[Operation] = []
     perhaps_taken: set[Hashable] = set()
     unanswered: list[Operation] = []
-    lifetimes: list[Lifetime] = []
-    violation: Refutation | None = None
+    outcomes: list[Lifetime | Refutation | None] = []
+
     for op in ticking(operations, tick):
         f, value = op.input
         is_certain = op.outcome is OK
         if f == names.puts:
             if value in puts:
-                take, seen = takes.pop(value, None), peeks.pop(value, [])
+                # A value may be inserted again only after its earlier lifetime has certainly ended.
+                take = takes.pop(value, None)
+                seen = peeks.pop(value, [])
                 if take is None or value in perhaps_taken or any(other.output == value for other in twice):
                     return None
                 if max(map(end, (take, *seen))) >= op.call:
                     return None
-                lifetime = _lifetime(value, puts[value], take, seen, names)
-                if isinstance(lifetime, Refutation):
-                    violation = violation or lifetime
-                elif lifetime is not None:
-                    lifetimes.append(lifetime)
+                outcomes.append(_lifetime(value, puts[value], take, seen, names))
             puts[value] = op
         elif f == "empty":
-            empty += [op] if is_certain else []
-        elif f == "peek":
-            if is_certain and op.output is UNKNOWN:
-                return None
             if is_certain:
-                peeks[op.output].append(op)
+                empty.append(op)
+        elif f == "peek":
+            if not is_certain:
+                continue
+            if op.output is UNKNOWN:
+                return None
+            peeks[op.output].append(op)
         elif not is_certain and op.ret is not None:
             return None
         elif op.output is UNKNOWN:
@@ -139,15 +145,26 @@ def group_by_value(operations: Sequence[Operation], names: Vocabulary, tick: Cal
                 takes[op.output] = op
             elif is_certain:
                 twice = twice or [before, op]
+
     if twice:
         reason = f"the value {literal(twice[0].output)} was {names.was_taken} twice but {names.was_put} at most once"
-        violation = violation or Refutation(twice, reason)
+        outcomes.append(Refutation(twice, reason))
     for value in dict.fromkeys((*takes, *peeks, *puts)):
-        lifetime = _lifetime(value, puts.get(value), takes.get(value), peeks.get(value, []), names)
-        if isinstance(lifetime, Refutation):
-            violation = violation or lifetime
-        elif lifetime is not None:
-            lifetimes.append(lifetime)
+        outcomes.append(_lifetime(value, puts.get(value), takes.get(value), peeks.get(value, []), names))
+    return _value_history(outcomes, empty, unanswered)
+
+
+def _value_history(
+    outcomes: Sequence[Lifetime | Refutation | None], empty: list[Operation], unanswered: list[Operation]
+) -> ValueHistory:
+    """Collect the lifetimes among the results of ``_lifetime``, and the first refutation."""
+    lifetimes: list[Lifetime] = []
+    violation: Refutation | None = None
+    for outcome in outcomes:
+        if isinstance(outcome, Refutation):
+            violation = violation or outcome
+        elif outcome is not None:
+            lifetimes.append(outcome)
     return ValueHistory(lifetimes, empty, violation, unanswered)
 
 
@@ -158,19 +175,27 @@ def _lifetime(
     is_taken = take is not None and take.outcome is OK
     if is_taken and not peeks and put is not None and take is not None and put.call <= end(take):  # most values
         return Lifetime(put, take)
-    certain = [*peeks, *([take] if take is not None and is_taken else [])]
+
+    certain = list(peeks)
+    if take is not None and is_taken:
+        certain.append(take)
     if put is None:
+        if not certain:
+            return None
         was_seen = names.was_taken if is_taken else "peeked"
-        violation = Refutation(certain[-1:], f"the value {literal(value)} was {was_seen} but never {names.was_put}")
-        return violation if certain else None
-    early = next((op for op in certain if end(op) < put.call), None)
-    if early is not None:
-        was_seen = names.was_taken if early is take else "peeked"
-        return Refutation([early, put], f"the value {literal(value)} was {was_seen} before it was {names.was_put}")
-    late = next((op for op in peeks if take is not None and end(take) < op.call), None)
-    if take is not None and late is not None:
-        return Refutation([take, late], f"the value {literal(value)} was peeked after it was {names.was_taken}")
-    return Lifetime(put, take, tuple(peeks)) if certain or put.outcome is OK else None
+        return Refutation(certain[-1:], f"the value {literal(value)} was {was_seen} but never {names.was_put}")
+
+    for op in certain:
+        if end(op) < put.call:
+            was_seen = names.was_taken if op is take else "peeked"
+            return Refutation([op, put], f"the value {literal(value)} was {was_seen} before it was {names.was_put}")
+    for peek in peeks:
+        if take is not None and end(take) < peek.call:
+            return Refutation([take, peek], f"the value {literal(value)} was peeked after it was {names.was_taken}")
+
+    if certain or put.outcome is OK:
+        return Lifetime(put, take, tuple(peeks))
+    return None
 
 
 def empty_instants(lifetimes: Iterable[Lifetime], empty: list[Operation]) -> list[tuple[float, Operation]] | Refutation:

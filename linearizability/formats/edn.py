@@ -147,7 +147,8 @@ class Scanner:
     def _scan(self, line: int, text: str, max_forms: int) -> list[Form]:
         """Parse ``text`` token by token, and return up to ``max_forms`` top-level values that it completes."""
         if self._rest:
-            text, line = self._rest + text, self._rest_line
+            text = self._rest + text
+            line = self._rest_line
             self._rest = ""
         forms: list[Form] = []
         position = 0
@@ -155,7 +156,8 @@ class Scanner:
             match = TOKEN.match(text, position)
             if match is None:
                 if text[position] == '"':
-                    self._rest, self._rest_line = text[position:], line
+                    self._rest = text[position:]
+                    self._rest_line = line
                     break
                 raise self.error(line, f"not EDN: {text[position : position + SHOWN_CHARACTERS].strip()!r}")
             self._process_token(match.lastgroup or "", match[0], line, forms)
@@ -275,14 +277,8 @@ def _parse_atom(kind: str, token: str) -> Any:
     if kind == "number":
         return _parse_number(token)
     if kind == "character":
-        name = token[1:]
-        if len(name) == 1 or name in CHARACTERS:
-            return CHARACTERS.get(name, name)
-        if re.fullmatch(r"u[0-9a-fA-F]{4}", name):
-            return chr(int(name[1:], 16))
-        if re.fullmatch(r"o[0-3]?[0-7]{1,2}", name):
-            return chr(int(name[1:], 8))
-        raise ValueError(f"unknown character {token!r}")
+        return _parse_character(token)
+
     if token in CONSTANTS:
         return CONSTANTS[token]
     if not token.startswith(":"):
@@ -290,6 +286,17 @@ def _parse_atom(kind: str, token: str) -> Any:
     if len(token) == 1 or token.startswith("::"):
         raise ValueError(f"not a keyword: {token!r}")
     return Keyword(token[1:])
+
+
+def _parse_character(token: str) -> str:
+    name = token[1:]
+    if len(name) == 1 or name in CHARACTERS:
+        return CHARACTERS.get(name, name)
+    if re.fullmatch(r"u[0-9a-fA-F]{4}", name):
+        return chr(int(name[1:], 16))
+    if re.fullmatch(r"o[0-3]?[0-7]{1,2}", name):
+        return chr(int(name[1:], 8))
+    raise ValueError(f"unknown character {token!r}")
 
 
 def _unescape(escape: re.Match[str]) -> str:
@@ -309,8 +316,13 @@ def _parse_number(token: str) -> Any:
     with suppress(ValueError, ZeroDivisionError, InvalidOperation):
         if whole := INTEGER.fullmatch(token):
             sign, decimal, hexadecimal, octal, radix, digits = whole.groups()
-            base = 10 if decimal else 16 if hexadecimal else 8 if octal else int(radix)
-            return int(sign + (decimal or hexadecimal or octal or digits), base)
+            if decimal:
+                return int(sign + decimal)
+            if hexadecimal:
+                return int(sign + hexadecimal, 16)
+            if octal:
+                return int(sign + octal, 8)
+            return int(sign + digits, int(radix))
         if RATIO.fullmatch(token):
             ratio = Fraction(token)
             return ratio.numerator if ratio.denominator == 1 else ratio
@@ -371,6 +383,7 @@ class SimpleMapParser:
         atoms = self._atoms
         items: list[Any] = []
         enclosing: list[tuple[str, list[Any]]] = []
+
         try:
             for word in _split_tokens(text):
                 value = atoms.get(word, NOT_CACHED)
@@ -388,12 +401,14 @@ class SimpleMapParser:
                 elif word.isdecimal() and word[0] != "0" and word.isascii():
                     items.append(int(word))
                 elif word[-1] in OPENED_BY:
+                    # A long collection of integers is one token, because the JSON parser reads it faster.
                     numbers = json.loads(f"[{word.strip('#{[]} ').replace(' ', ',')}]")
                     items.append(tuple(numbers) if word[0] == "[" else _build_collection("#{", numbers))
                 else:
                     items.append(self._cache_atom(word))
         except (ValueError, TypeError, IndexError):
             return None
+
         return items[0] if not enclosing and len(items) == 1 and type(items[0]) is dict else None
 
     def _cache_atom(self, word: str) -> Any:

@@ -80,9 +80,12 @@ class Reader(RecordReader):
                     "Expected a process, :invoke, :ok, :fail or :info, a name and a value, with tabs between them",
                 )
             return ()
+
         prefix, process, kind, f, message = match.groups()
-        if not self._count:
-            self._is_early, self._is_bare = EARLY.match(prefix) is not None, not prefix
+        if not self._count:  # the first record decides the layout of the file
+            self._is_early = EARLY.match(prefix) is not None
+            self._is_bare = not prefix
+
         is_client = not process.startswith(":")
         message = message.partition("\t")[0].rstrip()
         try:
@@ -92,12 +95,13 @@ class Reader(RecordReader):
             if is_client and kind in ("invoke", "ok"):
                 raise self.error(line, error.fault, error.advice) from None
             value = message  # no verdict depends on it
+
         record = {"process": int(process) if is_client else process[1:], "type": kind, "f": f, "value": value}
         if not self._is_early:
             return self.add(line, record)
-        found = self.add(line, _from_early(line, record) if is_client else record | {"index": line, "time": line})
+        operations = self.add(line, _from_early(line, record) if is_client else record | {"index": line, "time": line})
         self.next_instant = line + 1
-        return found
+        return operations
 
     def finish(self) -> None:
         """Raise ``HistoryError`` if the file had no operation."""
@@ -123,11 +127,13 @@ _cached_value = lru_cache(maxsize=256)(_value)
 def _from_early(line: int, record: dict[str, Any]) -> dict[str, Any]:
     """Convert a client's record from the early etcd log layout to the standard form, in place, and return it."""
     record["index"] = record["time"] = line
-    kind, f = record["type"], record["f"]
+    kind = record["type"]
+    f = record["f"]
     if kind == "ok" and f in ("write", "cas"):
         record["value"] = {"request": record["value"], "reply": record["value"]}
     elif kind == "fail" and f in ("cas", "read"):
-        record["type"], record["value"] = "ok", MISMATCH if f == "cas" else UNKNOWN
+        record["type"] = "ok"
+        record["value"] = MISMATCH if f == "cas" else UNKNOWN
     return record
 
 

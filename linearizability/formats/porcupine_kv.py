@@ -38,18 +38,27 @@ class Reader(RecordReader):
         text = text.strip()
         if not text:
             return ()
+
         self._count += 1
         self.next_instant = line + 1
         match = LINE.match(text)
         if match is None:
             advice = 'Expected {:process 0, :type :invoke, :f :get, :key "0", :value nil}'
             raise self.error(line, f"not a record of a key-value history: {text[:SHOWN_CHARACTERS]!r}", advice)
-        process, kind, f, key, value = int(match[1]), match[2], match[3], match[4], match[6]
+
+        process = int(match[1])
+        kind = match[2]
+        f = match[3]
+        key = match[4]
+        value = match[6]
         request = key if f == "get" else (key, value or "")
         if kind == "invoke":
             return (self._invoke(line, line, line, process, f, request),)
-        reply = (value or "") if kind == "ok" and f == "get" else None if kind == "ok" else UNKNOWN
-        return (self._complete(line, line, process, f, OUTCOMES[kind], reply, request),)
+
+        reply: object = UNKNOWN
+        if kind == "ok":
+            reply = (value or "") if f == "get" else None
+        return (self._complete(line, line, process, f, OUTCOMES[kind], reply, repeated=request),)
 
 
 read = partial(read_with, Reader)

@@ -43,8 +43,9 @@ from linearizability.history import (
 from linearizability.limits import gc_paused
 from linearizability.values import Keyword, equal
 
-NEMESIS, CLUSTER = "nemesis", "cluster"
-"""The processes that are not clients: one injects faults, the other observes the system."""
+# The processes that are not clients: one injects faults, the other observes the system.
+NEMESIS = "nemesis"
+CLUSTER = "cluster"
 
 END_OF_RUN = "end-of-run"
 
@@ -89,7 +90,8 @@ class RecordReader(ABC):
         self.source = source
         self.is_over = False
         self.next_instant = 0
-        self._format, self._notation = format, notation
+        self._format = format
+        self._notation = notation
         self._pending: dict[Process, tuple[Operation, int]] = {}  # each open call with its line
         self._last_completion: dict[Process, tuple[int, int]] = {}  # line and time
         self._completed: list[Operation] = []
@@ -135,13 +137,21 @@ class RecordReader(ABC):
         if self.is_over:
             advice = "The mark must be last: two recordings were joined, or the recorder wrote it too early"
             raise self.error(line, "a record comes after the end-of-run mark", advice)
-        process, kind, f = found.get("process"), found.get("type"), found.get("f")
+
+        process = found.get("process")
+        kind = found.get("type")
+        f = found.get("f")
         if type(kind) is Keyword and type(f) is Keyword:
-            kind, f = kind.name, f.name
+            kind = kind.name
+            f = f.name
         if type(process) is not int or type(f) is not str or not f or kind not in TYPES:
             process, kind, f = self._parse_required(line, found)
         is_client = type(process) is int
-        index, time, have, previous = found.get("index"), found.get("time"), self._clients_have, self._previous
+
+        index = found.get("index")
+        time = found.get("time")
+        have = self._clients_have
+        previous = self._previous
         # Nearly all records continue as the first began. Those cases are inlined, because reading is mostly this.
         if type(index) is int and have.get("index") and index > previous["index"]:
             previous["index"] = index
@@ -155,23 +165,27 @@ class RecordReader(ABC):
             time = self._count
         else:
             time = self._parse_number(line, found, "time", is_client)
+
         value = found.get("value")
         self._count += 1
         self._last = (index, time, process, kind, f, value, line, found.get("utc"))
         if have:
             self.next_instant = time if have["time"] else self._count
+
         if not is_client:
             (self._observations if process == CLUSTER else self._faults).append(Record(*self._last))
             self.is_over = process == CLUSTER and f == END_OF_RUN
             return ()
         if kind == "invoke":
             return (self._invoke(line, index, time, process, f, value),)
+
         request = NOT_REPEATED
         if kind != "ok":
             value = UNKNOWN
         elif isinstance(value, dict) and "request" in value and "reply" in value:
-            request, value = value["request"], value["reply"]
-        return (self._complete(line, time, process, f, OUTCOMES[kind], value, request),)
+            request = value["request"]
+            value = value["reply"]
+        return (self._complete(line, time, process, f, OUTCOMES[kind], value, repeated=request),)
 
     def _invoke(self, line: int, index: int, time: int, process: Process, f: str, value: Any) -> Operation:
         """Record a new call and return it as pending. Raise ``HistoryError`` if it overlaps its process's last call."""
@@ -202,6 +216,7 @@ class RecordReader(ABC):
             past = f"; its last call ended at line {last[0]}" if last is not None else ""
             advice = "Every call starts with an invoke record and ends at most once"
             raise self.error(line, f"process {process} ends {f!r} but has no open call{past}", advice)
+
         op, call_line = self._pending.pop(process)
         called, request = op.input
         if called != f:
@@ -215,26 +230,31 @@ class RecordReader(ABC):
             fault = f"process {process} ends {f!r} at {time}, before its start at {op.call} (line {call_line})"
             advice = "Take both instants from one monotonic clock, in the task that makes the call"
             raise self.error(line, fault, advice)
+
         self._last_completion[process] = line, time
         ret = time if outcome is OK or outcome is FAIL else None
         operation = Operation(op.index, process, op.call, ret, op.input, output, outcome)
         (self._failed if outcome is FAIL else self._completed).append(operation)
         return operation
 
-    def _parse_required(self, line: int, found: Mapping[Any, Any]) -> tuple[int | str, str, str]:
+    def _parse_required(self, line: int, record: Mapping[Any, Any]) -> tuple[int | str, str, str]:
         """Return a record's validated process, type and operation name, with keywords as strings."""
-        if ("f" not in found or "process" not in found) and self._is_transaction(found):
-            found = {"process": 0, "f": TRANSACTION, **found}
+        if ("f" not in record or "process" not in record) and self._is_transaction(record):
+            record = {"process": 0, "f": TRANSACTION, **record}
         try:
-            process, kind, f = _keyword_name(found["process"]), _keyword_name(found["type"]), _keyword_name(found["f"])
+            process = _keyword_name(record["process"])
+            kind = _keyword_name(record["type"])
+            f = _keyword_name(record["f"])
         except KeyError:
-            missing = ", ".join(self._notation.key(key) for key in REQUIRED_KEYS if key not in found)
+            missing = ", ".join(self._notation.key(key) for key in REQUIRED_KEYS if key not in record)
             raise self.error(line, f"the record has no {missing}", f"Expected {self._notation.example}") from None
+
         if kind not in TYPES:
-            raise self._invalid_field(line, found, "type", f"Give one of {', '.join(TYPES)}")
+            raise self._invalid_field(line, record, "type", f"Give one of {', '.join(TYPES)}")
         if type(f) is not str or not f:
             advice = f"Give the name of the operation, as in {self._notation.example}"
-            raise self._invalid_field(line, found, "f", advice)
+            raise self._invalid_field(line, record, "f", advice)
+
         if type(process) is float:
             process = _as_int(process)
         if type(process) is int or process in (NEMESIS, CLUSTER):
@@ -242,13 +262,14 @@ class RecordReader(ABC):
         # A client with a name must not be taken for a fault injector: its calls would not be checked.
         if type(process) is not str or not process or kind != "info" or process.strip().isdecimal():
             advice = "Give an integer for a client; a fault has a name and the type info"
-            raise self._invalid_field(line, found, "process", advice)
+            raise self._invalid_field(line, record, "process", advice)
         return process, kind, f
 
-    def _is_transaction(self, found: Mapping[Any, Any]) -> bool:
+    def _is_transaction(self, record: Mapping[Any, Any]) -> bool:
         """Return whether a record lists the steps of a transaction, or is an end of one that names only its process."""
-        process, steps = found.get("process"), found.get("value")
-        if _keyword_name(found.get("f", TRANSACTION)) != TRANSACTION:
+        process = record.get("process")
+        steps = record.get("value")
+        if _keyword_name(record.get("f", TRANSACTION)) != TRANSACTION:
             return False
         if type(process) is int and process in self._pending:
             return bool(self._pending[process][0].input[0] == TRANSACTION)
@@ -256,20 +277,23 @@ class RecordReader(ABC):
             return False
         return all(isinstance(step, list | tuple) and len(step) == 3 for step in steps)
 
-    def _parse_number(self, line: int, found: Mapping[Any, Any], key: str, is_client: bool) -> int:
+    def _parse_number(self, line: int, record: Mapping[Any, Any], key: str, is_client: bool) -> int:
         """Return a record's index or time. A fault or an observation without one inherits the previous record's."""
-        value, is_used = found.get(key), self._clients_have.get(key)
+        value = record.get(key)
+        is_used = self._clients_have.get(key)
         if type(value) is float:
             value = _as_int(value)
         is_given = type(value) is int and value >= 0
         if not is_given and value not in NO_NUMBER:
-            raise self._invalid_field(line, found, key, "Give an integer that is not negative" + UNITS[key])
+            raise self._invalid_field(line, record, key, "Give an integer that is not negative" + UNITS[key])
+
         if is_client and is_used is not is_given:
             if is_used is not None:
                 name = self._notation.key(key)
                 fault = f"the record has {name}, unlike those before" if is_given else f"the record has no {name}"
                 raise self.error(line, fault, f"Give {name} in all records of clients, or in none")
             is_used = self._clients_have[key] = is_given
+
         if is_used is False:
             return self._count
         if type(value) is not int or value < 0:

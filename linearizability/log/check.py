@@ -69,7 +69,8 @@ def replay_error(operations: Sequence[Operation], order: Sequence[Operation], ti
     apply = log.apply
     latest_call_before = -NO_BOUND
     for op in ticking(order, tick):
-        call, ret = op.call, op.ret
+        call = op.call
+        ret = op.ret
         if ret is not None and ret < latest_call_before:
             return f"operation {op.index} is ordered after one that was called after it returned"
         if call > latest_call_before:

@@ -112,7 +112,8 @@ class Claims:
 
 
 # The released names, which users' models may use.
-Look, NOT_TOLD = Observation, NO_POSITION
+Look = Observation
+NOT_TOLD = NO_POSITION
 Presence.look = Presence.observation  # type: ignore[attr-defined]
 Claims.looks = vars(Claims)["observations"]  # type: ignore[attr-defined]
 

@@ -78,7 +78,9 @@ def appends_by_message(appends: Sequence[Append]) -> dict[Hashable, Append] | No
 
 def bind(claims: Claims, binding: Binding) -> ContentConflict | None:
     """Fill the empty ``binding`` with each message position that a reply shows. Return the first conflict, if any."""
-    at, position_of, append_at = binding.at, binding.position_of, binding.append_at
+    at = binding.at
+    position_of = binding.position_of
+    append_at = binding.append_at
     if isinstance(binding, SparseBinding):
         return next(filter(None, starmap(binding.add, shown_messages(claims))), None)
     for append in claims.appends:

@@ -75,7 +75,8 @@ _Explanation: TypeAlias = tuple[tuple[Operation, ...], str, str, bool]
 
 
 def _explain(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsOf) -> _Explanation:
-    violation, claims = prefix.violation, prefix.claims
+    violation = prefix.violation
+    claims = prefix.claims
     if isinstance(violation, Absent):
         violation = ContentConflict("phantom", violation.op, 0, violation.message)
     if isinstance(violation, Flaw):
@@ -87,6 +88,7 @@ def _explain(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsO
         return _explain_content(operations, claims, violation)
     if isinstance(violation, BoundsConflict):
         return explain_bounds_conflict(violation)
+
     later = _explain_later_append(operations, prefix, claims_of) if isinstance(violation, TooLong | Unplaced) else None
     if later is not None:
         return later
@@ -96,9 +98,11 @@ def _explain(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsO
 
 
 def _explain_content(operations: Sequence[Operation], claims: Claims, fault: ContentConflict) -> _Explanation:
-    op, position = fault.op, fault.position
+    op = fault.op
+    position = fault.position
     where = f" at position {position}" if position else ""
     message = describe_message(operations, fault.message)
+
     if fault.kind == "diverged":
         other = first_to_show(claims, position, fault.other) or op
         second = describe_message(operations, fault.other)
@@ -108,6 +112,7 @@ def _explain_content(operations: Sequence[Operation], claims: Claims, fault: Con
         other = first_to_show(claims, fault.elsewhere, fault.message) or op
         reason = f"{message} is at position {fault.elsewhere} for {_name(other)} and at {position}"
         return _core(op, other), "duplicate", f"{reason} for {_name(op)}, but was appended only once", True
+
     refused = next((o for o in operations if is_refused(o) and message_of(o) == fault.message), None)
     if refused is not None:
         reason = f"{_name(refused)} was rejected, but {_name(op)} shows its message{where}"
@@ -134,7 +139,8 @@ def _explain_misplaced(operations: Sequence[Operation], claims: Claims, violatio
 
 def explain_bounds_conflict(violation: BoundsConflict) -> _Explanation:
     """Explain the largest conflict between time bounds: its operations, anomaly class, reason, and whether minimal."""
-    claims, bounds = violation.claims, violation.bounds
+    claims = violation.claims
+    bounds = violation.bounds
     excess = [early - late for early, late in zip(bounds.earliest, bounds.latest, strict=True)]
     position = max(range(len(excess)), key=excess.__getitem__)
     not_yet = lower_bound_source(claims, violation.position_of, position)
@@ -146,9 +152,11 @@ def explain_bounds_conflict(violation: BoundsConflict) -> _Explanation:
 
 def _explain_pair(claims: Claims, not_yet: BoundSource, already: BoundSource) -> _Explanation:
     sources = [position_source(claims, not_yet, already), position_source(claims, already, not_yet)]
-    late, early = not_yet.op, already.op
+    late = not_yet.op
+    early = already.op
     gap = f"after {_name(early)} had returned"
     p, q = not_yet.position, already.position
+
     if isinstance(not_yet.claim, Append):
         if isinstance(already.claim, Append):
             anomaly = "order-inverted"
@@ -162,6 +170,7 @@ def _explain_pair(claims: Claims, not_yet: BoundSource, already: BoundSource) ->
     else:
         anomaly = "time-travel"
         reason = f"{_name(late)} was called {gap}, which saw at least {q} entries, but saw at most {p - 1}"
+
     shown_by = sorted({t.index for t in sources if t is not None})
     if shown_by:
         reason += f" (the position is known from {' and '.join(f'operation {n}' for n in shown_by)})"

@@ -68,12 +68,17 @@ def shortest_invalid_prefix(
         claimed, found = _solve(prefix, claims_of)
         return None if isinstance(found, Solution) else Prefix(returns[number], prefix, claimed, found)
 
-    least, most = 0, len(returns) - 1  # inclusive bounds on the index of the offending return
+    # Inclusive bounds on the index of the offending return.
+    least = 0
+    most = len(returns) - 1
     guess = {op.index: n for n, op in enumerate(returns)}.get(_guess_offending(claims, violation).index, most)
     try:
         for number in (guess, guess - 1):
             if least <= number <= most:
-                least, most = (least, number) if invalid_prefix(number) else (number + 1, most)
+                if invalid_prefix(number):
+                    most = number
+                else:
+                    least = number + 1
         if least < most:
             most = bisect_left(range(most), True, least, key=lambda number: invalid_prefix(number) is not None)
         return invalid_prefix(most)
@@ -159,7 +164,8 @@ def _guess_offending(claims: Claims, violation: Violation) -> Operation:
 
 def _first_conflict(violation: BoundsConflict) -> Operation:
     claims = violation.claims
-    latest, size = violation.bounds.latest, violation.bounds.size
+    latest = violation.bounds.latest
+    size = violation.bounds.size
     late = [a.op for a in claims.appends if a.op.call > latest[violation.position_of.get(a.message, 0)]]
     late += [k.op for k in claims.observations if k.most < size and k.op.call > latest[k.most + 1]]
     return min(late, key=by_return)

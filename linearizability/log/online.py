@@ -82,7 +82,8 @@ class Following:
 
     def settle(self) -> Contradiction | None:
         """Check all returns so far, assuming that no further call starts at the current instant."""
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for operation in waiting:
             if self.contradiction is None and self._is_covered and not self._is_possible(operation):
                 self._stop()

@@ -125,6 +125,7 @@ def _decide(claims: Claims, trials_left: Iterator[int]) -> Solution | Violation 
         return None
     if claims.flaws:
         return claims.flaws[0]
+
     length = length_claimed(claims)
     fits = length <= len(by_message)
     binding = Binding(length, by_message) if fits else SparseBinding(by_message)
@@ -132,8 +133,7 @@ def _decide(claims: Claims, trials_left: Iterator[int]) -> Solution | Violation 
     if fault is not None:
         return fault
     if not fits:
-        readers = (observation.op for observation in claims.observations if observation.least == length)
-        return TooLong(next(readers, None) or next(a.op for a in claims.appends if a.position == length), length)
+        return TooLong(_claimant(claims, length), length)
 
     position_of = binding.position_of
     candidates = [a for a in claims.appends if a.position == NO_POSITION and a.message not in position_of]
@@ -148,18 +148,33 @@ def _decide(claims: Claims, trials_left: Iterator[int]) -> Solution | Violation 
             return Misplaced(append, position, expected)
     if dropped:
         candidates = [a for a in candidates if a.message not in dropped]
+
     acknowledged = sum(a.op.outcome is Outcome.OK for a in candidates)
+
     if claims.presences:
         resolved = _resolve_presences(claims, position_of, {a.message for a in candidates} | dropped)
         if not isinstance(resolved, Claims):
             return resolved
         claims = resolved
-    bounds = Bounds(length + acknowledged + bool(claims.predicates))
+
+    # Leave room beyond the claimed length for every acknowledged append that no reply locates.
+    size = length + acknowledged
+    if claims.predicates:
+        size += 1
+    bounds = Bounds(size)
     bounds.add(claims, position_of)
     if not bounds.propagate():
         return BoundsConflict(claims, bounds, position_of)
     undecided = [OpenPredicate(predicate, predicate.ranges) for predicate in claims.predicates]
     return _Assignment(claims, binding, by_message, candidates, length, trials_left).complete(bounds, [], undecided)
+
+
+def _claimant(claims: Claims, length: int) -> Operation:
+    """Return an operation whose reply says that the log reached ``length``, preferably a read."""
+    for observation in claims.observations:
+        if observation.least == length:
+            return observation.op
+    return next(append.op for append in claims.appends if append.position == length)
 
 
 def _try_conditional_append(
@@ -235,7 +250,8 @@ class _Assignment:
                 bounds.observe(observation)
             if not bounds.propagate():
                 return decided[0].predicate
-            observations, undecided = [*observations, *added], still
+            observations = [*observations, *added]
+            undecided = still
         return self._fill(bounds, observations)
 
     def _try_ranges(
@@ -273,12 +289,17 @@ class _Assignment:
         placed = self._match([p for p in range(1, self.length + 1) if at[p] is None] if has_holes else [], bounds)
         if isinstance(placed, Unplaced):
             return placed
-        by_message = self.by_message
-        order = [
-            a if a is not None else placed[p] if (m := at[p]) is None else by_message[m]
-            for p, a in enumerate(islice(self.binding.append_at, 1, None), 1)
-        ]
+
+        order: list[Append] = []
+        for position, append in enumerate(islice(self.binding.append_at, 1, None), 1):
+            if append is not None:
+                order.append(append)
+            elif at[position] is None:
+                order.append(placed[position])
+            else:
+                order.append(self.by_message[at[position]])
         order += [placed[p] for p in range(self.length + 1, max(placed, default=0) + 1)]
+
         for position, append in placed.items():
             bounds.place(position, append)
         fits = bounds.propagate()
@@ -299,12 +320,14 @@ class _Assignment:
         last. This also respects real time: if u' returned before u was called, u' is available wherever u is, has the
         earlier deadline, and is placed first.
         """
-        candidates, position_of = self.candidates, self.binding.position_of
+        candidates = self.candidates
+        position_of = self.binding.position_of
         placed: dict[int, Append] = {}
         available: list[tuple[int, int]] = []  # (deadline, number of the candidate)
         called = 0
         for hole in holes:
-            latest, earliest = bounds.latest[hole], bounds.earliest[hole]
+            latest = bounds.latest[hole]
+            earliest = bounds.earliest[hole]
             while called < len(candidates) and candidates[called].op.call <= latest:
                 heapq.heappush(available, (deadline(candidates[called].op), called))
                 called += 1
@@ -314,6 +337,7 @@ class _Assignment:
             if due < earliest:
                 return Unplaced(hole, candidates[number], self.claims, position_of)
             placed[hole] = candidates[number]
+
         rest = [(due, number) for due, number in available if due < NO_BOUND]
         rest += [(deadline(c.op), n) for n, c in enumerate(candidates[called:], called) if c.op.outcome is Outcome.OK]
         for position, (due, number) in enumerate(sorted(rest), self.length + 1):
@@ -340,12 +364,14 @@ class Change(NamedTuple):
 def ranges_where(changes: Iterable[Change], wanted: bool) -> tuple[Range, ...]:
     """Return the lengths at which a predicate equals ``wanted``. It starts as false; ``changes`` must ascend."""
     ranges: list[Range] = []
-    since, now = 0, False
+    since = 0
+    now = False
     for length, holds in changes:
         if holds != now:
             if now == wanted and length > since:
                 ranges.append(Range(since, length - 1))
-            since, now = length, holds
+            since = length
+            now = holds
     if now == wanted:
         ranges.append(Range(since, NO_BOUND))
     return tuple(ranges)

@@ -55,12 +55,12 @@ def by_rank(appends: Sequence[Append], windows: Sequence[Window]) -> Claims | Co
     by_message = appends_by_message(appends)
     if by_message is None:
         return None
+
     binding = SparseBinding(by_message)
-    located = (append for append in appends if append.position != NO_POSITION)
-    read = ((window.op, position, message) for window in windows for position, message in window.shown)
-    for op, position, message in chain(((a.op, a.position, a.message) for a in located), read):
-        if (fault := binding.add(op, position, message)) is not None:
-            return fault
+    conflict = _bind_positions(binding, appends, windows)
+    if conflict is not None:
+        return conflict
+
     known = sorted(binding.position_of.values())
     points = sorted({*known, *(w.as_of for w in windows if w.as_of)})
     rank_of = {point: rank for rank, point in enumerate(points, 1)}
@@ -71,6 +71,7 @@ def by_rank(appends: Sequence[Append], windows: Sequence[Window]) -> Claims | Co
             claims.appends.append(append._replace(position=rank_of[at]))
         elif append.op.outcome is Outcome.OK:
             return None
+
     message_at = {position: message for message, position in binding.position_of.items()}
     claims.appends += [_placeholder(point, rank) for point, rank in rank_of.items() if point not in message_at]
     for window in windows:
@@ -81,18 +82,27 @@ def by_rank(appends: Sequence[Append], windows: Sequence[Window]) -> Claims | Co
     return claims
 
 
+def _bind_positions(
+    binding: SparseBinding, appends: Sequence[Append], windows: Sequence[Window]
+) -> ContentConflict | None:
+    """Add every position that a reply shows to ``binding``. Return the first conflict, if any."""
+    located = (append for append in appends if append.position != NO_POSITION)
+    read = ((window.op, position, message) for window in windows for position, message in window.shown)
+    for op, position, message in chain(((a.op, a.position, a.message) for a in located), read):
+        if (fault := binding.add(op, position, message)) is not None:
+            return fault
+    return None
+
+
 def _placeholder(point: int, rank: int) -> Append:
     """Return a stand-in append, which may happen at any time, for a reported index that has no message."""
     op = Operation(PLACEHOLDER, PLACEHOLDER, -NO_BOUND, None, None, outcome=Outcome.UNKNOWN)
     return Append(op, ("no message", point), rank)
 
 
-def _observation(
-    window: Window, known: Sequence[int], rank_of: Mapping[int, int], message_at: Mapping[int, Hashable]
-) -> Observation | Gap | Flaw:
-    """Return the bounds that a read puts on the log's length after gaps are removed, or the violation that it shows."""
-    op, start, limit, shown, as_of = window
-    positions = [position for position, _ in shown]
+def _window_flaw(window: Window, positions: Sequence[int]) -> Flaw | None:
+    """Return why no log can answer this read with these positions, or None."""
+    op, start, limit, _, as_of = window
     if any(b <= a for a, b in pairwise(positions)):
         return Flaw(op, "positions are not ascending")
     if positions and positions[0] < start:
@@ -101,6 +111,18 @@ def _observation(
         return Flaw(op, f"{len(positions)} messages were shown but the limit was {limit}")
     if as_of is not None and positions and positions[-1] > as_of:
         return Flaw(op, f"position {positions[-1]} was shown as of {as_of}")
+    return None
+
+
+def _observation(
+    window: Window, known: Sequence[int], rank_of: Mapping[int, int], message_at: Mapping[int, Hashable]
+) -> Observation | Gap | Flaw:
+    """Return the bounds that a read puts on the log's length after gaps are removed, or the violation that it shows."""
+    op, start, limit, shown, as_of = window
+    positions = [position for position, _ in shown]
+    flaw = _window_flaw(window, positions)
+    if flaw is not None:
+        return flaw
 
     is_full = len(shown) == limit
     end = positions[-1] if positions else start - 1
@@ -110,6 +132,7 @@ def _observation(
     if covered != positions and limit:
         missing = next(p for p in covered if p not in positions)
         return Gap(window, missing, message_at[missing])
+
     if as_of is not None:
         rank = rank_of.get(as_of, 0)
         return Observation(op, rank, rank)

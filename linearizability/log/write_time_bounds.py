@@ -29,7 +29,8 @@ class Bounds:
 
     def copy(self) -> Bounds:
         other = copy(self)  # ``earliest`` and ``latest`` are never changed in place
-        other.not_before, other.not_after = self.not_before[:], self.not_after[:]
+        other.not_before = self.not_before[:]
+        other.not_after = self.not_after[:]
         return other
 
     def written_after(self, position: int, instant: int) -> None:
@@ -44,7 +45,9 @@ class Bounds:
 
     def add(self, claims: Claims, position_of: Mapping[Hashable, int]) -> None:
         """Narrow the write times using every read of the log and every append whose position is known."""
-        not_before, not_after, size = self.not_before, self.not_after, self.size
+        not_before = self.not_before
+        not_after = self.not_after
+        size = self.size
         for op, message, position in claims.appends:
             if position == NO_POSITION:
                 position = position_of.get(message, NO_POSITION)

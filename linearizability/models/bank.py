@@ -13,7 +13,7 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, Unknown, rewrite
 from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import invalid_value, parse_request, require_acknowledgment
@@ -100,7 +100,11 @@ def _effect(op: Operation) -> Effect:
 
 def _observed_accounts(op: Operation) -> tuple[str, ...] | None:
     f, value = op.input
-    return None if f == "read" else () if f == "deposit" else (value[0],)
+    if f == "read":
+        return None
+    if f == "deposit":
+        return ()
+    return (value[0],)
 
 
 def _total_name(account: Hashable) -> str:
@@ -114,24 +118,29 @@ def _is_amount(value: Any) -> bool:
 def _normalize(op: Operation) -> Operation:
     """Rewrite an update's value to (source, target, amount), and a read's output to ``Balances``."""
     f, value = parse_request(op.input, OPERATIONS, op.index)
-    output = op.output
     if f == "read":
-        value = None
-        if output is not UNKNOWN:
-            if not isinstance(output, dict) or not all(type(as_integer(balance)) is int for balance in output.values()):
-                raise HistoryError(
-                    f"operation {op.index} read {literal(output)}", advice="Give the balance of each account"
-                )
-            output = frozenset((field_name(account), int(balance)) for account, balance in output.items() if balance)
-    else:
-        fields = {"transfer": ("from", "to"), "deposit": (None, "account"), "withdraw": ("account", None)}[f]
-        given = value if isinstance(value, dict) else {}
-        if not _is_amount(given.get("amount")) or any(given.get(field) is None for field in fields if field):
-            wanted = ", ".join(f'"{field}": ...' for field in (*fields, "amount") if field)
-            raise invalid_value(op, f"Give {{{wanted}}}")
-        if output is not False or f == "deposit":
-            require_acknowledgment(op, value, "for insufficient funds")
-            output = None if op.outcome is Outcome.OK and output is not UNKNOWN else UNKNOWN
-        source, target = (field and field_name(given[field]) for field in fields)
-        value = (source, target, int(given["amount"]))
-    return Operation(op.index, op.process, op.call, op.ret, (f, value), output, op.outcome)
+        return rewrite(op, (f, None), _balances_read(op))
+
+    fields = {"transfer": ("from", "to"), "deposit": (None, "account"), "withdraw": ("account", None)}[f]
+    request = value if isinstance(value, dict) else {}
+    if not _is_amount(request.get("amount")) or any(request.get(field) is None for field in fields if field):
+        expected = ", ".join(f'"{field}": ...' for field in (*fields, "amount") if field)
+        raise invalid_value(op, f"Give {{{expected}}}")
+
+    output = op.output
+    if output is not False or f == "deposit":
+        require_acknowledgment(op, value, "for insufficient funds")
+        output = None if op.outcome is Outcome.OK and output is not UNKNOWN else UNKNOWN
+
+    source, target = (field and field_name(request[field]) for field in fields)
+    return rewrite(op, (f, (source, target, int(request["amount"]))), output)
+
+
+def _balances_read(op: Operation) -> Balances | Unknown:
+    """Return the nonzero balances that a read reports, or ``UNKNOWN``."""
+    output = op.output
+    if output is UNKNOWN:
+        return UNKNOWN
+    if not isinstance(output, dict) or not all(type(as_integer(balance)) is int for balance in output.values()):
+        raise HistoryError(f"operation {op.index} read {literal(output)}", advice="Give the balance of each account")
+    return frozenset((field_name(account), int(balance)) for account, balance in output.items() if balance)

@@ -35,7 +35,8 @@ class BoundedState(NamedTuple):
 @built_in
 class BoundedQueue(Collection[BoundedState]):
     name = "bounded-queue"
-    puts, takes = "enqueue", "dequeue"
+    puts = "enqueue"
+    takes = "dequeue"
     resets_when_empty = False  # the capacity may be known from before
 
     def init(self) -> BoundedState:
@@ -49,7 +50,8 @@ class BoundedQueue(Collection[BoundedState]):
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
             return super().beginning(initial, operations)
-        capacity, values = as_integer(initial.get("capacity")), initial.get("values", [])
+        capacity = as_integer(initial.get("capacity"))
+        values = initial.get("values", [])
         is_valid = set(initial) <= {"capacity", "values"} and type(capacity) is int and capacity >= 1
         require_initial(is_valid, f"a {self.name}", initial, 'Give {"capacity": 3, "values": []}')
         return [(("capacity", None), capacity), *super().beginning(values, operations)]
@@ -77,19 +79,23 @@ class BoundedQueue(Collection[BoundedState]):
     def step(self, state: BoundedState, input: Any, output: Any) -> Iterable[BoundedState]:
         f, value = input
         values, capacity, most = state
-        count = len(values)
         if f == "capacity":
-            fits = output is UNKNOWN or (output == capacity if capacity is not None else output >= most)
-            return (state if output is UNKNOWN else state._replace(capacity=output),) if fits else ()
+            if output is UNKNOWN:
+                return (state,)
+            fits = output >= most if capacity is None else output == capacity
+            return (state._replace(capacity=output),) if fits else ()
+
         if f == "full" or f == self.puts:
-            full = state._replace(capacity=count)
+            # While the capacity is unknown, a refusal reveals it.
+            count = len(values)
             is_full = count == capacity if capacity is not None else count >= max(most, 1)
-            refused = (full,) if is_full else ()
+            refused = (state._replace(capacity=count),) if is_full else ()
             if f == "full":
                 return refused
             room = capacity is None or count < capacity
             accepted = (BoundedState((*values, value), capacity, max(most, count + 1)),) if room else ()
             return (*accepted, *refused) if output is UNKNOWN else accepted
+
         if not values:
             return (state,) if f == "empty" or output is UNKNOWN else ()
         if f == "empty" or (output is not UNKNOWN and output != values[0]):
@@ -169,26 +175,32 @@ class BoundedQueueMonitor:
         return self._values.contradiction(tick) or self._found or self._length.contradiction(tick)
 
     def _effect_of(self, op: Operation) -> Effect:
-        f, has_reply = op.input[0], op.output is not UNKNOWN
+        f = op.input[0]
+        has_reply = op.output is not UNKNOWN
         if f == "enqueue":
             return Effect([(LENGTH, 1)], has_reply, {LENGTH: (0, self._max_capacity[0] - 1)} if has_reply else {})
         if f == "dequeue":
             return Effect([(LENGTH, -1)], has_reply, {LENGTH: (1, self._max_capacity[0])} if has_reply else {})
-        found = {"empty": (0, 0), "full": (self._min_capacity[0], self._max_capacity[0])}.get(f)
-        return Effect(found={} if found is None else {LENGTH: found})
+        lengths = {"empty": (0, 0), "full": (self._min_capacity[0], self._max_capacity[0])}.get(f)
+        return Effect(found={} if lengths is None else {LENGTH: lengths})
 
     def _learn_capacity(self, op: Operation) -> None:
-        f, (low, high) = op.input[0], self._length.range_of(op, LENGTH)
-        least, most = self._min_capacity, self._max_capacity
+        f = op.input[0]
+        low, high = self._length.range_of(op, LENGTH)
+        least = self._min_capacity
+        most = self._max_capacity
         if f == "capacity" and op.output is not UNKNOWN:
-            least, most = (op.output, op), (op.output, op)
+            least = (op.output, op)
+            most = (op.output, op)
         elif f == "enqueue" and op.output is not UNKNOWN:
             least = max(low, 0) + 1, op
         elif f == "full":
             most = high, op
+
         self._min_capacity = max(self._min_capacity, least, key=lambda bound: bound[0])
         self._max_capacity = min(self._max_capacity, most, key=lambda bound: bound[0])
-        (at_least, accepted), (at_most, refused) = self._min_capacity, self._max_capacity
+        at_least, accepted = self._min_capacity
+        at_most, refused = self._max_capacity
         if at_least > at_most and accepted is not None and refused is not None and self._found is None:
             text = (
                 f"the queue has room for at least {at_least} by {name_operation(accepted, self._describe)}, "

@@ -11,7 +11,7 @@ from typing import Any
 
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unit_counter
-from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
 from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
@@ -98,7 +98,7 @@ def normalize(op: Operation) -> Operation:
             raise HistoryError(
                 f"operation {op.index} read {literal(op.output)}", advice="A counter's value is an integer"
             )
-    return Operation(op.index, op.process, op.call, op.ret, (f, value), output, op.outcome)
+    return rewrite(op, (f, value), output)
 
 
 def _is_integer(value: Any) -> bool:

@@ -42,6 +42,7 @@ class EventualCounter(Counter):
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
         history = adds_and_reads(operations, normalize, tick)
         bounds = _Bounds(history.adds)
+
         wrong: list[tuple[str, Operation, str]] = []
         stale = 0
         for read in ticking(history.reads, tick):
@@ -49,35 +50,42 @@ class EventualCounter(Counter):
             is_final = read.index in history.final
             if not low <= read.output <= high and self.allows_stale_reads and not is_final:
                 low, high = bounds.of(read, is_fresh=False)
-                stale += low <= read.output <= high
+                if low <= read.output <= high:
+                    stale += 1
             if not low <= read.output <= high:
-                name = f"operation {read.index} of process {read.process}{', a final read,' if is_final else ''}"
-                expected = str(low) if low == high else f"{low} to {high}"
-                text = f"{name} read {read.output}, but the adds allow only {expected}"
-                wrong.append(("undercount" if read.output < low else "overcount", read, text))
+                anomaly = "undercount" if read.output < low else "overcount"
+                wrong.append((anomaly, read, _describe_miscount(read, low, high, is_final=is_final)))
+
         allowed = ("stale-read",) if stale else ()
         depends_on_final = self.allows_stale_reads and (stale or any(op.index in history.final for _, op, _ in wrong))
         warnings = (ASSUMED_FINAL,) if depends_on_final and history.is_assumed else ()
         if wrong:
             anomaly, read, text = wrong[0]
-            counts = dict(Counts(each[0] for each in wrong))
+            counts = dict(Counts(name for name, _, _ in wrong))
             reason = f"{self.guarantee} is violated: {text}"
             return Decision(
                 Verdict.INVALID,
                 reason,
-                (read,),
-                anomaly,
-                read,
-                counts,
-                warnings,
+                core=(read,),
+                anomaly=anomaly,
+                offending=read,
+                counts=counts,
+                warnings=warnings,
                 core_is_minimal=False,
                 allowed_anomalies=allowed,
             )
+
         if not history.is_complete:
             return Decision(Verdict.UNKNOWN, NO_FINAL_READ)
         summary = f"Reads: {len(history.reads):,}, of which {stale:,} stale"
         reason = f"{self.guarantee} holds: every read is within its bounds. {summary}"
         return Decision(Verdict.VALID, reason, warnings=warnings, allowed_anomalies=allowed)
+
+
+def _describe_miscount(read: Operation, low: int, high: int, *, is_final: bool) -> str:
+    name = f"operation {read.index} of process {read.process}{', a final read,' if is_final else ''}"
+    expected = str(low) if low == high else f"{low} to {high}"
+    return f"{name} read {read.output}, but the adds allow only {expected}"
 
 
 class CounterBounds(EventualCounter):
@@ -93,8 +101,10 @@ class _Bounds:
         self._initial: int = sum(op.input[1] for op in adds if op.process is INITIAL)
         called = [op for op in adds if op.outcome is not FAIL and op.process is not INITIAL]
         acknowledged = sorted((op for op in called if op.outcome is OK), key=returned_at)
-        self._calls, self._called = [op.call for op in called], _running_sums(called)
-        self._returns, self._acknowledged = list(map(returned_at, acknowledged)), _running_sums(acknowledged)
+        self._calls = [op.call for op in called]
+        self._called = _running_sums(called)
+        self._returns = list(map(returned_at, acknowledged))
+        self._acknowledged = _running_sums(acknowledged)
 
     def of(self, read: Operation, *, is_fresh: bool) -> tuple[int, int]:
         """Return the least and the greatest value that a read may return."""

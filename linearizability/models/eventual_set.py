@@ -33,7 +33,9 @@ from linearizability.models.set import Repeated, Set, normalize
 from linearizability.values import literal, shorten, sorted_for_display
 from linearizability.verdict import Decision, Verdict
 
-LOST, UNEXPECTED, DUPLICATE = "lost-write", "phantom", "duplicate-element"
+LOST = "lost-write"
+UNEXPECTED = "phantom"
+DUPLICATE = "duplicate-element"
 
 
 class _Violation(NamedTuple):
@@ -54,10 +56,10 @@ class EventualSet(Set):
 
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
         history = adds_and_reads(operations, _normalize, tick)
-        found = list(_impossible_elements(history, tick))
+        violations = list(_impossible_elements(history, tick))
         missed = _absences(history, history.reads, tick).keys()
         lost = _absences(history, [read for read in history.reads if read.index in history.final], tick)
-        found += lost.values()
+        violations += lost.values()
 
         added = {op.input[1] for op in history.adds if op.outcome is not FAIL}
         stable = added.intersection(set().union(*(op.output for op in history.reads))) - lost.keys()
@@ -68,19 +70,34 @@ class EventualSet(Set):
         )
         allowed = ("stale-read",) if stale else ()
         warnings = (ASSUMED_FINAL,) if missed and history.is_assumed else ()
-        if not found and not history.is_complete:
+        if not violations and not history.is_complete:
             return Decision(Verdict.UNKNOWN, f"{NO_FINAL_READ}. {summary}")
-        if not found:
+        if not violations:
             reason = f"{self.guarantee} holds: the final reads have every acknowledged element. {summary}"
             return Decision(Verdict.VALID, reason, warnings=warnings, allowed_anomalies=allowed)
-        first = min(found, key=lambda each: (by_call(each.read), by_call(each.evidence or each.read), repr(each[:2])))
-        counts = {first.anomaly: 0} | dict(sorted(Counter(each.anomaly for each in found).items()))
+
+        first = min(
+            violations,
+            key=lambda violation: (
+                by_call(violation.read),
+                by_call(violation.evidence or violation.read),
+                repr(violation[:2]),
+            ),
+        )
+        counts = {first.anomaly: 0} | dict(sorted(Counter(violation.anomaly for violation in violations).items()))
         core = tuple(sorted(filter(None, (first.evidence, first.read)), key=by_call))
         reason = f"{self.guarantee} is violated: {_sentence(first)}. {summary}"
         if len(lost) > 1:
             reason += f". Lost: {shorten(literal(sorted_for_display(lost)))}"
         return Decision(
-            Verdict.INVALID, reason, core, first.anomaly, first.read, counts, warnings, allowed_anomalies=allowed
+            Verdict.INVALID,
+            reason,
+            core=core,
+            anomaly=first.anomaly,
+            offending=first.read,
+            counts=counts,
+            warnings=warnings,
+            allowed_anomalies=allowed,
         )
 
 
@@ -128,14 +145,15 @@ def _absences(
     return absent
 
 
-def _sentence(found: _Violation) -> str:
-    element, other = shorten(literal(found.element)), found.evidence
-    read = f"operation {found.read.index} of process {found.read.process}"
-    if found.anomaly == DUPLICATE:
+def _sentence(violation: _Violation) -> str:
+    element = shorten(literal(violation.element))
+    other = violation.evidence
+    read = f"operation {violation.read.index} of process {violation.read.process}"
+    if violation.anomaly == DUPLICATE:
         return f"{read} read {element} twice"
     if other is None:
         return f"{read} read {element}, which was never added"
     name = f"operation {other.index} of process {other.process}"
-    if found.anomaly == UNEXPECTED:
+    if violation.anomaly == UNEXPECTED:
         return f"{read} read {element}, but its add ({name}) {'failed' if other.outcome is FAIL else 'began later'}"
     return f"{name} {'added' if other.input[0] == 'add' else 'read'} {element}, but a final read ({read}) lacks it"

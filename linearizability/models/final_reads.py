@@ -54,7 +54,8 @@ def adds_and_reads(
     operations: Sequence[Operation], normalize: Callable[[Operation], Operation], tick: Callable[[], None]
 ) -> AddsAndReads:
     """Split a history in call order. ``normalize`` validates and rewrites an add or a read."""
-    adds, reads = [], []
+    adds = []
+    reads = []
     for op in map(normalize, map(as_plain_read, ticking(operations, tick))):
         if op.input[0] == "add":
             adds.append(op)

@@ -67,8 +67,12 @@ class GroupLog(Model[State]):
                 return (state,) if refused or output is UNKNOWN else ()
             if isinstance(output, dict) or (type(output) is int and output != length + 1):
                 return ()
-            after = members | {user} if f == "join" else members - {user} if f == "leave" else members
-            return (State(length + 1, after),)
+            if f == "join":
+                members = members | {user}
+            elif f == "leave":
+                members = members - {user}
+            return (State(length + 1, members),)
+
         reported, as_of = _parse_reply(f, output)
         if as_of is not None and as_of != length:
             return ()
@@ -86,7 +90,8 @@ class GroupLog(Model[State]):
         return {WHOLE: operations}
 
     def describe_operation(self, operation: Operation) -> str:
-        (f, value), output = operation.input, operation.output
+        f, value = operation.input
+        output = operation.output
         if f in WRITES:
             request = f"{f} {literal(value[1])} by {literal(value[0])}"
         else:
@@ -127,7 +132,8 @@ def _parse_reply(f: str, output: Any) -> tuple[Any, int | None]:
 def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
     """Return the bounds that a reply puts on the log's length. May raise ``HistoryError``."""
     _validate(op)
-    f, output = op.input[0], op.output
+    f = op.input[0]
+    output = op.output
     if f in WRITES and type(output) is int:
         return {WHOLE: LengthBounds(output - 1, output)}
     length = output if f == "size" else None
@@ -219,32 +225,53 @@ class _Members:
 
 def _validate(op: Operation) -> None:
     """Raise ``HistoryError`` for an invalid operation."""
-    input, output = op.input, op.output
-    is_valid = isinstance(input, tuple) and len(input) == 2 and input[0] in NAMES
-    if is_valid:
-        f, value = input
-        if f == "is_member" and not isinstance(value, str):
-            is_valid = False
-        elif f in WRITES:
-            is_valid = isinstance(value, list | tuple) and len(value) == 2 and all(isinstance(v, str) for v in value)
-            position = type(output) is int and output > 0
-            refusal = isinstance(output, dict) and "refused" in output
-            is_valid &= output is UNKNOWN or output is None or position or (refusal and _is_length(output["refused"]))
-        elif output is not UNKNOWN:
-            key = {"is_member": "holds", "members": "members"}.get(f)
-            if isinstance(output, dict) and key is not None:
-                is_valid = key in output and type(output.get("as_of")) is int
-            reported: Any = output.get(key) if isinstance(output, dict) else output
-            if f == "members":
-                is_valid &= isinstance(reported, list | tuple | frozenset) and all(isinstance(m, str) for m in reported)
-            else:
-                is_valid &= type(reported) is (bool if f == "is_member" else int)
+    input = op.input
+    output = op.output
+    if not isinstance(input, tuple) or len(input) != 2 or input[0] not in NAMES:
+        is_valid = False
+    elif input[0] in WRITES:
+        is_valid = _is_valid_write(input[1], output)
+    else:
+        is_valid = _is_valid_read(input[0], input[1], output)
+
     if not is_valid:
         raise HistoryError(
             f"operation {op.index}: {literal(input)} with the reply {literal(output)} is not supported by this model",
             advice=f"Expected {', '.join(NAMES)}; users and ids are strings. The first three have the value "
             '[user, id], and return a position or {"refused": length}',
         )
+
+
+def _is_valid_write(value: Any, output: Any) -> bool:
+    if not isinstance(value, list | tuple) or len(value) != 2:
+        return False
+    user, message = value
+    if not isinstance(user, str) or not isinstance(message, str):
+        return False
+
+    if isinstance(output, dict):
+        return "refused" in output and _is_length(output["refused"])
+    if type(output) is int:
+        return output > 0
+    return output is UNKNOWN or output is None
+
+
+def _is_valid_read(f: str, value: Any, output: Any) -> bool:
+    if f == "is_member" and not isinstance(value, str):
+        return False
+    if output is UNKNOWN:
+        return True
+    if f == "size":
+        return type(output) is int
+
+    reported = output
+    if isinstance(output, dict):
+        if type(output.get("as_of")) is not int:
+            return False
+        reported = output.get("holds" if f == "is_member" else "members")
+    if f == "is_member":
+        return type(reported) is bool
+    return isinstance(reported, list | tuple | frozenset) and all(isinstance(user, str) for user in reported)
 
 
 def _is_length(value: Any) -> bool:

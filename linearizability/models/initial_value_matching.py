@@ -33,20 +33,27 @@ def match_values(given: Any, operations: Sequence[Operation]) -> Any:
         return dict(zip(given, match_values(list(given.values()), operations), strict=True))
     if not isinstance(given, list | tuple) or not any(isinstance(value, str | list | dict) for value in given):
         return given
+
+    candidates = _recorded_forms(given, operations)
+
+    def match(value: Any) -> Any:
+        forms = candidates[_json_key(value)]
+        if value_key(value) in forms:
+            return value
+        return next((recorded for recorded in forms.values() if _is_json_form(value, recorded)), value)
+
+    return [match(value) for value in given]
+
+
+def _recorded_forms(given: Sequence[Any], operations: Sequence[Operation]) -> dict[Hashable, dict[Hashable, Any]]:
+    """Map the JSON key of each given value to the distinct values in the history that have the same one."""
     candidates: dict[Hashable, dict[Hashable, Any]] = {_json_key(value): {} for value in given}
     kinds = STRINGS if all(isinstance(value, str) for value in given) else (*STRINGS, dict, *COLLECTIONS)
     for op in operations:
         for value in _nested_values((*op.input[1:], op.output) if type(op.input) is tuple else (op.input, op.output)):
-            if isinstance(value, kinds) and (found := candidates.get(_json_key(value))) is not None:
-                found.setdefault(value_key(value), value)
-
-    def match(value: Any) -> Any:
-        found = candidates[_json_key(value)]
-        if value_key(value) in found:
-            return value
-        return next((recorded for recorded in found.values() if _is_json_form(value, recorded)), value)
-
-    return [match(value) for value in given]
+            if isinstance(value, kinds) and (forms := candidates.get(_json_key(value))) is not None:
+                forms.setdefault(value_key(value), value)
+    return candidates
 
 
 def match_keys(given: Any, keys: Iterable[Any]) -> Any:

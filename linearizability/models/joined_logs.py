@@ -111,15 +111,21 @@ class JoinedLogs(Model[State]):
 def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
     """Return the bounds that a reply puts on each log's length. May raise ``HistoryError``."""
     _validate(op)
-    (f, value), output = op.input, op.output
+    f, value = op.input
+    output = op.output
     if f == "sizes":
         return {name: LengthBounds(output[name], output[name]) for name in value}
+
     name, request = value
-    if f in ("append", "size") and type(output) is int:
-        return {name: LengthBounds(output - (f == "append"), output)}
+    if f == "append" and type(output) is int:
+        return {name: LengthBounds(output - 1, output)}
+    if f == "size" and type(output) is int:
+        return {name: LengthBounds(output, output)}
     if f != "read":
         return {}
-    (start, limit), (messages, as_of) = window_of(request), messages_read(output)
+
+    start, limit = window_of(request)
+    messages, as_of = messages_read(output)
     if as_of is not None:
         return {name: LengthBounds(as_of, as_of)}
     end = start - 1 + len(messages)
@@ -183,18 +189,16 @@ def _is_inner_append(operations: Sequence[Operation], n: int) -> bool:
 
 def _validate(op: Operation) -> None:
     """Raise ``HistoryError`` for an invalid operation."""
-    input, output = op.input, op.output
+    input = op.input
+    output = op.output
     if isinstance(input, tuple) and len(input) == 2 and input[0] == "sizes":
-        names = input[1]
-        is_valid = isinstance(names, list | tuple) and all(isinstance(name, str) for name in names)
-        if is_valid and output is not UNKNOWN:
-            is_valid = isinstance(output, dict) and all(type(output.get(name)) is int for name in names)
-        if not is_valid:
+        if not _is_valid_sizes(input[1], output):
             raise HistoryError(
                 f"operation {op.index}: sizes {literal(input[1])} has the reply {literal(output)}",
                 advice="Give a list of names, and as the reply an object with the length of each",
             )
         return
+
     if not isinstance(input, tuple) or len(input) != 2 or not isinstance(input[1], list | tuple) or len(input[1]) != 2:
         raise HistoryError(
             f"operation {op.index}: {literal(input)}", advice="Give the value [name of the log, value], or sizes"
@@ -202,3 +206,11 @@ def _validate(op: Operation) -> None:
     if not isinstance(input[1][0], str):
         raise HistoryError(f"operation {op.index}: invalid log name {literal(input[1][0])}", advice="Names are strings")
     validate(replace(op, input=(input[0], input[1][1])))
+
+
+def _is_valid_sizes(names: Any, output: Any) -> bool:
+    if not isinstance(names, list | tuple) or not all(isinstance(name, str) for name in names):
+        return False
+    if output is UNKNOWN:
+        return True
+    return isinstance(output, dict) and all(type(output.get(name)) is int for name in names)

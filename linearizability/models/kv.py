@@ -19,7 +19,7 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
 from linearizability.model import (
     OUTCOME_UNKNOWN,
     WHOLE,
@@ -95,7 +95,7 @@ class KeyValue(_StringStore[str]):
         parts = TrustedPartitions()
         for op in operations:
             label, input = _parse_kv(op)
-            projected = Operation(op.index, op.process, op.call, op.ret, input, op.output, op.outcome)
+            projected = rewrite(op, input, op.output)
             parts.setdefault(label, []).append(projected)
         return parts
 
@@ -131,9 +131,15 @@ class KeyValue(_StringStore[str]):
 
 def _kv_access(op: Operation) -> Access | str:
     """Return what an operation read from and wrote to a key or, for an append, the appended text."""
-    f, value, output = op.input[0], op.input[-1], op.output
+    f = op.input[0]
+    value = op.input[-1]
+    output = op.output
+    if f == "append":
+        return str(value)
+    if f == "get":
+        return Access(output)
     if f != "cas":
-        return str(value) if f == "append" else Access(output) if f == "get" else Access(wrote=value)
+        return Access(wrote=value)
     if output is UNKNOWN:
         return Access(wrote=value[1], is_certain=False)
     return Access() if is_mismatch(output) else Access(*value)
@@ -184,7 +190,7 @@ class WholeKeyValue(_StringStore[Contents]):
         for op in operations:
             key, input = _parse_kv(op)
             request = (input[0], key, input[1])
-            whole.append(Operation(op.index, op.process, op.call, op.ret, request, op.output, op.outcome))
+            whole.append(rewrite(op, request, op.output))
         return {WHOLE: whole}
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
@@ -213,7 +219,7 @@ class WholeKeyValue(_StringStore[Contents]):
 
     def describe_operation(self, operation: Operation) -> str:
         f, key, value = operation.input
-        alone = Operation(0, 0, 0, None, (f, value), operation.output, operation.outcome)
+        alone = rewrite(operation, (f, value), operation.output)
         return f"key {literal(key)}: {SINGLE_KEY.describe_operation(alone)}"
 
     def describe_partition(self, label: Hashable) -> str:
@@ -291,14 +297,19 @@ def _parse_map(op: Operation) -> tuple[Any, Operation]:
         input: tuple[str, Any] = ("read", None)
     elif f == "put":
         require_acknowledgment(op, written)
-        input, output = ("write", written), None
+        input = ("write", written)
+        output = None
     elif f == "delete" and output is False:
-        input, output = ("read", None), None
+        input = ("read", None)
+        output = None
     elif f == "delete":
         require_acknowledgment(op, key)
-        input, output = (DELETE_EXISTING if output is True else ("write", None)), None
+        input = DELETE_EXISTING if output is True else ("write", None)
+        output = None
     else:
         change = (None, written) if f == "put_if_absent" else parse_cas(written, op.index)
         require_cas_reply(op, written)
-        input, output = ("cas", change), output if output is UNKNOWN or is_mismatch(output) else True
-    return key, Operation(op.index, op.process, op.call, op.ret, input, output, op.outcome)
+        input = ("cas", change)
+        if output is not UNKNOWN and not is_mismatch(output):
+            output = True
+    return key, rewrite(op, input, output)

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from linearizability.fast_check import FastResult
 from linearizability.fast_paths import owned_mutex
-from linearizability.history import UNKNOWN, Operation, Outcome
+from linearizability.history import UNKNOWN, Operation, Outcome, rewrite
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import invalid_value, parse_request, reject_reply, require_acknowledgment
@@ -80,12 +80,13 @@ def _normalize_mutex(op: Operation) -> Operation:
     f, value = parse_request(op.input, MUTEX_OPERATIONS, op.index)
     output = op.output
     if output is False:
-        f, output = "refused" if f == "acquire" else "not released", None
+        f = "refused" if f == "acquire" else "not released"
+        output = None
     else:
         require_acknowledgment(op, value, "for a refusal")
         if output is not UNKNOWN or f == "release":
             output = None
-    return Operation(op.index, op.process, op.call, op.ret, (f, None), output, op.outcome)
+    return rewrite(op, (f, None), output)
 
 
 LEASE_OPERATIONS = ("acquire", "renew", "release")
@@ -105,7 +106,8 @@ class LeaseState(NamedTuple):
 
     def without(self, token: int) -> LeaseState:
         """Return the state after learning that the newest token, whose reply was lost, is not ``token``."""
-        latest, excluded = self.latest, self.excluded | {token}
+        latest = self.latest
+        excluded = self.excluded | {token}
         while latest in excluded:
             latest += 1
         return self._replace(latest=latest, excluded=frozenset(other for other in excluded if other > latest))
@@ -133,20 +135,29 @@ class FencedLock(Model[LeaseState]):
         f, token = input
         latest, in_force, is_seen, excluded = state
         if f == "acquire":
-            is_free = self.expires or not in_force
-            if output is UNKNOWN:
-                return (*((state,) if in_force else ()), *((LeaseState(latest + 1, True, False),) if is_free else ()))
             if output is False:
                 return (state,) if in_force else ()
-            return (LeaseState(output, True),) if is_free and output > latest else ()
+            if in_force and not self.expires:
+                return (state,) if output is UNKNOWN else ()
+            if output is UNKNOWN:
+                granted = LeaseState(latest + 1, True, False)
+                return (state, granted) if in_force else (granted,)
+            return (LeaseState(output, True),) if output > latest else ()
+
         may_be_current = in_force and (token == latest if is_seen else token >= latest and token not in excluded)
-        done = (LeaseState(token, f == "renew"),) if may_be_current else ()
+        if not may_be_current:
+            return (state,) if output is UNKNOWN or not output else ()
+
+        done = LeaseState(token, f == "renew")
+        if output is not UNKNOWN and output:
+            return (done,)
+
         # A refusal says that the token was not in force; that of a lease may have ended just before.
-        others = (state,) if not may_be_current else () if is_seen else (state.without(token),)
-        ended = (LeaseState(token, False),) if may_be_current and self.expires else ()
+        others = () if is_seen else (state.without(token),)
+        ended = (LeaseState(token, False),) if self.expires else ()
         if output is UNKNOWN:
-            return (*done, *others, *ended)
-        return done if output else (*others, *ended)
+            return (done, *others, *ended)
+        return (*others, *ended)
 
     def only_reads(self, input: Any, output: Any) -> bool:
         return input[0] == "acquire" and output is False
@@ -180,7 +191,8 @@ class ExpiringLease(FencedLock):
 def _normalize_lease(op: Operation) -> Operation:
     """Rewrite the reply to a token or a boolean. Raise ``HistoryError`` for an invalid operation."""
     f, token = parse_request(op.input, LEASE_OPERATIONS, op.index)
-    token, output = as_integer(token), as_integer(op.output)
+    token = as_integer(token)
+    output = as_integer(op.output)
     if f == "acquire":
         token = None
         if output is not UNKNOWN and output is not False and type(output) is not int:
@@ -192,4 +204,4 @@ def _normalize_lease(op: Operation) -> Operation:
         if output is not None and output != token:
             reject_reply(op, "true, null or the token for success, or false")
         output = True
-    return Operation(op.index, op.process, op.call, op.ret, (f, token), output, op.outcome)
+    return rewrite(op, (f, token), output)

@@ -41,7 +41,8 @@ class Entries:
         self._hash: int = 0 if before is None else hash((before._hash, last))
         self._jump: Entries = self
         if before is not None:
-            far, farther = before._jump, before._jump._jump
+            far = before._jump
+            farther = before._jump._jump
             is_even = before.length - far.length == far.length - farther.length
             self._jump = farther if is_even and before.length != far.length else before
 
@@ -51,11 +52,11 @@ class Entries:
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Entries) or self._hash != other._hash or self.length != other.length:
             return False
-        one, two = self, other
-        while one is not two:
-            if one.last != two.last or one.before is None or two.before is None:
+        left, right = self, other
+        while left is not right:
+            if left.last != right.last or left.before is None or right.before is None:
                 return False
-            one, two = one.before, two.before
+            left, right = left.before, right.before
         return True
 
     def up_to(self, length: int) -> Entries:

@@ -11,7 +11,7 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
-from linearizability.history import UNKNOWN, Operation
+from linearizability.history import UNKNOWN, Operation, rewrite
 from linearizability.model import WHOLE, Accessed, Model, outcome_suffix
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import invalid_value, is_word, parse_request, reject_reply
@@ -85,7 +85,9 @@ class MultiRegister(Model[Values]):
         return LastWrites(_accesses, None, self.describe_operation)
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:
-        written, rewritten, seen = _written(unknown), _written(other), _observed(other)
+        written = _written(unknown)
+        rewritten = _written(other)
+        seen = _observed(other)
         if any(written.get(key, value) != value for key, value in seen.items()):
             return False  # ``other`` would have read what ``unknown`` wrote
         if written.keys() & seen.keys():
@@ -118,7 +120,8 @@ class MultiRegister(Model[Values]):
 
 
 def _accesses(op: Operation) -> dict[Hashable, Access]:
-    seen, written = _observed(op), _written(op)
+    seen = _observed(op)
+    written = _written(op)
     return {key: Access(seen.get(key, UNKNOWN), written.get(key, UNKNOWN)) for _, key, _ in op.input[1]}
 
 
@@ -154,10 +157,14 @@ def _steps(value: Any) -> list[Step] | None:
 
 def _is_reply(reported: Sequence[Step], request: Sequence[Step]) -> bool:
     """Return whether a reply lists the requested steps. A write repeats its value, or has null."""
-    return len(reported) == len(request) and all(
-        one[:2] == other[:2] and (one[0] == "r" or one[2] in (None, other[2]))
-        for one, other in zip(reported, request, strict=True)
-    )
+    if len(reported) != len(request):
+        return False
+    for (kind, key, value), (sent_kind, sent_key, sent_value) in zip(reported, request, strict=True):
+        if (kind, key) != (sent_kind, sent_key):
+            return False
+        if kind != "r" and value not in (None, sent_value):
+            return False
+    return True
 
 
 def _normalize(op: Operation) -> Operation:
@@ -166,11 +173,13 @@ def _normalize(op: Operation) -> Operation:
     steps = _steps(value)
     if steps is None:
         raise invalid_value(op, ADVICE)
+
     output: Any = UNKNOWN
     reported = _steps(op.output) if op.output is not None and op.output is not UNKNOWN else None
     if reported is not None and _is_reply(reported, steps) and all(len(step) == 3 for step in op.output):
         output = tuple(value for kind, _, value in reported if kind == "r")
     elif op.output is not None and op.output is not UNKNOWN:
         reject_reply(op, 'null, and the same steps with the values that were read, as in ["r", key, value]')
+
     request = tuple((kind, key, value if kind == "w" else None) for kind, key, value in steps)
-    return Operation(op.index, op.process, op.call, op.ret, (f, request), output, op.outcome)
+    return rewrite(op, (f, request), output)

@@ -48,20 +48,23 @@ def is_acknowledgment(output: Any, sent: Any) -> bool:
     if output is None or output is True or output is UNKNOWN or equal(output, sent):
         return True
     if isinstance(output, dict):
-        return all(
-            name in IDENTIFIER_FIELDS
-            or (name in SUCCESS_WORDS and is_acknowledgment(value, sent))
-            or (name == "value" and equal(value, sent))
-            for name, value in output.items()
-        )
+        return all(_is_success_field(name, value, sent) for name, value in output.items())
     if isinstance(output, list | tuple):
-        return bool(output) and all(is_acknowledgment(each, sent) for each in output)  # [] may mean no rows changed
+        return bool(output) and all(is_acknowledgment(item, sent) for item in output)  # [] may mean no rows changed
     if isinstance(output, bytes):
         output = output.decode("latin-1")
     if isinstance(output, str | Keyword):
         reported = output.name if isinstance(output, Keyword) else output
         return reported == "" or reported.lower() in SUCCESS_WORDS or IDENTIFIER.fullmatch(reported) is not None
     return type(output) in (int, float) and output > 0
+
+
+def _is_success_field(name: Any, value: Any, sent: Any) -> bool:
+    if name in IDENTIFIER_FIELDS:
+        return True
+    if name in SUCCESS_WORDS:
+        return is_acknowledgment(value, sent)
+    return name == "value" and equal(value, sent)
 
 
 def invalid_value(op: Operation, advice: str, problem: str = "") -> HistoryError:
@@ -136,8 +139,10 @@ def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...])
     suspects = [op for op in suspects if not (isinstance(op.input[1], dict) and "key" in op.input[1])]
     if not suspects:
         return
+
     keys = list(keys_in([op for op in operations if op.input[0] not in KEY_ONLY], known))
-    written, kinds = set(map(as_key, keys)), {AMBIGUOUS.get(type(key)) for key in keys}
+    written = set(map(as_key, keys))
+    kinds = {AMBIGUOUS.get(type(key)) for key in keys}
     for op in suspects:
         key = op.input[1]
         kind = AMBIGUOUS[type(key)]

@@ -18,7 +18,7 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import history_splitting, unique_priority_queue, unique_queue, unique_stack
-from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
 from linearizability.model import WHOLE, Model, State, TrustedPartitions, outcome_suffix
 from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
@@ -95,7 +95,7 @@ class Collection(Model[State]):
             output = as_value(op.output)
             if output is None:
                 f = "empty"
-        return Operation(op.index, op.process, op.call, op.ret, (f, value), output, op.outcome)
+        return rewrite(op, (f, value), output)
 
     def is_read_only(self, input: Any) -> bool:
         return input[0] in ("empty", "peek")
@@ -142,7 +142,9 @@ class _Sequence(Collection[Contents]):
 @built_in
 class Queue(_Sequence):
     name = "queue"
-    puts, takes, next_index = "enqueue", "dequeue", 0
+    puts = "enqueue"
+    takes = "dequeue"
+    next_index = 0
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_queue.check(self, operations, tick)
@@ -151,7 +153,9 @@ class Queue(_Sequence):
 @built_in
 class Stack(_Sequence):
     name = "stack"
-    puts, takes, next_index = "push", "pop", -1
+    puts = "push"
+    takes = "pop"
+    next_index = -1
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_stack.check(self, operations, tick)
@@ -163,7 +167,8 @@ Multiset: TypeAlias = frozenset[tuple[Hashable, int]]
 @built_in
 class UnorderedQueue(Collection[Multiset]):
     name = "unordered-queue"
-    puts, takes = "enqueue", "dequeue"
+    puts = "enqueue"
+    takes = "dequeue"
     has_order = False
     """Whether ``rank`` distinguishes values."""
 
@@ -214,7 +219,12 @@ class PriorityQueue(UnorderedQueue):
             for op in part:
                 if op.input[0] == self.puts:
                     rank = self.rank(op.input[1])
-                    kinds.add(str if isinstance(rank, str) else float if type(rank) in (int, float) else type(rank))
+                    if isinstance(rank, str):
+                        kinds.add(str)
+                    elif type(rank) is int:
+                        kinds.add(float)  # integers and floats compare with each other
+                    else:
+                        kinds.add(type(rank))
                     if not kinds <= {str} and not kinds <= {float}:
                         raise HistoryError(
                             f"operation {op.index} enqueues {literal(op.input[1])}, whose priority cannot be compared",

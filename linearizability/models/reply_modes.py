@@ -23,7 +23,12 @@ from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, as_value, equal, literal
 from linearizability.verdict import Verdict
 
-NEW_VALUE, OLD_VALUE, NEW_LENGTH, CHANGED, ACK = MEANINGS = ("new-value", "old-value", "new-length", "changed", "ack")
+NEW_VALUE = "new-value"
+OLD_VALUE = "old-value"
+NEW_LENGTH = "new-length"
+CHANGED = "changed"
+ACK = "ack"
+MEANINGS = (NEW_VALUE, OLD_VALUE, NEW_LENGTH, CHANGED, ACK)
 
 CONDITIONAL = ("cas", "put_if_absent")
 
@@ -79,13 +84,15 @@ class WithReplies(ModelWrapper):
         super().__init__(model)
         if self.name not in UPDATES:
             raise ModelError(f"--replies does not apply to the model {self.name}. Omit it")
-        self.meaning, self._updates = meaning, UPDATES[self.name]
+        self.meaning = meaning
+        self._updates = UPDATES[self.name]
         if meaning not in (known := (*self._updates.meanings, ACK)):
             raise ModelError(f"--replies {meaning} does not apply to the model {self.name}. Use {' or '.join(known)}")
 
     def reads_reply(self, op: Operation) -> bool:
         """Return whether this wrapper checks the reply of a recorded operation."""
-        f, reply = op.input[0] if type(op.input) is tuple and op.input else None, op.output
+        f = op.input[0] if type(op.input) is tuple and op.input else None
+        reply = op.output
         if op.outcome is not OK or reply is UNKNOWN or self.meaning == ACK:
             return False
         if self.meaning == CHANGED:
@@ -149,5 +156,6 @@ class WithReplies(ModelWrapper):
         return Reply in (type(unknown.output), type(other.output)) or super().prepares(unknown, other)
 
     def describe_operation(self, operation: Operation) -> str:
-        text, output = super().describe_operation(operation), operation.output
+        text = super().describe_operation(operation)
+        output = operation.output
         return f"{text} ({self.meaning.replace('-', ' ')}: {literal(output.value)})" if type(output) is Reply else text

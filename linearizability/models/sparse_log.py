@@ -16,7 +16,7 @@ from itertools import takewhile
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult, Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, by_call
+from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, by_call, rewrite
 from linearizability.log.claims import NO_POSITION, Append, Claims, Flaw, key_of
 from linearizability.log.content_conflicts import ContentConflict, by_return
 from linearizability.log.contradictions import ANOMALIES, explain_bounds_conflict
@@ -67,7 +67,9 @@ class SparseLog(Model[State]):
         if output is UNKNOWN:
             yield state
             return
-        (start, limit), (pairs, as_of) = window_of(value), messages_read(output)
+
+        start, limit = window_of(value)
+        pairs, as_of = messages_read(output)
         shown = [(position, key_of(message)) for position, message in pairs]
         entries: Iterator[Any] = messages.backwards()
         inside = [*takewhile(lambda entry: entry[0] >= start, entries)]
@@ -141,14 +143,17 @@ def _parse_operations(operations: Sequence[Operation]) -> tuple[list[Append], li
 def _with_positions(order: Sequence[Operation], windows: Sequence[Window]) -> list[Operation]:
     """Return ``order`` without placeholder operations, and with missing append positions taken from reads."""
     seen = {message: position for window in windows for position, message in window.shown}
-    return [
-        replace(op, output=seen[key_of(op.input[1])]) if op.input[0] == "append" and type(op.output) is not int else op
-        for op in order
-        if op.index != PLACEHOLDER
-    ]
+    located = []
+    for op in order:
+        if op.index == PLACEHOLDER:
+            continue
+        if op.input[0] == "append" and type(op.output) is not int:
+            op = rewrite(op, op.input, seen[key_of(op.input[1])])
+        located.append(op)
+    return located
 
 
-def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Window]) -> Contradiction | None:
+def _contradiction(violation: Any, appends: Sequence[Append], windows: Sequence[Window]) -> Contradiction | None:
     """Convert the solver's finding to a ``Contradiction``, or return None to use the generic explanation."""
 
     def first_reporter(position: int, message: Hashable) -> Operation | None:
@@ -160,23 +165,28 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
         pair = {op.index: op for op in (one, other) if op is not None}
         return tuple(sorted(pair.values(), key=by_call))
 
-    if isinstance(found, Gap):
-        op = found.window.op
-        text = f"operation {op.index} shows no message at {found.position}, where {literal(found.message)} is"
-        return Contradiction(in_call_order(op, first_reporter(found.position, found.message)), text, "gap")
-    if isinstance(found, Flaw):
-        text = f"operation {found.op.index} got an impossible reply: {found.words}"
-        return Contradiction((found.op,), text, "impossible-reply")
-    if isinstance(found, ContentConflict):
-        text = f"operation {found.op.index} has {literal(found.message)} at position {found.position}"
+    if isinstance(violation, Gap):
+        op = violation.window.op
+        text = f"operation {op.index} shows no message at {violation.position}, where {literal(violation.message)} is"
+        return Contradiction(in_call_order(op, first_reporter(violation.position, violation.message)), text, "gap")
+
+    if isinstance(violation, Flaw):
+        text = f"operation {violation.op.index} got an impossible reply: {violation.words}"
+        return Contradiction((violation.op,), text, "impossible-reply")
+
+    if isinstance(violation, ContentConflict):
+        text = f"operation {violation.op.index} has {literal(violation.message)} at position {violation.position}"
         other = None
-        if found.kind == "diverged":
-            other, text = first_reporter(found.position, found.other), f"{text}, where {literal(found.other)} is"
-        elif found.kind == "duplicate":
-            other, text = first_reporter(found.elsewhere, found.message), f"{text}, and it is at {found.elsewhere}"
-        return Contradiction(in_call_order(found.op, other), text, found.kind)
-    if isinstance(found, BoundsConflict):
-        core, anomaly, _, _ = explain_bounds_conflict(found)
+        if violation.kind == "diverged":
+            other = first_reporter(violation.position, violation.other)
+            text = f"{text}, where {literal(violation.other)} is"
+        elif violation.kind == "duplicate":
+            other = first_reporter(violation.elsewhere, violation.message)
+            text = f"{text}, and it is at {violation.elsewhere}"
+        return Contradiction(in_call_order(violation.op, other), text, violation.kind)
+
+    if isinstance(violation, BoundsConflict):
+        core, anomaly, _, _ = explain_bounds_conflict(violation)
         if all(op.input[0] == "read" or type(op.output) is int for op in core):
             numbers = " and ".join(str(op.index) for op in core)
             return Contradiction(core, f"operations {numbers}: {ANOMALIES[anomaly]}", anomaly)
@@ -201,27 +211,45 @@ def _highest_position(op: Operation) -> int:
 
 def _validate(op: Operation) -> None:
     """Raise ``HistoryError`` for an invalid operation."""
-    input, output = op.input, op.output
+    input = op.input
+    output = op.output
     if not isinstance(input, tuple) or len(input) != 2 or input[0] not in ("append", "read"):
         raise HistoryError(f"operation {op.index} is not supported by a sparse log", advice="Expected append and read")
+
     f, value = input
-    is_valid = output is UNKNOWN
     if f == "append":
-        is_valid |= output is None or (type(output) is int and output > 0)
+        is_valid = output is UNKNOWN or output is None or (type(output) is int and output > 0)
     else:
-        pairs, as_of = (output.get("messages"), output.get("as_of")) if isinstance(output, dict) else (output, None)
-        is_valid |= (
-            isinstance(pairs, list | tuple)
-            and all(isinstance(p, list | tuple) and len(p) == 2 and type(p[0]) is int and p[0] > 0 for p in pairs)
-            and (as_of is None or (type(as_of) is int and as_of >= 0))
-        )
-        window = value if isinstance(value, dict) else {}
-        start, limit = window.get("from", 1), window.get("limit")
-        is_valid &= type(start) is int and start > 0 and (limit is None or (type(limit) is int and limit >= 0))
-        is_valid &= value is None or is_window(value)
+        is_valid = _is_read_request(value) and _is_read_reply(output)
     if not is_valid:
         raise HistoryError(
             f"operation {op.index}: {f} {literal(value)} has the reply {literal(output)}",
             advice='An append returns a position or null. A read takes null or {"from": k, "limit": l}, and '
             "returns pairs [position, message], optionally with as_of",
         )
+
+
+def _is_read_request(value: Any) -> bool:
+    if value is None:
+        return True
+    if not is_window(value):
+        return False
+
+    start = value.get("from", 1)
+    if type(start) is not int or start < 1:
+        return False
+    limit = value.get("limit")
+    return limit is None or (type(limit) is int and limit >= 0)
+
+
+def _is_read_reply(output: Any) -> bool:
+    if output is UNKNOWN:
+        return True
+
+    pairs, as_of = (output.get("messages"), output.get("as_of")) if isinstance(output, dict) else (output, None)
+    if not isinstance(pairs, list | tuple):
+        return False
+    for pair in pairs:
+        if not isinstance(pair, list | tuple) or len(pair) != 2 or type(pair[0]) is not int or pair[0] < 1:
+            return False
+    return as_of is None or (type(as_of) is int and as_of >= 0)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, rewrite
 from linearizability.limits import ticking
 from linearizability.model import WHOLE, Model
 from linearizability.models.initial_value_matching import match_values, require_initial
@@ -70,4 +70,4 @@ def _normalize(op: Operation) -> Operation:
     f, _ = parse_request(op.input, ("generate",), op.index)
     if (op.output is None or op.output is False) and op.outcome is Outcome.OK:
         raise HistoryError(f"operation {op.index} got no identifier", advice="Record the type fail if there was none")
-    return Operation(op.index, op.process, op.call, op.ret, (f, None), as_value(op.output), op.outcome)
+    return rewrite(op, (f, None), as_value(op.output))

@@ -87,7 +87,8 @@ class LastWrites:
                 self._apply(operation, key, access, before[key])
         for value in written:
             if not value.open:
-                waiting, value.waiting = value.waiting, []
+                waiting = value.waiting
+                value.waiting = []
                 for read, between in waiting:
                     self._check_read(value, read, between)
 
@@ -134,7 +135,8 @@ class LastWrites:
             value.lost -= 1
             value.last = read
         elif self._found is None:
-            self._found, self._is_stopped = self._stale_read(read, between, value), True
+            self._found = self._stale_read(read, between, value)
+            self._is_stopped = True
 
     def _stale_read(self, read: Operation, between: Operation | None, value: _ValueState) -> Contradiction:
         if between is None or (value.last is None and not value.is_initial):
@@ -227,6 +229,7 @@ class StringAppends:
                 continue
             prefixes = (reply[:length] for length in key.lengths if length <= len(reply))
             if not any(key.open[put] or key.until.get(put, -math.inf) >= earlier.call for put in prefixes):
-                first, second = name_operation(earlier, self._describe), name_operation(read, self._describe)
+                first = name_operation(earlier, self._describe)
+                second = name_operation(read, self._describe)
                 message = f"{second} does not reflect {first}, which completed earlier, and no later put explains that"
                 self._found = Contradiction((earlier, read), message)

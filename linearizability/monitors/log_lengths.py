@@ -53,6 +53,7 @@ class LogLengths:
         return self._found
 
     def _shrunk_log(self, position: int, first: Operation, later: Operation) -> Contradiction:
-        one, other = name_operation(first, self.describe), name_operation(later, self.describe)
-        text = f"{one} shows that the log had reached position {position}, but the later {other} found it shorter"
+        before = name_operation(first, self.describe)
+        after = name_operation(later, self.describe)
+        text = f"{before} shows that the log had reached position {position}, but the later {after} found it shorter"
         return Contradiction((first, later), text)

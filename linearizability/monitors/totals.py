@@ -54,7 +54,8 @@ class _Flow:
 
     def raise_bound(self, amount: float, reply: Operation) -> None:
         if amount > self.lower_bound().amount:
-            self.reached, self.reply = amount, reply
+            self.reached = amount
+            self.reply = reply
         self.used = max(self.used, amount - self.done - self.open)
 
 
@@ -78,12 +79,14 @@ class Totals:
         self._found: Contradiction | None = None
 
     def called(self, operation: Operation) -> None:
-        effect, names = self.effect_of(operation), self.looks_at(operation)
+        effect = self.effect_of(operation)
+        names = self.looks_at(operation)
         flows = self._flows if names is None else {name: self._flows[name] for name in names}
         lower_bounds = {name: (up.lower_bound(), down.lower_bound()) for name, (up, down) in flows.items()}
         self._open[operation.index] = effect, lower_bounds
         for name, amount in effect.changes:
-            flow = self._flows[name][amount < 0]
+            up, down = self._flows[name]
+            flow = down if amount < 0 else up
             flow.requested += abs(amount)
             flow.open += abs(amount)
 
@@ -110,16 +113,21 @@ class Totals:
     def range_of(self, operation: Operation, name: Hashable) -> tuple[float, float]:
         """Return the bounds of the sum ``name`` since ``operation`` was called, excluding its own changes."""
         at_call, lower_bounds = self._open[operation.index]
-        (up, down), (added, taken) = self._flows[name], lower_bounds[name]
+        up, down = self._flows[name]
+        added, taken = lower_bounds[name]
         own = [amount for other, amount in at_call.changes if other == name]
-        own_up, own_down = sum(max(amount, 0) for amount in own), sum(max(-amount, 0) for amount in own)
+        own_up = sum(max(amount, 0) for amount in own)
+        own_down = sum(max(-amount, 0) for amount in own)
         return added.amount - (down.requested - own_down), up.requested - own_up - taken.amount
 
     def _check_reply(
         self, op: Operation, name: Hashable, least: float, most: float, lower_bounds: tuple[LowerBound, LowerBound]
     ) -> None:
-        (up, down), (added, taken) = self._flows[name], lower_bounds
-        highest, lowest = up.requested - taken.amount, added.amount - down.requested
+        up, down = self._flows[name]
+        added, taken = lower_bounds
+        highest = up.requested - taken.amount
+        lowest = added.amount - down.requested
+
         if least > highest:
             reported = f"{least}" if least == most else f"at least {least}"
             self._record_violation(op, f"{self.name(name)} was {reported}", f"at most {highest}", taken.reply)
@@ -133,9 +141,11 @@ class Totals:
     def _record_violation(self, op: Operation, reported: str, bound: str, earlier: Operation | None) -> None:
         if self._found is not None:
             return
-        since, operations = "the calls so far", [op]
+        since = "the calls so far"
+        operations = [op]
         if earlier is not None:
-            since, operations = f"{name_operation(earlier, self.describe)} and the other calls so far", [earlier, op]
+            since = f"{name_operation(earlier, self.describe)} and the other calls so far"
+            operations = [earlier, op]
         text = (
             f"{name_operation(op, self.describe)} reports that {reported}, but according to {since} it was {bound}, "
             "whatever the outcome of the pending calls and of those without a reply"

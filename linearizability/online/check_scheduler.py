@@ -40,15 +40,18 @@ has just started may miss it, and the next one starts after the pause."""
 MONITOR_INTERVAL_S = 0.1
 """The minimum time between two polls of the monitors, and between two reads of the file during a search."""
 
-MAX_RECHECK_OPERATIONS, MAX_RECHECK_CONFIGURATIONS = 5_000, 20_000
-"""Limits for checking an invalid history again in full, which gives the same reason as a check without following."""
+# Limits for checking an invalid history again in full, which gives the same reason as a check without following.
+MAX_RECHECK_OPERATIONS = 5_000
+MAX_RECHECK_CONFIGURATIONS = 20_000
 
-EXPLANATION_TIMEOUT_S, MAX_UNTIMED_OPERATIONS = 0.2, 50
-"""The timeout of each of two attempts at a better reason. Very short histories have none, so that their reason does
-not depend on the machine."""
+# The timeout of each of two attempts at a better reason. Very short histories have none, so that their reason does not
+# depend on the machine.
+EXPLANATION_TIMEOUT_S = 0.2
+MAX_UNTIMED_OPERATIONS = 50
 
-BASE_CONFIGURATIONS, CONFIGURATIONS_PER_OPERATION = 100_000, 5
-"""The configuration limit of a check while the history grows. Freeing more would take a good part of a second."""
+# The configuration limit of a check while the history grows. Freeing more would take a good part of a second.
+BASE_CONFIGURATIONS = 100_000
+CONFIGURATIONS_PER_OPERATION = 5
 
 
 class _ExplanationTimeout(BaseException):
@@ -67,7 +70,12 @@ class Watcher:
         self.contradiction: Contradiction | None = None
         self.unordered_line = 0
         self.read_more: Callable[[], None] = lambda: None
-        self._model, self._deadline_s, self._clock, self._initial = model, deadline_s, clock, initial
+
+        self._model = model
+        self._deadline_s = deadline_s
+        self._clock = clock
+        self._initial = initial
+
         self._now = -math.inf  # the earliest instant that the next record can have
         self._unsettled: list[Operation] = []  # completions at that instant
         self._unsettled_line = 0  # of the last reply among them
@@ -76,6 +84,7 @@ class Watcher:
         self._next_check_s = clock() + PAUSE_S
         self._next_poll_s = self._next_read_s = -math.inf
         self._explain_until_s = math.inf
+
         initial_operations = InitialOperations(model, initial)
         self._checks = PartitionChecks(model, initial_operations, self._search_clock, self._check)
         self._monitors = PartitionMonitors(model, initial_operations)
@@ -87,7 +96,8 @@ class Watcher:
             is_call = op.outcome is Outcome.PENDING
             instant = op.call if is_call else op.ret
             if instant is not None and instant < self._now and not self.unordered_line:
-                self.unordered_line, self.contradiction = line, None
+                self.unordered_line = line
+                self.contradiction = None
             if self.unordered_line:
                 return
             if instant is not None:
@@ -110,7 +120,8 @@ class Watcher:
                 self._dispatch(op)
             self._has_changed |= bool(self._unsettled)
             self._unsettled.clear()
-            self._now, self._unsettled_line = instant, 0
+            self._now = instant
+            self._unsettled_line = 0
 
     def _dispatch(self, op: Operation) -> None:
         self._monitors.add(op)
@@ -151,7 +162,8 @@ class Watcher:
         ``history`` returns what was read."""
         started_s = self._clock()
         self._has_changed = False
-        self._is_searching, self._next_read_s = True, started_s + MONITOR_INTERVAL_S
+        self._is_searching = True
+        self._next_read_s = started_s + MONITOR_INTERVAL_S
         try:
             is_violated = self._checks.is_any_violated(lambda: self._settled(history()))
         finally:
@@ -170,7 +182,9 @@ class Watcher:
         is_settled = not (self._unsettled_line or self.unordered_line)
         if is_settled and not self._is_online:  # an online check always holds back the last reply
             return ""
-        recorded, verdict = history(), Verdict.UNKNOWN
+
+        recorded = history()
+        verdict = Verdict.UNKNOWN
         operations = recorded.operations if recorded is not None else ()
         with self._timeout(len(operations)):
             verdict = self._check(self._model, operations, initial=self._initial, explain=False).verdict
@@ -178,6 +192,7 @@ class Watcher:
             self.contradiction = Contradiction((), NO_ORDER)
         if is_settled or verdict is Verdict.VALID or not operations:
             return ""
+
         state = "invalid so far" if verdict is Verdict.INVALID else "undecided so far"
         if self.unordered_line:
             return f"{state}, but the times are out of order: waiting for the end-of-run mark or Ctrl-C"
@@ -203,9 +218,12 @@ class Watcher:
         """Return the result for a history that is known to be invalid, with the best reason that is found quickly."""
         started_s = self._clock()
         settled = self._settled(history)
-        count, checks, known = len(settled), self._checks, self.contradiction
+        count = len(settled)
+        checks = self._checks
+        known = self.contradiction
         if checks.checks_everything and (result := checks.result(count)):
             return result
+
         if count <= MAX_RECHECK_OPERATIONS or self._is_online:
             with self._timeout(count):
                 limit = MAX_RECHECK_CONFIGURATIONS
@@ -214,12 +232,14 @@ class Watcher:
                     return replace(result, operations=count)
         if known is None and (result := checks.result(count)):
             return result
+
         label = checks.last_checked if known is None else self._label
         if known is not None:  # a monitor was first, and knows neither states nor orders
             with self._timeout(count):
                 checks.flush()
                 if checks.is_violated(label, lambda: settled) and (result := checks.result(count)):
                     return result
+
         finding = Finding(NO_ORDER) if known is None else Finding.of(known)
         parts = () if self._is_online else (PartitionResult(label, Verdict.INVALID, count, 0, 0, 0, method=METHOD),)
         return finding.result(Verdict.INVALID, self._model, count, self._clock() - started_s, parts)

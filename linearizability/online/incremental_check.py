@@ -43,14 +43,16 @@ RETAINED_EVENTS = 1_000
 MAX_PENDING_EVENTS = 100_000
 """Events kept while an operation is pending, to be processed again when it completes."""
 
-MAX_CHECKPOINT_CREDIT, CREDIT_PER_RETURN = 50_000, 500
-"""Work units for checkpoints: the initial credit, and the refill per return. A unit takes about ten microseconds."""
+# Work units for checkpoints: the initial credit, and the refill per return. A unit takes about ten microseconds.
+MAX_CHECKPOINT_CREDIT = 50_000
+CREDIT_PER_RETURN = 500
 
 CHECKPOINT_BUDGET = 20_000
 """Work units for the checkpoints made during one check."""
 
-QUICK_BUDGET, QUICK_BUDGET_PER_CALL = 10_000, 20
-"""Work units for finding one order, plus more for each call since the checkpoint."""
+# Work units for finding one order, plus more for each call since the checkpoint.
+QUICK_BUDGET = 10_000
+QUICK_BUDGET_PER_CALL = 20
 
 EXHAUSTIVE_BUDGET = 200_000
 """Work units for trying all orders."""

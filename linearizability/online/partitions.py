@@ -43,7 +43,8 @@ class InitialOperations:
         requests = [] if self.value is None else self._model.beginning(self.value, [first])
         is_other_key = len(self._by_label) == 1 and label not in self._by_label  # requests for 1 and true are equal
         if requests != self._requests or is_other_key:
-            self._requests, self._by_label = requests, {}
+            self._requests = requests
+            self._by_label = {}
             for op in initial_operations(self._model, self.value, [first]):
                 for own, projected in (self._model.projections(op) or {}).items():
                     self._by_label.setdefault(own, []).append(projected)
@@ -61,7 +62,8 @@ class PartitionMonitors:
     def __init__(self, model: Model[Any], initial: InitialOperations) -> None:
         online = online_of(model) if initial.value is None else None  # it always starts from ``model.init()``
         self.is_online = online is not None
-        self._model, self._initial = model, initial
+        self._model = model
+        self._initial = initial
         self._is_enabled = self.is_online or monitor_of(model) is not None
         self._is_unsplit = self.is_online or (model.is_monitored_as_recorded and has_built_in_partition(model))
         self._monitors: dict[Hashable, Monitor] = {} if online is None else {WHOLE: online}
@@ -83,7 +85,8 @@ class PartitionMonitors:
 
     def poll(self) -> tuple[Hashable, Contradiction] | None:
         """Return the label and the contradiction of a partition in which a monitor found a violation, if any."""
-        changed, self._changed = self._changed, {}
+        changed = self._changed
+        self._changed = {}
         for label in changed if self._is_enabled else ():
             try:
                 contradiction = poll(self._monitors[label], lambda: None)
@@ -126,7 +129,10 @@ class PartitionChecks:
     ) -> None:
         self.last_checked: Hashable = WHOLE
         self.checks_everything = False  # whether each check covers the whole history
-        self._model, self._initial, self._clock, self._check = model, initial, clock, check
+        self._model = model
+        self._initial = initial
+        self._clock = clock
+        self._check = check
         self._queue: list[Operation] = []
         self._is_split = True  # until ``Model.projections`` returns None
         self._starts_whole: dict[Hashable, bool] = {}  # by object: whether its first operation was on all of it
@@ -141,7 +147,8 @@ class PartitionChecks:
 
     def flush(self) -> None:
         """Pass the queued operations to their partitions. Must not be called during a search."""
-        queue, self._queue = self._queue, []
+        queue = self._queue
+        self._queue = []
         for op in queue:
             self._dispatch(op)
 
@@ -182,14 +189,16 @@ class PartitionChecks:
 
     def is_any_violated(self, settled: Callable[[], Sequence[Operation]]) -> bool:
         """Return whether any partition with new operations is invalid. ``settled()`` lists all operations so far."""
-        changed, self._changed = self._changed, {}
+        changed = self._changed
+        self._changed = {}
         return any(self.is_violated(label, settled) for label in changed)
 
     def is_violated(self, label: Hashable, settled: Callable[[], Sequence[Operation]]) -> bool:
         """Check one partition, and return whether it is invalid."""
         if label not in self._checks:
             return False  # it was merged with others
-        check, self.last_checked = self._checks[label], label
+        check = self._checks[label]
+        self.last_checked = label
         if isinstance(check, IncrementalCheck):
             try:
                 return check.is_violated()
@@ -246,7 +255,8 @@ class Recheck:
         self.result: Result | None = None
         self.is_projected = is_projected
         self.add = window.add
-        self._window, self._check = window, check
+        self._window = window
+        self._check = check
 
     def is_violated(self) -> bool:
         """Check the retained operations from scratch. Return True if invalid, False if valid or undecided."""

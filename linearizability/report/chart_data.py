@@ -37,6 +37,7 @@ def pack(
     kind_number = {kind: number for number, kind in enumerate(view.kinds)}
     outcome_number = {outcome: number for number, outcome in enumerate(DisplayOutcome)}
     responses: dict[str, int] = {}  # numbered as they first occur
+
     names = ("index", "process", "lane", "call", "dur", "kind", "outcome", "group", "request", "response")
     rows: list[tuple[Any, ...]] = []
     last = view.origin
@@ -57,7 +58,12 @@ def pack(
             )
         )
         last = op.call
+
     columns = zip(*rows, strict=True) if rows else [()] * len(names)
+    operations = {name: list(column) for name, column in zip(names, columns, strict=True)}
+    for name, values in (extra_columns or {}).items():
+        operations[name] = list(values)
+
     position_of = {op.index: position for position, op in enumerate(view.operations)}
     return {
         "tick_ns": view.clock.tick_ns,
@@ -70,8 +76,7 @@ def pack(
         "groups": list(view.groups),
         "lanes": list(view.lanes),
         "responses": list(responses),
-        "operations": {name: list(column) for name, column in zip(names, columns, strict=True)}
-        | {name: list(values) for name, values in (extra_columns or {}).items()},
+        "operations": operations,
         "faults": [
             {
                 "family": visible(fault.family),

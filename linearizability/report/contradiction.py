@@ -66,17 +66,16 @@ class Precedence(NamedTuple):
 
 def precedences(rows: Sequence[Row]) -> list[Precedence]:
     """Return the pairs of rows in which one ended before the other began, omitting pairs implied by transitivity."""
-    order = {
-        (i, j): later.call - earlier.end
-        for i, earlier in enumerate(rows)
-        for j, later in enumerate(rows)
-        if earlier.end is not None and earlier.end < later.call
-    }
-    return [
-        Precedence(i, j, gap)
-        for (i, j), gap in sorted(order.items())
-        if not any((i, k) in order and (k, j) in order for k in range(len(rows)))
-    ]
+    gaps: dict[tuple[int, int], int] = {}
+    for i, earlier in enumerate(rows):
+        for j, later in enumerate(rows):
+            if earlier.end is not None and earlier.end < later.call:
+                gaps[i, j] = later.call - earlier.end
+
+    def is_implied(i: int, j: int) -> bool:
+        return any((i, k) in gaps and (k, j) in gaps for k in range(len(rows)))
+
+    return [Precedence(i, j, gap) for (i, j), gap in gaps.items() if not is_implied(i, j)]
 
 
 def window_of(rows: Sequence[Row]) -> tuple[int, int]:
@@ -167,16 +166,23 @@ class Contradiction:
         def column(at: int) -> int:
             return min((at - self.start) * TEXT_WIDTH // (self.until - self.start), TEXT_WIDTH - 1)
 
-        first, last = self.instant(self.start), self.instant(self.until)
-        bars, details = [" " * margin + first.ljust(TEXT_WIDTH - len(last)) + last], []
+        first = self.instant(self.start)
+        last = self.instant(self.until)
+        bars = [" " * margin + first.ljust(TEXT_WIDTH - len(last)) + last]
+        details = []
         for row, name in zip(self.rows, names, strict=True):
-            left, right = column(row.call), TEXT_WIDTH - 1 if row.end is None else column(row.end)
-            bar = "|" if left == right else "|" + "=" * (right - left - 1) + (">" if row.end is None else "|")
+            left = column(row.call)
+            right = TEXT_WIDTH - 1 if row.end is None else column(row.end)
+            bar = "|"
+            if left != right:
+                bar += "=" * (right - left - 1) + (">" if row.end is None else "|")
             bars.append(name.ljust(margin) + " " * left + bar)
             details += [f"{name}, {self.instant(row.call)} to {self.format_end(row)}", f"    {visible(row.request)}"]
             details += [f"    {visible(text)}" for text in (row.response and f"→ {row.response}", row.note) if text]
+
         for step in self.order:
-            before, after = self.rows[step.before].index, self.rows[step.after].index
+            before = self.rows[step.before].index
+            after = self.rows[step.after].index
             details.append(f"#{before} returned {self.clock.duration(step.gap)} before #{after} was called.")
         if self.overlap_note:
             details.append("All of these operations are concurrent.")
@@ -246,8 +252,12 @@ def ticks_of(start: int, until: int, wanted: int) -> tuple[list[int], int]:
 
 class _Drawing:
     def __init__(self, source: Contradiction, strips: Sequence[Strip]) -> None:
-        self.source, self.strips = source, strips
-        self.rows, self.clock, self.start, self.until = source.rows, source.clock, source.start, source.until
+        self.source = source
+        self.strips = strips
+        self.rows = source.rows
+        self.clock = source.clock
+        self.start = source.start
+        self.until = source.until
         wider = max(source.decimals - EXPECTED_DECIMALS, 0) * SMALL_CHAR_WIDTH
         self.margins = MARGIN_LEFT + wider, MARGIN_RIGHT + wider
         self.parts: list[str] = []
@@ -306,10 +316,12 @@ class _Drawing:
         self.parts.append("</g>")
 
     def bar(self, row: Row, middle: float) -> None:
-        x0, y = self.x(row.call), middle - BAR_HEIGHT / 2
+        x0 = self.x(row.call)
+        y = middle - BAR_HEIGHT / 2
         self.text(x0 - 7, middle + 4, self.source.instant(row.call), "time", "end")
         if row.end is None:
-            x1, slope = WIDTH - 22, BAR_HEIGHT // 2 + 2
+            x1 = WIDTH - 22
+            slope = BAR_HEIGHT // 2 + 2
             self.parts.append(
                 f'<path d="M{x1} {y:.1f} H{x0:.1f} V{y + BAR_HEIGHT:.1f} H{x1}" class="bar open"/>'
                 f'<path d="M{x1} {y - 2:.1f} l14 {slope} l-14 {slope}" class="bar open"/>'
@@ -318,6 +330,7 @@ class _Drawing:
                 self.line(self.x(row.timeout_at), y, self.x(row.timeout_at), y + BAR_HEIGHT, "mark")
             self.text(x1, y - 6, OPEN_ENDED, "time over", "end")
             return
+
         width = max(self.x(row.end) - x0, MIN_BAR_WIDTH)
         rect = f'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR_HEIGHT}" rx="2"'
         self.parts.append(f'{rect} class="bar"/>')
@@ -329,12 +342,15 @@ class _Drawing:
         order = self.source.order
         if self.source.overlap_note:
             x = WIDTH - 10
-            first, last = middles[0] - BAR_HEIGHT / 2, middles[-1] + BAR_HEIGHT / 2
+            first = middles[0] - BAR_HEIGHT / 2
+            last = middles[-1] + BAR_HEIGHT / 2
             self.parts.append(f'<path d="M{x - 8} {first:.1f} H{x} V{last:.1f} H{x - 8}" class="arrow"/>')
             self.text(x - 8, (first + last) / 2, self.source.overlap_note, "gap", "end")
+
         leaving = dict.fromkeys(range(len(self.rows)), 0)
         for arrow in order:
-            before, after = self.rows[arrow.before], self.rows[arrow.after]
+            before = self.rows[arrow.before]
+            after = self.rows[arrow.after]
             assert before.end is not None  # an operation without an end precedes nothing
             bar_end = max(self.x(before.end), self.x(before.call) + MIN_BAR_WIDTH)
             x0, x1 = bar_end - 1.5, self.x(after.call) + 1.5
@@ -347,6 +363,8 @@ class _Drawing:
             )
             if len(order) > MAX_LABELED_ARROWS:
                 continue
+
+            # The label goes above the arrow if it fits, or else on the side that has room.
             text = f"{self.clock.duration(arrow.gap)} later"
             text_width = columns(text) * CHAR_WIDTH + 12
             if x1 - x0 > text_width:

@@ -39,9 +39,11 @@ def cycle_lines(cycle: Sequence[Dependency]) -> list[str]:
 
 def cycle_html(cycle: Sequence[Dependency]) -> str:
     """Return a cycle as a list with one row for each edge: a piece of the drawing, and its sentence beside it."""
-    edges, items = _shown(cycle), []
+    edges = _shown(cycle)
+    items = []
     for position, edge in enumerate(edges):
-        is_first, is_last = position == 0, position == len(edges) - 1
+        is_first = position == 0
+        is_last = position == len(edges) - 1
         # Rows grow with their sentences, so the vertical lines end at percentages of the height.
         shapes = (
             f'<line x1="6" y1="{15 if is_first else 0}" x2="6" y2="100%"/><line x1="68" y1="29" x2="68" y2="100%"/>'

@@ -50,9 +50,8 @@ def columns(text: str) -> int:
     """Return the width of ``text`` in a fixed-width font."""
     if text.isascii():
         return len(text)
-    return sum(
-        0 if unicodedata.combining(char) else 2 if unicodedata.east_asian_width(char) in "WF" else 1 for char in text
-    )
+    spacing = (char for char in text if not unicodedata.combining(char))
+    return sum(2 if unicodedata.east_asian_width(char) in "WF" else 1 for char in spacing)
 
 
 def prefix(text: str, limit: int) -> str:

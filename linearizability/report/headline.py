@@ -117,11 +117,15 @@ def faults_at(faults: Sequence[Fault], core: Sequence[Operation], origin: int = 
     started = [fault for fault in faults if fault.start <= last]
     if not started:
         return FaultContext([], NO_FAULT_YET)
-    during = (f for f in started if any(f.start <= end and f.end_or(last) >= begin for begin, end in spans))
-    active = list(dict.fromkeys(_describe(fault) for fault in during))
+
+    def was_active(fault: Fault) -> bool:
+        return any(fault.start <= end and fault.end_or(last) >= begin for begin, end in spans)
+
+    active = list(dict.fromkeys(_describe(fault) for fault in started if was_active(fault)))
     if active:
         more = f"; and {len(active) - MAX_FAULTS_LISTED} more" if len(active) > MAX_FAULTS_LISTED else ""
         return FaultContext(active, f"Faults active at the violation: {'; '.join(active[:MAX_FAULTS_LISTED])}{more}.")
+
     latest = max(started, key=lambda fault: fault.end_or(last))
     if any(fault.start == fault.end for fault in started):  # recorded without an end, so it may still have been active
         return FaultContext([], f"Last fault event before the violation: {latest.label}.")

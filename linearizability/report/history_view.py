@@ -81,7 +81,8 @@ class HistoryView:
         self.operations = sorted([*history.operations, *history.failed], key=lambda op: (op.call, op.index))
         instants = [record.time for record in (*history.faults, *history.observations)]
         instants += [at for op in self.operations for at in (op.call, self.end_time(op)) if at is not None]
-        self.start, self.end = min(instants, default=0), max(instants, default=0)
+        self.start = min(instants, default=0)
+        self.end = max(instants, default=0)
         self.origin = self.start if self.clock is NANOSECONDS and self.start > MAX_ABSOLUTE_START else 0
         self.lanes, self.lane_of = self._lanes(clients)
 
@@ -143,11 +144,10 @@ class HistoryView:
         """Return the names of the timeline's rows (one per client or process), and the row of each process."""
         all_processes: list[Process] = list(dict.fromkeys(op.process for op in self.operations))
         processes = [process for process in all_processes if process != INITIAL]
-        unknown = {op.process for op in self.operations if op.outcome in (Outcome.UNKNOWN, Outcome.PENDING)}
         numbers = [process for process in processes if isinstance(process, int)]
         if clients is None and len(numbers) == len(processes):
-            inferred = infer_clients(numbers, unknown)
-            clients = inferred if inferred is not None and inferred < len(numbers) else None
+            clients = self._inferred_clients(numbers)
+
         if clients is not None and len(numbers) == len(processes):
             names = tuple(f"client {lane}" for lane in range(clients))
             lane_of: dict[Process, int] = {process: process % clients for process in numbers}
@@ -155,10 +155,19 @@ class HistoryView:
             ordered: list[Process] = [*sorted(numbers), *sorted(name for name in processes if isinstance(name, str))]
             names = tuple(visible(f"process {process}") for process in ordered)
             lane_of = {process: lane for lane, process in enumerate(ordered)}
+
         if len(processes) < len(all_processes):
             lane_of[INITIAL] = len(names)
             names += (INITIAL,)
         return names, lane_of
+
+    def _inferred_clients(self, numbers: list[int]) -> int | None:
+        """Return the number of clients behind these process numbers, or None if no client seems to have used two."""
+        unknown = {op.process for op in self.operations if op.outcome in (Outcome.UNKNOWN, Outcome.PENDING)}
+        inferred = infer_clients(numbers, unknown)
+        if inferred is not None and inferred < len(numbers):
+            return inferred
+        return None
 
     @cached_property
     def faults(self) -> tuple[Fault, ...]:

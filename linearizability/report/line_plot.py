@@ -12,8 +12,10 @@ from typing import NamedTuple
 from linearizability.report.formatting import escaped
 from linearizability.report.palette import kind_colors
 
-LEFT, TOP, BOTTOM = 52, 24, 40
-"""Margins around the plot area."""
+# Margins around the plot area.
+LEFT = 52
+TOP = 24
+BOTTOM = 40
 
 FILE_COLORS = ("#0072b2", "#009e73", "#d55e00", "#7b4fa3")
 """Line colors of a standalone file, which cannot use the page's palette."""
@@ -35,7 +37,8 @@ class Axis(NamedTuple):
 
     def at(self, value: float, start: float, end: float) -> float:
         """Return the coordinate of ``value`` if the axis runs from ``start`` to ``end``."""
-        low, high = self.scale(self.ticks[0][0]), self.scale(self.ticks[-1][0])
+        low = self.scale(self.ticks[0][0])
+        high = self.scale(self.ticks[-1][0])
         return round(start + (self.scale(value) - low) / (high - low) * (end - start), 1)
 
 
@@ -48,7 +51,8 @@ def linear_axis(most: float, unit: str = "") -> Axis:
 
 def log_axis(values: Sequence[float], unit: str = "", multiples: Sequence[int] = (1,)) -> Axis:
     """Return a logarithmic axis that encloses ``values``, with ticks at these ``multiples`` of the powers of ten."""
-    low, high = math.floor(math.log10(min(values))), math.ceil(math.log10(max(values)))
+    low = math.floor(math.log10(min(values)))
+    high = math.ceil(math.log10(max(values)))
     ticks = [multiple * 10.0**power for power in range(low, high + 2) for multiple in multiples]
     ticks = ticks[sum(tick <= min(values) for tick in ticks[1:]) :]
     ticks = ticks[: max(2, 1 + sum(tick < max(values) for tick in ticks))]
@@ -91,6 +95,7 @@ def _plot(
 ) -> str:
     bottom = height - BOTTOM
     parts = [_text(LEFT, 14, y_axis.unit), _text((LEFT + right) / 2, height - 5, x_axis.unit, "middle")]
+
     for value, label in y_axis.ticks:
         y = y_axis.at(value, bottom, TOP)
         parts += [f'<path class="grid" stroke="#ddd" d="M{LEFT} {y}H{right}"/>', _text(LEFT - 6, y + 4, label, "end")]
@@ -98,9 +103,11 @@ def _plot(
         x = x_axis.at(value, LEFT, right)
         parts.append(f'<path class="grid" stroke="#ddd" d="M{x} {TOP}V{bottom}"/>')
         parts.append(_text(x, bottom + 18, label, "end" if x == right and not with_names else "middle"))
+
     for number, line in enumerate(lines):
         points = [(x_axis.at(x, LEFT, right), y_axis.at(y, bottom, TOP)) for x, y in line.points]
-        color, path = colors[number % len(colors)], " ".join(f"{x},{y}" for x, y in points)
+        color = colors[number % len(colors)]
+        path = " ".join(f"{x},{y}" for x, y in points)
         parts.append(
             f'<g style="fill:{color}"><polyline points="{path}" style="fill:none;stroke:{color};stroke-width:2"/>'
         )

@@ -76,27 +76,43 @@ def build_plot(name: str, claims: Claims, core: Collection[int] | None = None) -
     position_of = _positions(claims)
     claimed = max([*position_of.values(), *(read.least for read in claims.observations)], default=0)
     size = min(claimed, len(claims.appends) + MAX_EXTRA_POSITIONS)
-    appends = [
-        (append, position_of.get(append.message, NO_POSITION)) for append in claims.appends if append.op.index >= 0
-    ]
-    located = [(append, position) for append, position in appends if NO_POSITION < position <= size]
+
+    located = []
+    for append in claims.appends:
+        position = position_of.get(append.message, NO_POSITION)
+        if append.op.index >= 0 and NO_POSITION < position <= size:
+            located.append((append, position))
     present = [p.observation(position_of[p.message]) for p in claims.presences if p.message in position_of]
     reads = sorted([*claims.observations, *present], key=lambda read: (read.op.call, read.op.index))
+
     earliest, latest = _lines(size, located, reads)
     if core is not None:
-        of_core = _lines(size, [a for a in located if a[0].op.index in core], [k for k in reads if k.op.index in core])
+        core_appends = [(append, position) for append, position in located if append.op.index in core]
+        core_reads = [read for read in reads if read.op.index in core]
+        of_core = _lines(size, core_appends, core_reads)
         earliest, latest = _limit_crossings(of_core, earliest, latest)
+
     return LogPlot(
         name=name,
-        earliest=tuple(None if at == -NO_BOUND else at for at in earliest),
-        latest=tuple(None if at == NO_BOUND else at for at in latest),
-        reads=tuple(
-            LengthRead(read.op.index, min(read.least, size), None if read.most >= NO_BOUND else read.most)
-            for read in reads
-            if read.least or read.most < NO_BOUND
-        ),
+        earliest=_without_sentinel(earliest, -NO_BOUND),
+        latest=_without_sentinel(latest, NO_BOUND),
+        reads=_length_reads(reads, size),
         appends=tuple((append.op.index, position) for append, position in located),
     )
+
+
+def _without_sentinel(instants: Sequence[int], unbounded: int) -> tuple[int | None, ...]:
+    return tuple(None if at == unbounded else at for at in instants)
+
+
+def _length_reads(reads: Sequence[Observation], size: int) -> tuple[LengthRead, ...]:
+    """Return the reads that bound the log's length, clipped to a plot of ``size`` positions."""
+    bounding = []
+    for read in reads:
+        most = read.most if read.most < NO_BOUND else None
+        if read.least or most is not None:
+            bounding.append(LengthRead(read.op.index, min(read.least, size), most))
+    return tuple(bounding)
 
 
 _Lines: TypeAlias = tuple[Sequence[int], Sequence[int]]
@@ -167,21 +183,26 @@ def encode_plots(
     ``earliest`` and ``latest`` are nondecreasing times, delta-encoded. The first ``unbounded`` positions have no
     earliest time, and those past the end of ``latest`` have no latest time. In ``most``, -1 means unbounded.
     """
-    return [
-        {
-            "name": visible(shortened(plot.name, NAME_COLUMNS)),
-            "length": plot.length,
-            "unbounded": sum(at is None for at in plot.earliest),
-            "earliest": _deltas([ticks(at) for at in plot.earliest if at is not None]),
-            "latest": _deltas([ticks(at) for at in plot.latest if at is not None]),
-            "reads": [position_of[read.index] for read in plot.reads if read.index in position_of],
-            "least": [read.least for read in plot.reads if read.index in position_of],
-            "most": [-1 if read.most is None else read.most for read in plot.reads if read.index in position_of],
-            "appends": [position_of[index] for index, _ in plot.appends if index in position_of],
-            "positions": [position for index, position in plot.appends if index in position_of],
-        }
-        for plot in found
-    ]
+    return [_encode_plot(plot, position_of, ticks) for plot in found]
+
+
+def _encode_plot(plot: LogPlot, position_of: Mapping[int, int], ticks: Callable[[int], int]) -> dict[str, Any]:
+    earliest = [ticks(at) for at in plot.earliest if at is not None]
+    latest = [ticks(at) for at in plot.latest if at is not None]
+    reads = [read for read in plot.reads if read.index in position_of]
+    appends = [(index, position) for index, position in plot.appends if index in position_of]
+    return {
+        "name": visible(shortened(plot.name, NAME_COLUMNS)),
+        "length": plot.length,
+        "unbounded": plot.earliest.count(None),
+        "earliest": _deltas(earliest),
+        "latest": _deltas(latest),
+        "reads": [position_of[read.index] for read in reads],
+        "least": [read.least for read in reads],
+        "most": [-1 if read.most is None else read.most for read in reads],
+        "appends": [position_of[index] for index, _ in appends],
+        "positions": [position for _, position in appends],
+    }
 
 
 def _deltas(times: Sequence[int]) -> list[int]:

@@ -82,26 +82,38 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
     recorded = [op for op in operations if op.index in core]
     if not recorded or len(recorded) > MAX_OPERATIONS:
         return None
+
     trials = _Trials(model, core, result.anomaly)
     alone: Reproduction | None = None
     with suppress(_NotJson):
         alone = trials.check(recorded)
         if alone is not None and alone.is_same:
             return alone
+
+        # The contradiction depends on other operations, such as the writes of the values that it reads.
         end = max(max(op.call, op.ret or 0) for op in recorded)
         past = [op for op in operations if op.call <= end]
         prefix = trials.check(past) if len(past) <= MAX_OPERATIONS else None
-        updates = [op for op in past if op.index not in core and not trials.only_reads(op)]
-        recent = (updates[-count:] for count in LAST_TRIED if count < len(updates))
-        last, earlier = _sources(recorded, updates)
-        trials.sources = {op.index for op in last}
-        singly = ([op] for op in (*last[:SOURCES_TRIED], *earlier))
-        for others in (*singly, last, *recent, updates):
-            if (candidate := _minimize(trials, sorted([*recorded, *others], key=by_call))) is not None:
-                return candidate
+        candidate = _with_updates(trials, recorded, past)
+        if candidate is not None:
+            return candidate
         if prefix is not None and prefix.anomaly == result.anomaly:
             return replace(prefix, is_same=True)
     return alone
+
+
+def _with_updates(trials: _Trials, recorded: list[Operation], past: list[Operation]) -> Reproduction | None:
+    """Add ever larger sets of the updates in ``past`` to the contradicting operations, until the violation recurs."""
+    updates = [op for op in past if op.index not in trials.core and not trials.only_reads(op)]
+    recent = (updates[-count:] for count in LAST_TRIED if count < len(updates))
+    last, earlier = _sources(recorded, updates)
+    trials.sources = {op.index for op in last}
+
+    singly = ([op] for op in (*last[:SOURCES_TRIED], *earlier))
+    for others in (*singly, last, *recent, updates):
+        if (candidate := _minimize(trials, sorted([*recorded, *others], key=by_call))) is not None:
+            return candidate
+    return None
 
 
 def _relevant(model: Model[Any], history: History) -> Sequence[Operation]:
@@ -155,7 +167,8 @@ def _minimize(trials: _Trials, kept: Sequence[Operation]) -> Reproduction | None
             rest = [op for n, op in enumerate(kept) if not at <= n < at + size or op.index in trials.core]
             candidate = attempt(rest) if len(rest) < len(kept) else None
             if candidate is not None:
-                kept, best = rest, candidate
+                kept = rest
+                best = candidate
             else:
                 at += size
         size = size // 2
@@ -255,6 +268,7 @@ def to_json_lines(operations: Sequence[Operation]) -> tuple[str, bool]:
     for _, op, kind in events:
         indices.append(op.index if kind == "invoke" else (indices[-1] + 1))
     keeps_indices = indices[0] >= 0 and all(a < b for a, b in pairwise(indices))
+
     lines = []
     for position, ((at, *_), op, kind) in enumerate(events):
         record = {
@@ -267,17 +281,22 @@ def to_json_lines(operations: Sequence[Operation]) -> tuple[str, bool]:
         }
         if not keeps_indices and kind == "invoke":
             record["was"] = op.index
-        try:
-            line = json.dumps(record, ensure_ascii=False, allow_nan=False)
-            if LONE_SURROGATE.search(line):
-                line = json.dumps(record, allow_nan=False)
-            same = json.loads(line)["value"] == record["value"]
-        except (TypeError, ValueError) as error:
-            raise _NotJson(str(error)) from error
-        if not same and not isinstance(record["value"], tuple | list):
-            raise _NotJson("a value changes when it is written as JSON")
-        lines.append(line + "\n")
+        lines.append(_json_line(record))
     return "".join(lines), not keeps_indices
+
+
+def _json_line(record: dict[str, Any]) -> str:
+    """Encode a record. Raise ``_NotJson`` if its value would not be read back unchanged."""
+    try:
+        line = json.dumps(record, ensure_ascii=False, allow_nan=False)
+        if LONE_SURROGATE.search(line):
+            line = json.dumps(record, allow_nan=False)
+        same = json.loads(line)["value"] == record["value"]
+    except (TypeError, ValueError) as error:
+        raise _NotJson(str(error)) from error
+    if not same and not isinstance(record["value"], tuple | list):
+        raise _NotJson("a value changes when it is written as JSON")
+    return line + "\n"
 
 
 def _process_numbers(operations: Sequence[Operation]) -> dict[Process, int]:

@@ -23,7 +23,7 @@ from linearizability.report.html_document import Column, Html, note, section, ta
 from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.sections import copyable
 from linearizability.report.violation_counts import count_by_class
-from linearizability.verdict import Result, Verdict, reason_lines
+from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines
 
 MAX_PARTITION_ROWS = 40
 """Rows in the table of partitions: invalid and unknown ones first, then the largest."""
@@ -45,7 +45,8 @@ NO_REPRODUCTION = note("No short history was found that shows this violation. To
 def render(model: Model[Any], history: History, result: Result, command: str = "telegraft check") -> str:
     """Return the report as an HTML document. ``command`` is the check command shown for reproducing a violation."""
     view = _view(model, history, result)
-    logs, has_core = _logs(model, history, result), bool(result.core)
+    logs = _logs(model, history, result)
+    has_core = bool(result.core)
     is_invalid = result.verdict is Verdict.INVALID
     main = [
         banner(view, result, count_by_class(model, history.operations, result) if is_invalid else {}),
@@ -56,7 +57,8 @@ def render(model: Model[Any], history: History, result: Result, command: str = "
         section("faults", "Faults", sections.faults_table(view)) if view.faults else "",
         section("reading", "Legend", sections.legend(view, logs, has_core)),
     ]
-    name, data = view.name, pack(view, [op.index for op in result.core], logs)
+    name = view.name
+    data = pack(view, [op.index for op in result.core], logs)
     page_title = f"{result.verdict} – {name} – {result.model}"
     brand = f"{(result.guarantee or 'linearizability').capitalize()}, {name} as {result.model}"
     footer = f"Generated from {escaped(name)} and its verdict."
@@ -136,6 +138,7 @@ def banner(view: HistoryView, result: Result, violations: Mapping[str, int]) -> 
     facts += [("duration", view.clock.duration(view.end - view.start)), ("model", result.model)]
     if result.clock_error is not None:
         facts.append(("clock error that would explain it", "± " + view.clock.duration(result.clock_error)))
+
     sentences = reason_lines(result)
     if result.core:
         sentences[0] = split_reason(sentences[0], result.anomaly)[0]
@@ -205,24 +208,27 @@ def partitions(model: Model[Any], result: Result) -> str:
     ordered = sorted(result.partitions, key=lambda part: (worst[part.verdict], -part.operations))
     columns = [Column("partition", "words"), Column("verdict"), Column("operations", "n")]
     columns += [Column("returns linearized", "n"), Column("decided by"), Column("configurations", "n")]
-    rows = [
-        [
-            _partition_name(model, part.label),
-            Html(f'<span class="verdict {part.verdict}">{part.verdict}</span>'),
-            count(part.operations),
-            f"{count(part.explained)} of {count(part.events)}" if part.events else "–",
-            part.method if part.verdict is not Verdict.UNKNOWN or part.configurations else "not decided",
-            count(part.configurations) if part.configurations else "–",
-        ]
-        for part in ordered[:MAX_PARTITION_ROWS]
-    ]
+    rows = [_partition_row(model, part) for part in ordered[:MAX_PARTITION_ROWS]]
     more = len(ordered) - MAX_PARTITION_ROWS
     return section("partitions", "Partitions", table(columns, rows) + (note(f"and {more:,} more") if more > 0 else ""))
 
 
+def _partition_row(model: Model[Any], part: PartitionResult) -> list[str]:
+    was_checked = part.verdict is not Verdict.UNKNOWN or part.configurations > 0
+    return [
+        _partition_name(model, part.label),
+        Html(f'<span class="verdict {part.verdict}">{part.verdict}</span>'),
+        count(part.operations),
+        f"{count(part.explained)} of {count(part.events)}" if part.events else "–",
+        part.method if was_checked else "not decided",
+        count(part.configurations) if part.configurations else "–",
+    ]
+
+
 def valid_prefix(model: Model[Any], result: Result) -> str:
     """Return a collapsed HTML table of a legal operation order, with its states, up to the first impossible reply."""
-    offending, order = result.offending, result.explained_order
+    offending = result.offending
+    order = result.explained_order
     if offending is None or not order:
         return ""
 
@@ -235,6 +241,7 @@ def valid_prefix(model: Model[Any], result: Result) -> str:
         for op, states in list(_replay(model, copying, order))[-MAX_STEPS:]
     ]
     columns = [Column("operation", "nowrap"), Column("request and reply", "words"), Column("resulting state", "words")]
+
     html = ""
     if len(rows) > EXPANDED_STEPS:
         omitted = len(order) - len(rows)

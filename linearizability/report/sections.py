@@ -79,7 +79,8 @@ def script() -> str:
 
 def page(title: str, brand: str, name: str, parts: Iterable[str], footer: str, data: Any) -> str:
     """Return a complete report. ``parts`` and ``footer`` are HTML; ``data`` is the JSON input of the charts."""
-    main, style = "\n".join(filter(None, parts)), html_document.stylesheet("report.css")
+    main = "\n".join(filter(None, parts))
+    style = html_document.stylesheet("report.css")
     return html_document.document(title, brand, main, name=name, footer=footer, style=style, script=script(), data=data)
 
 
@@ -145,30 +146,36 @@ def timeline(view: HistoryView, logs: Sequence[LogPlot], has_core: bool) -> str:
     """Return the HTML controls and canvases of the charts, including a plot of the length of each of ``logs``."""
     if not view.operations:
         return note("No operation was recorded.")
-    outcomes, kinds = view.outcomes, view.kind_colors.items()
-    has_crossing = any(plot.crosses for plot in logs)
+
+    outcomes = view.outcomes
+    outcome_chips = [_chip("outcome", list(DisplayOutcome).index(o), symbols.bar(o), o.value) for o in outcomes]
+    kinds = view.kind_colors.items()
+    kind_chips = [_chip("kind", i, symbols.swatch(color), kind) for i, (kind, color) in enumerate(kinds)]
+
+    shapes = "".join(f'<span class="nowrap">{symbols.point(o)}{o.value}</span>' for o in outcomes)
+    bars = "".join(f'<span class="nowrap">{symbols.bar(o)}{o.value}</span>' for o in outcomes)
+    period = "second" if view.clock.tick_ns else f"1,000 {view.clock.unit}s"
+
+    log_plot = ""
+    if logs:
+        crossing_key = CROSSING_KEY if any(plot.crosses for plot in logs) else ""
+        log_plot = LOG_PLOT.format(options=_options([plot.name for plot in logs]), impossible=crossing_key)
+
     return NO_SCRIPT + Template(asset("timeline.html")).substitute(
-        outcomes="".join(_chip("outcome", list(DisplayOutcome).index(e), symbols.bar(e), e.value) for e in outcomes),
-        kinds="".join(_chip("kind", i, symbols.swatch(color), kind) for i, (kind, color) in enumerate(kinds)),
+        outcomes="".join(outcome_chips),
+        kinds="".join(kind_chips),
         group=escaped(view.group_noun),
         group_hidden="" if view.groups else " hidden",
         groups=_options(view.groups),
         lanes=_options(view.lanes),
         search_hint=escaped(view.search_hint),
         jump='<button type="button" id="to-core">contradiction</button>' if has_core else "",
-        shapes="".join(f'<span class="nowrap">{symbols.point(e)}{e.value}</span>' for e in outcomes)
-        + '<span class="soft">color: kind, as in the filter above</span>',
+        shapes=f'{shapes}<span class="soft">color: kind, as in the filter above</span>',
         quantiles="".join(
             f'<span class="nowrap">{symbols.line(width, dashes)}{name}</span>' for name, width, dashes in QUANTILE_LINES
         ),
-        bars="".join(f'<span class="nowrap">{symbols.bar(e)}{e.value}</span>' for e in outcomes)
-        + "<span>completed operations per "
-        + ("second</span>" if view.clock.tick_ns else f"1,000 {view.clock.unit}s</span>"),
-        log_plot=LOG_PLOT.format(
-            options=_options([plot.name for plot in logs]), impossible=CROSSING_KEY if has_crossing else ""
-        )
-        if logs
-        else "",
+        bars=f"{bars}<span>completed operations per {period}</span>",
+        log_plot=log_plot,
     )
 
 
@@ -187,10 +194,12 @@ def legend(view: HistoryView, logs: Sequence[LogPlot], has_core: bool) -> str:
     points = "".join(f"<li>{symbols.point(o)}{o.value}</li>" for o in view.outcomes)
     families = "".join(f"<li>{symbols.swatch(c)}{escaped(name)}</li>" for name, c in view.family_colors.items())
     nodes = "".join(f"<li>{symbols.swatch(c)}node {escaped(name)}</li>" for name, c in view.node_colors.items())
+
     about_crossing = CROSSING_LEGEND if any(plot.crosses for plot in logs) else ""
     about_logs = LOG_PLOT_LEGEND.format(impossible=about_crossing) if logs else ""
     families = f"<ul>{families}</ul>" if families else "<p>None in this run.</p>"
     nodes = f"<ul>{nodes}</ul>" if nodes else "<p>No leader was observed.</p>"
+
     return (
         '<div class="legend">'
         f"<div><h3>Bars: one operation each</h3><ul>{bars}</ul></div>"
@@ -221,10 +230,12 @@ def operations_table(view: HistoryView) -> str:
     """Return the counts of operations by kind and outcome, and the latencies of those with a response."""
     if not view.operations:
         return note("No operation was recorded.")
+
     outcomes = defaultdict[str | None, Counter[DisplayOutcome]](Counter)  # by kind; None is the total
     latencies = defaultdict[str | None, list[int]](list)
     for op in view.operations:
-        kind, outcome = view.kind(op), view.outcome(op)
+        kind = view.kind(op)
+        outcome = view.outcome(op)
         is_answered = outcome in (DisplayOutcome.OK, DisplayOutcome.REJECTED) and op.ret is not None
         for key in (kind, None):
             outcomes[key][outcome] += 1
@@ -233,12 +244,10 @@ def operations_table(view: HistoryView) -> str:
 
     def row(kind: str | None, sample: str, style: str = "") -> str:
         numbers = [outcomes[kind].total(), *(outcomes[kind][outcome] for outcome in view.outcomes)]
-        ascending, name = sorted(latencies[kind]), "all" if kind is None else escaped(kind)
+        ascending = sorted(latencies[kind])
+        name = "all" if kind is None else escaped(kind)
         cells = "".join(f'<td class="n{"" if number else " zero"}">{count(number)}</td>' for number in numbers)
-        for fraction in QUANTILES:
-            ticks = quantile(ascending, fraction)
-            latency = "–" if ticks is None else view.clock.duration(ticks)
-            cells += f'<td class="n{" gap" if fraction == QUANTILES[0] else ""}">{latency}</td>'
+        cells += _latency_cells(view, ascending)
         return f'<tr class="{style}"><th scope="row" class="nowrap">{sample}{name}</th>{cells}</tr>'
 
     body = "".join(row(kind, symbols.swatch(color)) for kind, color in view.kind_colors.items())
@@ -254,9 +263,19 @@ def operations_table(view: HistoryView) -> str:
     )
 
 
+def _latency_cells(view: HistoryView, ascending: list[int]) -> str:
+    cells = ""
+    for fraction in QUANTILES:
+        ticks = quantile(ascending, fraction)
+        latency = "–" if ticks is None else view.clock.duration(ticks)
+        cells += f'<td class="n{" gap" if fraction == QUANTILES[0] else ""}">{latency}</td>'
+    return cells
+
+
 def faults_table(view: HistoryView) -> str:
     """Return the table of faults with their times."""
-    faults, clock = view.faults, view.clock
+    faults = view.faults
+    clock = view.clock
     if not faults:
         return note("No fault was injected in this run.")
     columns = [Column("family", "nowrap"), Column("kind", "nowrap"), Column("nodes")]

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import accumulate
@@ -53,7 +53,8 @@ def count_by_class(
     if result.guarantee:
         return dict(result.anomalies)
     counts: Counter[str] = Counter()
-    first, core = result.anomaly, {op.index for op in result.core}
+    first = result.anomaly
+    core = {op.index for op in result.core}
     with suppress(Exhausted):
         operations = Limits(monotonic, deadline_s).interruptible(validated(operations))
         if isinstance(model, CountsViolations):
@@ -96,7 +97,8 @@ def _register(initial: str | None, operations: Sequence[Operation]) -> Violation
     for op in operations:
         f, value = op.input
         if f in ("read", "get"):
-            observed += [("stale-read", op, op.output)] if _is_answered(op) else []
+            if _is_answered(op):
+                observed.append(("stale-read", op, op.output))
         elif f not in ("write", "put", "cas"):
             return  # an append makes values that no request names
         elif f != "cas" or not is_mismatch(op.output):
@@ -105,12 +107,16 @@ def _register(initial: str | None, operations: Sequence[Operation]) -> Violation
             written_until[new] = max(written_until.get(new, -inf), _acknowledged_at(op))
             if f != "cas" or _is_answered(op):
                 acknowledged.append((_acknowledged_at(op), op.call))
-                observed += [("lost-update", op, value[0])] if f == "cas" else []
+                if f == "cas":
+                    observed.append(("lost-update", op, value[0]))
+
+    # A reply that shows a value acknowledges its write, too.
     for _, op, value in observed:
         if value != initial and written_from.get(as_value(value), inf) <= _acknowledged_at(op):
             acknowledged.append((_acknowledged_at(op), written_from[as_value(value)]))
     acknowledged.sort()
     latest_call = list(accumulate((call for _, call in acknowledged), max, initial=-inf))
+
     stale = []
     for anomaly, op, value in observed:
         until = written_until.get(as_value(value), -inf)
@@ -118,7 +124,13 @@ def _register(initial: str | None, operations: Sequence[Operation]) -> Violation
             yield "phantom", op
         elif until < latest_call[bisect_left(acknowledged, (op.call,))]:
             stale.append((anomaly, op))
-    # Several reads of the initial value, and no other value from then on: one lost write.
+    yield from _merge_lost_write(stale, observed, initial)
+
+
+def _merge_lost_write(
+    stale: list[tuple[str, Operation]], observed: Sequence[tuple[str, Operation, Any]], initial: str | None
+) -> Violations:
+    """Yield the stale replies. Several of the initial value, with no other value from then on, are one lost write."""
     seen_until = max((_acknowledged_at(op) for _, op, value in observed if value != initial), default=-inf)
     final = [op for _, op in stale if op.call > seen_until]
     if len(final) > 1:
@@ -142,12 +154,25 @@ def _set(operations: Sequence[Operation]) -> Violations:
         else:
             lost[element] = since
             yield "lost-write", add
-    for anomaly, present in (("stale-read", kept), (SAME_LOSS, lost)):
-        instants = sorted(present.values())
-        for op in reads:
-            if sum(present[each] < op.call for each in present.keys() & op.output) < bisect_left(instants, op.call):
-                yield anomaly, op
-        yield from ((anomaly, op) for op in lookups if not op.output and present.get(op.input[1], inf) < op.call)
+
+    yield from (("stale-read", op) for op in _replies_that_miss(kept, reads, lookups))
+    yield from ((SAME_LOSS, op) for op in _replies_that_miss(lost, reads, lookups))
+
+
+def _replies_that_miss(
+    present: dict[Hashable, float], reads: Sequence[Operation], lookups: Sequence[Operation]
+) -> Iterator[Operation]:
+    """Yield the reads and lookups that miss an element, given the instant from which each is ``present``."""
+    instants = sorted(present.values())
+    for op in reads:
+        expected = bisect_left(instants, op.call)
+        shown = sum(present[element] < op.call for element in present.keys() & op.output)
+        if shown < expected:
+            yield op
+
+    for op in lookups:
+        if not op.output and present.get(op.input[1], inf) < op.call:
+            yield op
 
 
 def _present_since(operations: Sequence[Operation]) -> dict[Hashable, tuple[float, Operation]]:
@@ -156,18 +181,24 @@ def _present_since(operations: Sequence[Operation]) -> dict[Hashable, tuple[floa
     for op in operations:
         if op.input[0] == "remove":
             removed_until[op.input[1]] = max(removed_until.get(op.input[1], -inf), _acknowledged_at(op))
+
     adds = {op.input[1]: op for op in operations if op.input[0] == "add"}
     present: dict[Hashable, tuple[float, Operation]] = {}
     for op in sorted((op for op in operations if op.outcome is OK), key=_acknowledged_at):
-        f, element = op.input
-        if f == "read":
-            shown = op.output.difference(present) if _is_answered(op) else ()
-        else:
-            shown = (element,) if f == "add" or (f != "remove" and op.output is True) else ()
-        for each in shown:
-            if each in adds and op.call > removed_until.get(each, -inf):
-                present.setdefault(each, (_acknowledged_at(op), op if f == "add" else adds[each]))
+        for member in _newly_shown(op, present):
+            if member in adds and op.call > removed_until.get(member, -inf):
+                present.setdefault(member, (_acknowledged_at(op), op if op.input[0] == "add" else adds[member]))
     return present
+
+
+def _newly_shown(op: Operation, present: dict[Hashable, Any]) -> Iterable[Hashable]:
+    """Return the elements that an ok operation proves to be in the set; for a read, only those not yet ``present``."""
+    f, element = op.input
+    if f == "read":
+        return op.output.difference(present) if _is_answered(op) else ()
+    if f == "add" or (f != "remove" and op.output is True):
+        return (element,)
+    return ()
 
 
 def _queue(operations: Sequence[Operation]) -> Violations:
@@ -177,15 +208,22 @@ def _queue(operations: Sequence[Operation]) -> Violations:
     dequeued: Counter[Hashable] = Counter()
     for op in dequeues:
         if _is_answered(op):
-            dequeued[value := as_value(op.output)] += 1
+            value = as_value(op.output)
+            dequeued[value] += 1
             if dequeued[value] > enqueued[value]:
                 yield "duplicate-delivery" if enqueued[value] else "phantom", op
+
     if all(map(_is_answered, dequeues)):  # one without a reply may have taken any value
-        empty_at = max((op.call for op in operations if op.input[0] == "empty" and _is_answered(op)), default=-inf)
-        for op in operations:
-            f, value = op.input
-            if f == "enqueue" and _acknowledged_at(op) < empty_at and not dequeued[as_value(value)]:
-                yield "lost-write", op
+        yield from _lost_values(operations, dequeued)
+
+
+def _lost_values(operations: Sequence[Operation], dequeued: Counter[Hashable]) -> Violations:
+    """Find values that were acknowledged before the queue was last found empty, but never dequeued."""
+    empty_at = max((op.call for op in operations if op.input[0] == "empty" and _is_answered(op)), default=-inf)
+    for op in operations:
+        f, value = op.input
+        if f == "enqueue" and _acknowledged_at(op) < empty_at and not dequeued[as_value(value)]:
+            yield "lost-write", op
 
 
 RULES: Mapping[type, Callable[[Sequence[Operation]], Violations]] = {

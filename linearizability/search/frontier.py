@@ -44,8 +44,9 @@ Variants: TypeAlias = "list[tuple[int, Trail | None]]"
 Configurations: TypeAlias = dict[tuple[int, int], Variants]
 """Configurations by the mask of open operations that took effect, and the state."""
 
-INITIAL_BUDGET, BUDGET_PER_RETURN = 150, 3
-"""The configurations that a budgeted run may visit initially and per return: enough for a narrow frontier."""
+# The configurations that a budgeted run may visit initially and per return: enough for a narrow frontier.
+INITIAL_BUDGET = 150
+BUDGET_PER_RETURN = 3
 
 EXTRA_STATES = 50
 """The states that a budgeted run may create beyond one per return. Recurring states are nearly free."""
@@ -94,8 +95,10 @@ class Frontier:
         """Return an independent copy with the same possible states, but without the operation orders behind them."""
         other = copy(self)
         other._is_lazy = is_lazy
-        other._updates, other._reads = dict(self._updates), dict(self._reads)
-        other._unknown, other._unknown_by_class = list(self._unknown), dict(self._unknown_by_class)
+        other._updates = dict(self._updates)
+        other._reads = dict(self._reads)
+        other._unknown = list(self._unknown)
+        other._unknown_by_class = dict(self._unknown_by_class)
         other._current = {key: [(used, None) for used, _ in variants] for key, variants in self._current.items()}
         if len(self.steps.states) + len(self.steps.table) > MAX_STEPS:
             other._renumber()
@@ -137,7 +140,23 @@ class Frontier:
         opened = self._updates if op.index in self._updates else self._reads
         if op.index not in opened:
             return True
+
         bit = opened[op.index][0]
+        done, visited = self._explore_until(op, bit)
+        if not done:
+            self._current = visited
+            return False
+
+        del opened[op.index]
+        self._free |= bit
+        self._current = self._undominated(done) if self._is_lazy and len(done) in PRUNED_SIZES else done
+        return True
+
+    def _explore_until(self, op: Operation, bit: int) -> tuple[Configurations, Configurations]:
+        """Apply open operations in every order until ``op``, which has the slot ``bit``, has taken effect.
+
+        Return the configurations in which it has, and those that were visited on the way.
+        """
         max_count = MAX_VARIANTS if self._is_lazy else MAX_WIDTH
         self._difference_cache = {}
         done: Configurations = {}
@@ -145,6 +164,7 @@ class Frontier:
         todo: deque[tuple[int, int, int, Trail | None]] = deque()
 
         def enter(mask: int, state: int, used: int, trail: Trail | None) -> None:
+            # A legal read changes nothing, so applying it at once loses no order.
             for read_bit, number, read in self._reads.values():
                 if not mask & read_bit and self.steps.after(number, state):
                     mask |= read_bit
@@ -162,6 +182,7 @@ class Frontier:
             for (mask, state), variants in visited.items():
                 for used, trail in variants:
                     _add(done, mask, state, used, trail, max_count)
+
         earlier = self._returning_earlier()
         while todo:
             mask, state, used, trail = todo.popleft()
@@ -169,6 +190,7 @@ class Frontier:
                 if not mask & open_bit and not earlier.get(open_bit, 0) & ~mask:
                     for after in self.steps.after(number, state):
                         enter(mask | open_bit, after, used, (trail, other))
+
             for after, (bits, classes) in self._unknown_steps(state).items():
                 spare = bits & ~used
                 if not spare or (self._is_lazy and not self._affects_next_step(mask, state, after, used)):
@@ -181,15 +203,10 @@ class Frontier:
                     if unused:
                         position = _lowest(unused)
                         enter(mask, after, used | 1 << position, (trail, self._unknown[position]))
+
             if len(visited) > MAX_WIDTH:
                 raise Exhausted(f"the orders lead to more than {MAX_WIDTH} configurations")
-        if not done:
-            self._current = visited
-            return False
-        del opened[op.index]
-        self._free |= bit
-        self._current = self._undominated(done) if self._is_lazy and len(done) in PRUNED_SIZES else done
-        return True
+        return done, visited
 
     def pending(self) -> list[Operation]:
         """Return the operations that may still take effect: open ones and those of unknown outcome."""
@@ -251,10 +268,12 @@ class Frontier:
 
     def _affects_next_step(self, mask: int, state: int, changed: int, used: int) -> bool:
         """Return whether some possible next operation has a different result in ``changed`` than in ``state``."""
-        found = self._difference_cache.get((state, changed))
-        if found is None:
+        affected = self._difference_cache.get((state, changed))
+        if affected is None:
             self._count_configuration()
-            after, known, unknown = self.steps.after, 0, 0
+            after = self.steps.after
+            known = 0
+            unknown = 0
             for bit, number, _ in self._reads.values():
                 if after(number, changed):
                     known |= bit
@@ -265,8 +284,10 @@ class Frontier:
                 successors = after(number, changed)
                 if successors not in ((), (changed,), (state,)) and successors != after(number, state):
                     unknown |= class_bits
-            found = self._difference_cache[state, changed] = known, unknown
-        return bool(found[0] & ~mask or found[1] & ~used)
+            affected = self._difference_cache[state, changed] = known, unknown
+
+        known, unknown = affected
+        return bool(known & ~mask or unknown & ~used)
 
     def _undominated(self, found: Configurations) -> Configurations:
         """Return ``found`` without the search states that another one can still reach by applying one operation."""
@@ -293,22 +314,30 @@ class Frontier:
         if before == state:
             return all(any(used & more == used for used, _ in less) for more, _ in variants)
         bits, _ = self._unknown_steps(before).get(state, (0, []))
-        return bits != 0 and all(
-            any(used & more == used and (more & ~used & bits or _is_unlimited(bits & ~used)) for used, _ in less)
-            for more, _ in variants
-        )
+        if not bits:
+            return False
+        for more, _ in variants:
+            for used, _ in less:
+                spare = bits & ~used
+                if used & more == used and (more & spare or _is_unlimited(spare)):
+                    break
+            else:
+                return False
+        return True
 
     def _reaches_through(self, number: int, before: int, state: int, less: Variants, variants: Variants) -> bool:
         """Return whether state ``before`` leads to ``state`` by the open operation with class id ``number``, followed
         by at most one of unknown outcome. Another unknown one may come first if many are unused (``_is_unlimited``)."""
         if any(self._reaches(after, state, less, variants) for after in self.steps.after(number, before)):
             return True
-        return any(
-            self._reaches(after, state, less, variants)
-            for between, (bits, _) in self._unknown_steps(before).items()
-            if all(_is_unlimited(bits & ~used) for used, _ in less)
-            for after in self.steps.after(number, between)
-        )
+
+        for between, (bits, _) in self._unknown_steps(before).items():
+            if not all(_is_unlimited(bits & ~used) for used, _ in less):
+                continue
+            for after in self.steps.after(number, between):
+                if self._reaches(after, state, less, variants):
+                    return True
+        return False
 
     def _unknown_steps(self, state: int) -> dict[int, tuple[int, list[int]]]:
         """Map each state one unknown-outcome operation away from ``state`` to those operations' mask and class ids."""

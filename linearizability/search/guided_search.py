@@ -30,8 +30,9 @@ from linearizability.search.read_sources import Transaction, Version, predecesso
 from linearizability.subclass_overrides import accesses_of
 from linearizability.verdict import Verdict
 
-PATIENCE, PATIENCE_PER_RETURN = 1_000, 10
-"""The configurations that the plain search may visit, at first and per explained return, before it counts as slow."""
+# The configurations that the plain search may visit, at first and per explained return, before it counts as slow.
+PATIENCE = 1_000
+PATIENCE_PER_RETURN = 10
 
 Versions: TypeAlias = frozenset[Version]
 
@@ -47,9 +48,11 @@ class GuidedSearch(Search):
         super()._start()
 
     def run(self, moves: int) -> bool:
-        operations, model = self.timeline.operations, self.model
+        operations = self.timeline.operations
+        model = self.model
         if not operations or accesses_of(model, operations[0]) is None:
             return super().run(moves)
+
         while not self._is_slow and moves > 0:
             if super().run(min(moves, PATIENCE)):
                 return True
@@ -57,6 +60,7 @@ class GuidedSearch(Search):
             self._is_slow = self.configurations >= PATIENCE + PATIENCE_PER_RETURN * self.explained
         if not self._is_slow or self.verdict is not Verdict.UNKNOWN:
             return self.verdict is not Verdict.UNKNOWN
+
         before = self.limits.configurations
         try:
             if self._stubborn is None:
@@ -64,6 +68,7 @@ class GuidedSearch(Search):
             has_ended = self._stubborn.run(moves)
         finally:
             self.configurations += self.limits.configurations - before
+
         self.verdict = self._stubborn.verdict
         if self.verdict is Verdict.VALID:
             self.explained = self._until
@@ -73,8 +78,10 @@ class GuidedSearch(Search):
 
     def _prefix(self) -> list[Operation]:
         """Return the history as of the last return to explain: operations that return later need not have happened."""
-        operations, returning = self.timeline.operations, self.timeline.returning
-        later, end = set(returning[self._until :]), operations[returning[self._until - 1]].ret or 0
+        operations = self.timeline.operations
+        returning = self.timeline.returning
+        later = set(returning[self._until :])
+        end = operations[returning[self._until - 1]].ret or 0
         called = ((place, op) for place, op in enumerate(operations) if op.call <= end)
         return [replace(op, outcome=Outcome.UNKNOWN) if place in later else op for place, op in called]
 
@@ -104,12 +111,12 @@ class _Registers(Model[Versions]):
 
     def needed(self, state: Any, position: int) -> Versions:
         """Drop the versions that matter to no read from the return ``position`` on. This merges search states."""
-        return frozenset(
-            version
-            for version in state
-            for read in (version, self._initial.get(version.key, version))
-            if read.readers and read.readers[-1].number >= position
-        )
+        needed = []
+        for version in state:
+            for read in (version, self._initial.get(version.key, version)):
+                if read.readers and read.readers[-1].number >= position:
+                    needed.append(version)
+        return frozenset(needed)
 
     def is_read_only(self, input: Any) -> bool:
         return not input.writes
@@ -121,12 +128,10 @@ class StubbornSearch(Search):
     def __init__(self, transactions: Sequence[Transaction], limits: Limits) -> None:
         self._transactions = transactions
         self._predecessors = predecessors(transactions, limits.tick) or []
-        operations = [
-            Operation(
-                number, 0, each.call, cast("int", each.end), each, None, OK if each.is_certain else Outcome.UNKNOWN
-            )
-            for number, each in enumerate(transactions)
-        ]
+        operations = []
+        for number, txn in enumerate(transactions):
+            outcome = OK if txn.is_certain else Outcome.UNKNOWN
+            operations.append(Operation(number, 0, txn.call, cast("int", txn.end), txn, None, outcome=outcome))
         self._registers = _Registers(transactions)
         super().__init__(self._registers, operations, limits)
 
@@ -150,46 +155,47 @@ class StubbornSearch(Search):
         waiting: dict[Transaction, Move] = {}
         done = 0  # like all masks of transactions here, it starts at ``position``
         for move in (*branching, *eager):
-            each = self.timeline.operations[move[2]].input
-            if mask & move[0]:
-                done |= 1 << each.number - position
+            slot_bit, _, place, _ = move
+            txn = self.timeline.operations[place].input
+            if mask & slot_bit:
+                done |= 1 << (txn.number - position)
             else:
-                waiting[each] = move
+                waiting[txn] = move
         current = self._registers.current(self.steps.states[state])
 
-        def is_pending(each: Transaction | None) -> bool:
-            return each is not None and each.number >= position and not done >> each.number - position & 1
+        def is_pending(txn: Transaction | None) -> bool:
+            return txn is not None and txn.number >= position and not (done >> (txn.number - position)) & 1
 
-        def blockers(each: Transaction) -> Iterator[list[Any]]:
+        def blockers(txn: Transaction) -> Iterator[list[Any]]:
             """Yield groups of transactions. One of each group must take effect before ``each`` can."""
-            base, earlier = self._predecessors[each.number]
+            base, earlier = self._predecessors[txn.number]
             if base > position:
                 yield []
                 return
-            earlier = earlier >> position - base & ~done
+            earlier = (earlier >> (position - base)) & ~done
             while earlier:
                 yield [self._transactions[position + (earlier & -earlier).bit_length() - 1]]
                 earlier &= earlier - 1
-            for key, sources in each.sources.items():
+            for key, sources in txn.sources.items():
                 if current.get(key) not in sources:
                     yield [version.writer for version in sources]
-            for key, reader in overwritten_reads(each):
+            for key, reader in overwritten_reads(txn):
                 if reader.is_certain and not any(is_pending(version.writer) for version in reader.sources[key]):
                     yield [reader]
 
-        def overwritten_reads(each: Transaction) -> list[tuple[Hashable, Transaction]]:
-            reads = ((key, reader) for key in each.writes if key in current for reader in current[key].readers)
-            return [(key, reader) for key, reader in reads if reader is not each and is_pending(reader)]
+        def overwritten_reads(txn: Transaction) -> list[tuple[Hashable, Transaction]]:
+            reads = ((key, reader) for key in txn.writes if key in current for reader in current[key].readers)
+            return [(key, reader) for key, reader in reads if reader is not txn and is_pending(reader)]
 
         def new(group: Iterable[Transaction]) -> list[Transaction]:
-            return [each for each in dict.fromkeys(group) if each in waiting and each not in members]
+            return [txn for txn in dict.fromkeys(group) if txn in waiting and txn not in members]
 
         members = [self._transactions[position]]
-        for each in members:  # grows
-            joining = min(map(new, blockers(each)), key=len, default=None)
+        for txn in members:  # grows
+            joining = min(map(new, blockers(txn)), key=len, default=None)
             if joining is None:
-                yield waiting[each]
-                read = {key for key, version in each.writes.items() if version.readers}
+                yield waiting[txn]
+                read = {key for key, version in txn.writes.items() if version.readers}
                 rivals = [other for other in waiting if not read.isdisjoint(other.writes)]
-                joining = new([reader for _, reader in overwritten_reads(each)] + rivals)
+                joining = new([reader for _, reader in overwritten_reads(txn)] + rivals)
             members += joining

@@ -126,12 +126,20 @@ class Timeline:
 
     def advance(self) -> None:
         """Compute which operations are in progress at each of the next few returns, and append that to ``returns``."""
-        steps, operations, calls, ends = self._steps, self.operations, self._calls, self._ends
-        branching, eager, place, free = self._branching, self._eager, self._next, self._free
+        steps = self._steps
+        operations = self.operations
+        calls = self._calls
+        ends = self._ends
+        branching = self._branching
+        eager = self._eager
+        place = self._next
+        free = self._free
+
         steps.tick()
         begin = len(self.returns)
         called = (1 << len(self.unknown)) - 1
         for returning in self.returning[begin : begin + RETURNS_PER_SWEEP]:
+            # Open every operation that was called by this return. One that will return takes the lowest free slot.
             end = ends[returning]
             while calls[place] <= end:
                 if ends[place] is not None:
@@ -147,6 +155,7 @@ class Timeline:
                     called |= own_bit
                     self.unknown.append(place)
                 place += 1
+
             moves = tuple(branching.values())
             if len(moves) > 1 and len(set(map(CLASS, moves))) < len(moves):
                 moves = self._order_equal_moves(moves)
@@ -155,7 +164,9 @@ class Timeline:
             self.returns.append((slot_bit, moves, tuple(eager.values()), called))
             del kind[returning]
             free |= slot_bit
-        self._next, self._free = place, free
+
+        self._next = place
+        self._free = free
 
     def _order_equal_moves(self, moves: tuple[Move, ...]) -> tuple[Move, ...]:
         """Make identical ok operations take effect in return order. They are interchangeable, so this is safe."""
@@ -230,16 +241,20 @@ class Search:
         """
         if self._is_located:
             return
-        valid, invalid, stride = self.explained, self.events, 1
+        valid = self.explained
+        invalid = self.events
+        stride = 1
         try:
             while invalid - valid > 1:
                 middle = min(valid + stride, (valid + invalid) // 2) if stride else (valid + invalid) // 2
                 self._restart(middle)
                 self.run(UNLIMITED_MOVES)
                 if self.verdict is Verdict.VALID:
-                    valid, stride = middle, stride * 2
+                    valid = middle
+                    stride = stride * 2
                 else:
-                    invalid, stride = middle, 0
+                    invalid = middle
+                    stride = 0
         finally:
             self.verdict = Verdict.INVALID
             self.explained = invalid - 1
@@ -249,8 +264,12 @@ class Search:
 
     def run(self, moves: int) -> bool:
         """Take up to ``moves`` steps and return whether the search has ended. It cannot resume after ``Exhausted``."""
-        stack, table, compute, enter = self._stack, self.steps.table, self.steps.compute, self._enter
+        stack = self._stack
+        table = self.steps.table
+        compute = self.steps.compute
+        enter = self._enter
         is_certain = self.timeline.is_certain
+
         while stack and self.verdict is Verdict.UNKNOWN:
             if moves <= 0:
                 return False
@@ -268,9 +287,11 @@ class Search:
                 if is_new:
                     break
             else:
+                # Operations that need not have happened are tried only after all others have failed.
                 stack.pop()
                 if not is_certain:
                     moves -= self._use_uncertain(position, mask, state, used, trail)
+
         if self.verdict is Verdict.UNKNOWN:
             self.verdict = Verdict.INVALID
         return True
@@ -278,8 +299,11 @@ class Search:
     def _enter(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> bool:
         """Push a search state on the stack, after applying all legal reads and passing the returns of applied
         operations. Return whether the search state is new or ends the search."""
-        returns, lookahead = self.timeline.returns, self._lookahead
-        table, compute = self.steps.table, self.steps.compute
+        returns = self.timeline.returns
+        lookahead = self._lookahead
+        table = self.steps.table
+        compute = self.steps.compute
+
         while True:
             if position == self._until:
                 return self._on_complete(mask, state, used, trail)
@@ -316,7 +340,9 @@ class Search:
 
     def _on_complete(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
         """Record the verdict valid for an order that covers all returns. Return whether the search should end."""
-        self.explained, self.verdict, self._last = self._until, Verdict.VALID, trail
+        self.explained = self._until
+        self.verdict = Verdict.VALID
+        self._last = trail
         return True
 
     def _use_uncertain(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> int:
@@ -351,7 +377,8 @@ class Search:
         The answer is False if no possible next operation depends on it (``Model.prepares``), or if an open ok operation
         with the same request can lead to the state ``changed`` instead.
         """
-        timeline, steps = self.timeline, self.steps
+        timeline = self.timeline
+        steps = self.steps
         _, branching, eager, _ = timeline.returns[position]
         is_needed = False
         for slot_bit, class_number, place, _ in branching:
@@ -361,13 +388,14 @@ class Search:
             if is_certain and steps.can_replace(unknown, class_number) and changed in steps.after(class_number, state):
                 return False
             is_needed = is_needed or steps.prepares(unknown, class_number)
-        return (
-            is_needed
-            or any(not mask & slot_bit and steps.prepares(unknown, number) for slot_bit, number, _, _ in eager)
-            or any(
-                spare & same_class and steps.prepares(unknown, number)
-                for number, same_class in timeline.unknown_by_class.items()
-            )
+        if is_needed:
+            return True
+
+        if any(not mask & slot_bit and steps.prepares(unknown, number) for slot_bit, number, _, _ in eager):
+            return True
+        return any(
+            spare & same_class and steps.prepares(unknown, number)
+            for number, same_class in timeline.unknown_by_class.items()
         )
 
     def _affects_next_step(self, position: int, mask: int, state: int, changed: int, spare: int) -> bool:
@@ -454,14 +482,17 @@ class Lookahead:
         self._tick = steps.tick
         self._leads_to = model.leads_to
         self._states = steps.states
-        operations, returning = timeline.operations, timeline.returning
+        operations = timeline.operations
+        returning = timeline.returning
         self._ends = [operations[place].ret or 0 for place in returning]
         self._return_number = {place: n for n, place in enumerate(returning)}
+
         # Reads that need not have happened are not in the timeline.
         returned = enumerate(operations[place] for place in returning[:until])
         self._read_returns = [n for n, op in returned if op.outcome is OK and model.is_expected(op.input)]
         self._reads: list[WatchedRead | None] = []  # filled on demand, in the order of ``_read_returns``
         self._watched: list[Watched | None] = [None] * (until + 1)
+
         unknown_bits = {place: 1 << n for n, place in enumerate(timeline.unknown)}
         updates = [place for place, op in enumerate(operations) if model.may_rescue(op.input)]
         self._unknown_updates = [(place, unknown_bits[place]) for place in updates if place in unknown_bits]
@@ -504,16 +535,20 @@ class Lookahead:
 
     def _watch(self, return_number: int) -> WatchedRead | None:
         """Return the read with this return number and the updates that could make it legal; None if too many might."""
-        timeline, rescues, operations = self._timeline, self._model.rescues, self._timeline.operations
+        timeline = self._timeline
+        rescues = self._model.rescues
+        operations = self._timeline.operations
         op = operations[timeline.returning[return_number]]
         assert op.ret is not None
         self._tick()
         if len(self._unknown_updates) > MAX_RESCUERS:
             return None
+
         unknown = 0
         for place, bit in self._unknown_updates:
             if operations[place].call <= op.ret and rescues(operations[place], op):
                 unknown |= bit
+
         called = bisect_right(self._returning_update_calls, op.ret)
         oldest = max(0, called - MAX_RESCUERS)
         last = next(
@@ -521,6 +556,7 @@ class Lookahead:
         )
         if last is None:
             return WatchedRead(op, 0, [], unknown) if oldest == 0 else None
+
         first = bisect_left(self._ends, self._returning_update_calls[last])
         rescuers = [
             (self._return_number[place], slot_bit)

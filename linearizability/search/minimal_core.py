@@ -165,7 +165,8 @@ class _Trials:
     is_open_world: bool = False
 
     def __post_init__(self) -> None:
-        prefix, budget = until(self.operations, self.last), self.budget
+        prefix = until(self.operations, self.last)
+        budget = self.budget
         self.prefix = prefix
         self.gave_up = False
         self.remaining = CONFIGURATIONS_PER_CORE if budget is None else budget
@@ -187,12 +188,12 @@ class _Trials:
     def consistent_prefix(self, kept: Sequence[Operation], more: Sequence[Operation]) -> int:
         """Return how many leading operations of ``more`` are known not to contradict the operations ``kept``."""
         strict = {op.index for op in kept}
-        lengths = (
-            next((place for place, op in enumerate(more) if op.index not in explained), len(more))
-            for explained in self._valid
-            if strict <= explained
-        )
-        return max(lengths, default=0)
+        longest = 0
+        for explained in self._valid:
+            if strict <= explained:
+                length = next((place for place, op in enumerate(more) if op.index not in explained), len(more))
+                longest = max(longest, length)
+        return longest
 
     def is_invalid(self, kept: Sequence[Operation]) -> bool:
         """Return whether these operations are proved contradictory. Raise ``Exhausted`` at a limit."""

@@ -77,29 +77,39 @@ def with_sources(model: Model[Any], operations: Sequence[Operation], tick: Calla
     for op in operations:
         tick()
         seen, written = model.accesses(op) or ({}, {})
-        each = Transaction(op, op.call, math.inf if op.ret is None else op.ret, op.outcome is OK)
+        txn = Transaction(op, op.call, math.inf if op.ret is None else op.ret, op.outcome is OK)
         for key, value in written.items():
-            each.writes[key] = Version(key, each)
-            by_value[key, value].append(each)
-        transactions.append(each)
+            txn.writes[key] = Version(key, txn)
+            by_value[key, value].append(txn)
+        transactions.append(txn)
         observed.append(seen)
 
     writers = {pair: _Intervals(group) for pair, group in by_value.items()}
-    returns = sorted((each for each in transactions if each.is_certain), key=attrgetter("end"), reverse=True)
+    _link_sources(transactions, observed, writers, tick)
+    return _numbered(_resolve_unknown(transactions))
+
+
+def _link_sources(
+    transactions: Sequence[Transaction],
+    observed: Sequence[Mapping[Hashable, Hashable]],
+    writers: Mapping[tuple[Hashable, Hashable], _Intervals],
+    tick: Callable[[], None],
+) -> None:
+    """Give each read its possible sources: the writes of its value that were not certainly overwritten before it."""
+    returns = sorted((txn for txn in transactions if txn.is_certain), key=attrgetter("end"), reverse=True)
     overwritten: dict[Hashable, float] = {}  # the latest call of a write that has returned
     initial: dict[Hashable, Version] = {}
-    for each, seen in zip(transactions, observed, strict=True):
+    for txn, seen in zip(transactions, observed, strict=True):
         tick()
-        while returns and returns[-1].end < each.call:
+        while returns and returns[-1].end < txn.call:
             returned = returns.pop()
             overwritten |= {key: max(returned.call, overwritten.get(key, -math.inf)) for key in returned.writes}
         for key, value in seen.items():
             group = writers.get((key, value))
-            possible = group.overlapping(overwritten.get(key, -math.inf), each.end) if group else []
-            each.sources[key] = [other.writes[key] for other in possible if other is not each]
+            possible = group.overlapping(overwritten.get(key, -math.inf), txn.end) if group else []
+            txn.sources[key] = [other.writes[key] for other in possible if other is not txn]
             if value is None and key not in overwritten:
-                each.sources[key].append(initial.setdefault(key, Version(key, None)))
-    return _numbered(_resolve_unknown(transactions))
+                txn.sources[key].append(initial.setdefault(key, Version(key, None)))
 
 
 def _only_sources(reader: Transaction) -> Iterator[Version]:
@@ -108,54 +118,50 @@ def _only_sources(reader: Transaction) -> Iterator[Version]:
 
 def _resolve_unknown(transactions: list[Transaction]) -> list[Transaction]:
     """Make each transaction of unknown outcome certain, or optional for a limited time, or leave it out."""
-    certain = [each for each in transactions if each.is_certain]
+    certain = [txn for txn in transactions if txn.is_certain]
     for reader in certain:  # grows
         for version in _only_sources(reader):
             if (writer := version.writer) is not None and not writer.is_certain:
-                writer.is_certain, writer.end = True, max(writer.call, min(writer.end, reader.end))
+                writer.is_certain = True
+                writer.end = max(writer.call, min(writer.end, reader.end))
                 certain.append(writer)
+
     last_use: dict[Transaction | None, float] = {}
     for reader in sorted(transactions, key=attrgetter("end")):
         last_use |= {version.writer: reader.end for sources in reader.sources.values() for version in sources}
-    last_end = max((each.end for each in certain), default=-math.inf)
-    for each in transactions:
-        if not each.is_certain:
-            each.end = min(each.end, last_use.get(each, -math.inf), last_end)
-    return [each for each in transactions if each.call <= each.end]
+    last_end = max((txn.end for txn in certain), default=-math.inf)
+    for txn in transactions:
+        if not txn.is_certain:
+            txn.end = min(txn.end, last_use.get(txn, -math.inf), last_end)
+    return [txn for txn in transactions if txn.call <= txn.end]
 
 
 def _numbered(transactions: list[Transaction]) -> list[Transaction]:
     """Sort the transactions by their ends, and list each version's readers in that order."""
     transactions.sort(key=attrgetter("end"))
-    for number, each in enumerate(transactions):
-        each.number = number
-        for sources in each.sources.values():
+    for number, txn in enumerate(transactions):
+        txn.number = number
+        for sources in txn.sources.values():
             sources[:] = [one for one in sources if one.writer is None or one.writer.call <= one.writer.end]
             for version in sources:
-                version.readers.append(each)
+                version.readers.append(txn)
     return transactions
 
 
 def predecessors(transactions: Sequence[Transaction], tick: Callable[[], None]) -> list[Predecessors] | None:
     """Return what must precede each of the numbered transactions, or None if they contradict each other."""
-    certain = sorted((each for each in transactions if each.is_certain), key=attrgetter("call"))
-    by_key: dict[Hashable, list[Transaction]] = defaultdict(list)
-    for each in certain:
-        for key in each.writes:
-            by_key[key].append(each)
-    writers = {key: _Intervals(group) for key, group in by_key.items()}
+    certain = sorted((txn for txn in transactions if txn.is_certain), key=attrgetter("call"))
+    writers = _writers_by_key(certain)
+    edges = _real_time_edges(transactions)
 
-    # Real-time order takes a linear number of edges: the node ``~n`` follows the transactions up to number n.
-    ends = [each.end for each in transactions]
-    edges: dict[int, list[int]] = {~n: [n, ~(n - 1)] if n else [0] for n in range(len(ends))}
-    edges |= {each.number: [~(n - 1)] if (n := bisect_left(ends, each.call)) else [] for each in transactions}
     undecided: list[tuple[int, int, int]] = []  # a source, its reader, and a write that must not come between them
     for reader in certain:
         tick()
         if not all(reader.sources.values()):
             return None
         for version in _only_sources(reader):
-            source, group = version.writer, writers.get(version.key)
+            source = version.writer
+            group = writers.get(version.key)
             near = group.overlapping(source.call if source else -math.inf, reader.end) if group else []
             others = [other.number for other in near if other is not reader and other is not source]
             if source is None:
@@ -168,29 +174,52 @@ def predecessors(transactions: Sequence[Transaction], tick: Callable[[], None]) 
     while (closure := _closure(edges, tick)) is not None:
         remaining = _apply_rules(undecided, closure, edges, tick)
         if len(remaining) == len(undecided):
-            return [closure[each.number] for each in transactions]
+            return [closure[txn.number] for txn in transactions]
         undecided = remaining
     return None
 
 
+def _writers_by_key(certain: Sequence[Transaction]) -> dict[Hashable, _Intervals]:
+    by_key: dict[Hashable, list[Transaction]] = defaultdict(list)
+    for txn in certain:
+        for key in txn.writes:
+            by_key[key].append(txn)
+    return {key: _Intervals(group) for key, group in by_key.items()}
+
+
+def _real_time_edges(transactions: Sequence[Transaction]) -> dict[int, list[int]]:
+    """Return the direct predecessors of each node in real time.
+
+    Helper nodes keep the number of edges linear: the node ``~n`` follows the transactions up to number n.
+    """
+    ends = [txn.end for txn in transactions]
+    edges: dict[int, list[int]] = {~n: [n, ~(n - 1)] if n else [0] for n in range(len(ends))}
+    for txn in transactions:
+        returned = bisect_left(ends, txn.call)
+        edges[txn.number] = [~(returned - 1)] if returned else []
+    return edges
+
+
 def _closure(edges: Mapping[int, list[int]], tick: Callable[[], None]) -> dict[int, Predecessors] | None:
     """Return all predecessors of each node, given the direct ones. Return None if there is a cycle."""
-    found: dict[int, Predecessors] = {}
+    closure: dict[int, Predecessors] = {}
     try:
         for node in TopologicalSorter(edges).static_order():
             tick()
-            base, mask = max(0, -node), 0
+            base = max(0, -node)
+            mask = 0
             for earlier in edges[node]:
-                other_base, other_mask = found[earlier]
+                other_base, other_mask = closure[earlier]
                 if other_base > base:
-                    base, mask = other_base, mask >> other_base - base
-                mask |= other_mask >> base - other_base
+                    mask >>= other_base - base
+                    base = other_base
+                mask |= other_mask >> (base - other_base)
                 if earlier >= base:
-                    mask |= 1 << earlier - base
-            found[node] = base, mask
+                    mask |= 1 << (earlier - base)
+            closure[node] = base, mask
     except CycleError:
         return None
-    return found
+    return closure
 
 
 def _apply_rules(

@@ -23,8 +23,10 @@ from linearizability.verdict import Verdict
 MAX_DIFFERENCE = 3
 """Two configurations are compared only if they differ by at most this many operations."""
 
-NARROW, WIDE, GAP = 5, 100, 20
-"""A checkpoint needs at most ``NARROW`` configurations, or ``WIDE`` if the last one was ``GAP`` returns ago."""
+# A checkpoint needs at most ``NARROW`` configurations, or ``WIDE`` if the last one was ``GAP`` returns ago.
+NARROW = 5
+WIDE = 100
+GAP = 20
 
 MAX_COMPARISONS = 50
 """The maximum number of configurations with which each one is compared."""
@@ -96,14 +98,17 @@ class ResumedSearch(Search):
 
         Each attempt is limited to ``max_moves`` moves. Requires that no order explains all returns.
         """
-        explained, unexplained, order = 0, self.events, self._find_order(0, max_moves) or []
+        explained = 0
+        unexplained = self.events
+        order = self._find_order(0, max_moves) or []
         while unexplained - explained > 1:
             middle = (explained + unexplained) // 2
-            found = self._find_order(middle, max_moves)
-            if found is None:
+            longer = self._find_order(middle, max_moves)
+            if longer is None:
                 unexplained = middle
             else:
-                explained, order = middle, found
+                explained = middle
+                order = longer
         return order, self.timeline.operations[self.timeline.returning[explained]]
 
     def _find_order(self, returns: int, max_moves: int) -> list[Operation] | None:
@@ -115,7 +120,8 @@ class ResumedSearch(Search):
 
     def _advance(self, position: int) -> None:
         """Replace the possible search states before return number ``position`` with those possible after it."""
-        before, self._arrived = self._arrived, {}
+        before = self._arrived
+        self._arrived = {}
         self._until = position + 1
         self._seen.clear()
         for mask, group in before.items():
@@ -139,27 +145,33 @@ class ResumedSearch(Search):
         """Drop each redundant search state: one that another can still reach by applying a few operations."""
         if self._until == self.events:
             return
+
         open_classes = {bit: number for bit, number, _, _ in self._open_at(self._until)}
         kept: Arrived = {}
         for mask in sorted(self._arrived, key=int.bit_count):
             taken = [bit for bit in open_classes if mask & bit]
-            fewer = [(0, mask), *((bit, mask ^ bit) for bit in taken)]
-            fewer += [(one | other, mask ^ one ^ other) for one, other in combinations(taken, 2)]
-            rivals = [(left, rival) for left, less in fewer if less in self._arrived for rival in self._arrived[less]]
-            del rivals[MAX_COMPARISONS:]
-            group = [
-                (state, used)
-                for state, used in self._arrived[mask]
-                if not any(
-                    spent & used == spent
-                    and (left or spent != used)
-                    and self._reaches(before, state, [open_classes[bit] for bit in taken if left & bit], used ^ spent)
-                    for left, (before, spent) in rivals
-                )
-            ]
+            rivals = self._rivals(mask, taken)
+            group = []
+            for state, used in self._arrived[mask]:
+                for left, (before, spent) in rivals:
+                    is_behind = spent & used == spent and (left or spent != used)
+                    if not is_behind:
+                        continue
+                    missing = [open_classes[bit] for bit in taken if left & bit]
+                    if self._reaches(before, state, missing, used ^ spent):
+                        break
+                else:
+                    group.append((state, used))
             if group:
                 kept[mask] = group
         self._arrived = kept
+
+    def _rivals(self, mask: int, taken: Sequence[int]) -> list[tuple[int, tuple[int, int]]]:
+        """Return search states that lack at most two of the bits ``taken`` of ``mask``, each after those it lacks."""
+        fewer = [(0, mask), *((bit, mask ^ bit) for bit in taken)]
+        fewer += [(one | other, mask ^ one ^ other) for one, other in combinations(taken, 2)]
+        rivals = [(left, rival) for left, less in fewer if less in self._arrived for rival in self._arrived[less]]
+        return rivals[:MAX_COMPARISONS]
 
     def _reaches(self, before: int, state: int, classes: Sequence[int], unknown: int) -> bool:
         """Return whether one operation of each of ``classes``, in some order and with any of the operations in the mask
@@ -190,12 +202,11 @@ class ResumedSearch(Search):
         index_of = [op.index for op in timeline.operations]
         bits = [(bit, index_of[place]) for bit, _, place, _ in self._open_at(returns)]
         unknown = [index_of[place] for place in timeline.unknown]
-        return returns, [
-            (
-                state,
-                [index for bit, index in bits if mask & bit],
-                [index for place, index in enumerate(unknown) if used >> place & 1],
-            )
-            for mask, group in arrived.items()
-            for state, used in group
-        ]
+
+        configurations = []
+        for mask, group in arrived.items():
+            for state, used in group:
+                applied_open = [index for bit, index in bits if mask & bit]
+                applied_unknown = [index for place, index in enumerate(unknown) if used >> place & 1]
+                configurations.append((state, applied_open, applied_unknown))
+        return returns, configurations

@@ -87,16 +87,19 @@ def state_before(
     frontier = Frontier(model, bound, steps=None if is_brief else CachingSteps(model, limits.tick))
     with suppress(Exhausted):
         offending = feed(frontier, operations, bound if is_brief else None) or offending
-        states, order = tuple(frontier.states()), frontier.order()
+        states = tuple(frontier.states())
+        order = frontier.order()
     limits.tick()
+
     if order is None and offending is not None and is_brief:
         order = _fast_order(fast_check, operations, offending, limits)
     elif order is None and offending is not None:
         offending, order = _one_order(model, fast_check, operations, offending, limits, budget)
+
     if order is None or offending is None:
         return None
     if is_brief:
-        return StateBefore(offending, tuple(order), states, None, (), False, None)
+        return StateBefore(offending, tuple(order), states, reached=None, causes=(), is_short=False, since=None)
     return explain_order(model, order, states, offending, limits, steps=frontier.steps)
 
 
@@ -136,12 +139,22 @@ def explain_order(
         replay.initial = (replay.steps.number(state),)
         if len(replay.apply(order)[1]) == len(order):
             break
+
     path = replay.path(order)
     reached = replay.steps.states[path[-1][0]]
     since = _last_blocking_call(replay, order, path, offending)
     causes = _causes(replay, order, path, offending, since)
     is_short = replay.apply(causes)[0] == path[-1]
-    return StateBefore(offending, tuple(order), states, reached, tuple(causes), is_short, since, replay.steps)
+    return StateBefore(
+        offending,
+        tuple(order),
+        states,
+        reached,
+        causes=tuple(causes),
+        is_short=is_short,
+        since=since,
+        steps=replay.steps,
+    )
 
 
 def _fast_order(
@@ -253,7 +266,8 @@ class _Replay:
 
     def apply(self, order: Iterable[Operation]) -> tuple[States, list[Operation]]:
         """Apply the operations, skipping illegal ones. Return the final states and the operations applied."""
-        states, possible = self.initial, []
+        states = self.initial
+        possible = []
         for op in order:
             after = self.after(states, op)
             if after:

@@ -73,16 +73,17 @@ class Steps:
 
     def class_of(self, op: Operation) -> int:
         """Return the id shared by all operations with this input and output, assigning a new one if needed."""
-        input, output = op.input, op.output
+        input = op.input
+        output = op.output
         request = class_key(input)
         key = (request, output if type(output) in PLAIN else class_key(output))
-        found = self._number_of_class.setdefault(key, len(self.table))
-        if found == len(self.table):
+        number = self._number_of_class.setdefault(key, len(self.table))
+        if number == len(self.table):
             self.table.append({})
             self.read_only.append(self.model.only_reads(input, output))
             self._requests.append(request)
             self._examples.append(op)
-        return found
+        return number
 
     def prepares(self, unknown: int, other: int) -> bool:
         """Return whether operations with class id ``unknown`` may enable those of ``other`` (``Model.prepares``)."""
@@ -106,13 +107,15 @@ class Steps:
         """Call ``model.step`` and cache the next states. Raise ``ModelError`` if a read changes the state."""
         self.tick()
         example = self._examples[class_number]
-        input, output = example.input, example.output
+        input = example.input
+        output = example.output
         state = self.states[state_number]
         try:
             successors = self.model.step(state, input, output)
         except Exception as error:
             note_boolean_state(error, self.states[0], [state])
             raise
+
         result: tuple[int, ...]
         if successors in ((), (state,)):  # most steps of most models
             result = (state_number,) if successors else ()
@@ -130,6 +133,7 @@ class Steps:
                     f"model {self.model.name!r} declares {input!r} read-only, but with the output {output!r} it leads "
                     f"from {self.model.describe_state(state)} to another state. Make is_read_only return False for it"
                 )
+
         self.table[class_number][state_number] = result
         return result
 

@@ -30,7 +30,8 @@ from linearizability.verdict import Verdict
 
 States: TypeAlias = frozenset[Hashable]
 
-CALL, RETURN = 0, 1
+CALL = 0
+RETURN = 1
 
 HEAD = 0
 """The sentinel of the circular list."""
@@ -132,12 +133,16 @@ class WingGong:
         key = (lifted, after)
         if key in self._seen:
             return False
+
         self._seen.add(key)
         self.configurations += 1
         self.limits.count_configuration()
         self._stack.append((entry, self._current))
-        self._lifted, self._current = lifted, after
-        self._required_left -= self._is_required[number]
+        self._lifted = lifted
+        self._current = after
+        if self._is_required[number]:
+            self._required_left -= 1
+
         for removed in (self._call_of[number], self._return_of[number]):
             if removed != HEAD:
                 self._next[self._previous[removed]] = self._next[removed]
@@ -151,7 +156,8 @@ class WingGong:
             entry, self._current = self._stack.pop()
             number = self._operation_at[entry]
             self._lifted &= ~(1 << number)
-            self._required_left += self._is_required[number]
+            if self._is_required[number]:
+                self._required_left += 1
             for restored in (self._return_of[number], self._call_of[number]):
                 if restored != HEAD:
                     self._next[self._previous[restored]] = restored

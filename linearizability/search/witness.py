@@ -21,6 +21,10 @@ def replay_error(
 
     ``tick`` is called before each step and may raise to end the replay.
     """
+    return _membership_error(operations, order) or _real_time_error(order) or _model_error(model, order, tick)
+
+
+def _membership_error(operations: Sequence[Operation], order: Sequence[Operation]) -> str | None:
     placed = {op.index for op in order}
     if len(placed) != len(order):
         return "an operation takes effect twice"
@@ -30,14 +34,20 @@ def replay_error(
     for op in operations:
         if op.outcome is Outcome.OK and op.index not in placed:
             return f"operation {op.index} is ok but never takes effect"
+    return None
 
+
+def _real_time_error(order: Sequence[Operation]) -> str | None:
     earliest_return_after: int | None = None
     for op in reversed(order):
         if earliest_return_after is not None and earliest_return_after < op.call:
             return f"operation {op.index} takes effect before one that had returned when it was called"
         if op.ret is not None and (earliest_return_after is None or op.ret < earliest_return_after):
             earliest_return_after = op.ret
+    return None
 
+
+def _model_error(model: Model[Any], order: Sequence[Operation], tick: Callable[[], None]) -> str | None:
     initial = model.init()
     states = [initial]
     for op in order:

@@ -46,8 +46,7 @@ def test_a_verdict_that_cannot_be_written_gives_no_verdict(
 ) -> None:
     if stream == "full":
         if not FULL.exists():
-            print(f"{FULL} is not there: not tried")
-            return
+            pytest.skip(f"needs {FULL}")
         stdout, why = open_full(), "No space left on device"
     else:
         reader, stdout = os.pipe()
@@ -64,8 +63,7 @@ def test_a_verdict_that_cannot_be_written_gives_no_verdict(
 @pytest.mark.parametrize("name", ["history.jsonl", "nothing"])
 def test_a_failed_write_to_stderr_keeps_the_exit_code(history: Path, name: str) -> None:
     if not FULL.exists():
-        print(f"{FULL} is not there: not tried")
-        return
+        pytest.skip(f"needs {FULL}")
     full = open_full()
     try:
         code, _ = checked(history.with_name(name), "--json", stdout=subprocess.DEVNULL, stderr=full)

@@ -66,12 +66,13 @@ def classify(cycle: Cycle) -> Anomaly:
 
 def find_cycles(edges: Edges, transactions: int, form: int, tick: Callable[[], None]) -> dict[Anomaly, set[Cycle]]:
     """Return cycles by anomaly. A kind of cycle is reported only in the weakest form in which it was found."""
-    found: defaultdict[Anomaly, set[Cycle]] = defaultdict(set)
+    by_anomaly: defaultdict[Anomaly, set[Cycle]] = defaultdict(set)
     by_form = [on_cycles(edges, tick)]
     for kind in reversed(ORDER_EDGES[form]):
         by_form.insert(0, on_cycles(_without(by_form[0], kind), tick))
+
     for cyclic in by_form:
-        known = {anomaly.base for anomaly in found}
+        known = {anomaly.base for anomaly in by_anomaly}
         snapshot = on_snapshot_cycles(cyclic, transactions, tick)
         committed = on_cycles(_without(snapshot, RW), tick)
         uncommitted = on_cycles(_without(committed, WR), tick)
@@ -81,12 +82,12 @@ def find_cycles(edges: Edges, transactions: int, form: int, tick: Callable[[], N
                 may_revisit = base != "G2-item" or not any(snapshot.values())
                 for walk in _Search(usable, transactions, PATTERNS[base], may_revisit, tick).walks():
                     for cycle in _simple_cycles(walk):
-                        found[classify(cycle)].add(cycle)
-    return {
-        anomaly: cycles
-        for anomaly, cycles in found.items()
-        if not any(other.base == anomaly.base and other.form < anomaly.form for other in found)
-    }
+                        by_anomaly[classify(cycle)].add(cycle)
+
+    def has_weaker_form(anomaly: Anomaly) -> bool:
+        return any(other.base == anomaly.base and other.form < anomaly.form for other in by_anomaly)
+
+    return {anomaly: cycles for anomaly, cycles in by_anomaly.items() if not has_weaker_form(anomaly)}
 
 
 def with_session_shortcuts(cycle: Cycle, operations: Sequence[Operation]) -> Cycle:
@@ -136,10 +137,15 @@ class _Search:
     def __init__(
         self, edges: Edges, transactions: int, pattern: Pattern, may_revisit: bool, tick: Callable[[], None]
     ) -> None:
-        self.transactions, self.pattern, self.may_revisit, self.tick = transactions, pattern, may_revisit, tick
+        self.transactions = transactions
+        self.pattern = pattern
+        self.may_revisit = may_revisit
+        self.tick = tick
         self.work = 0
+
         self.successors: defaultdict[int, list[tuple[int, str]]] = defaultdict(list)
-        sources, targets = set[int](), set[int]()
+        sources = set[int]()
+        targets = set[int]()
         for kind, pairs in edges.items():
             for source, target in ticking(pairs, tick):
                 self.successors[source].append((target, kind))
@@ -153,9 +159,11 @@ class _Search:
 
     def walks(self) -> Iterator[Cycle]:
         """Yield the shortest walk from each start, as far as the work allows."""
-        pending, has_found = self.starts, False
+        pending = self.starts
+        has_found = False
         for limit in WORK_PER_START:
-            unfinished, stop = [], (0 if has_found else self.work) + MAX_WORK
+            unfinished = []
+            stop = (0 if has_found else self.work) + MAX_WORK
             for start in ticking(pending, self.tick):
                 if self.work >= stop and (has_found or limit > WORK_PER_START[0]):  # every start gets a first try
                     break
@@ -171,9 +179,13 @@ class _Search:
 
     def _shortest(self, start: int, limit: float) -> Cycle | None:
         """Return the shortest matching walk from ``start``; empty if there is none, and None at the ``limit``."""
-        (moves, accepting), transactions = self.pattern, self.transactions
+        moves, accepting = self.pattern
+        transactions = self.transactions
         reached_by: dict[tuple[int, int], tuple[tuple[int, int], str]] = {}
-        frontier, stop, last_helper = [(start, 0)], self.work + limit, self.last_helper.get(start, -1)
+        frontier = [(start, 0)]
+        stop = self.work + limit
+        last_helper = self.last_helper.get(start, -1)
+
         while frontier:
             farther: list[tuple[int, int]] = []
             for here in frontier:  # helper nodes join it during the loop, because they add nothing to the length
@@ -185,15 +197,23 @@ class _Search:
                     after = moves[state].get(kind) if node < transactions else state
                     if after is None or (target, after) in reached_by:
                         continue
+
                     is_shortcut = kind == REALTIME and transactions <= target <= last_helper
                     if after == accepting and (target == start or is_shortcut):
-                        walk = [(node, kind)]
-                        while here in reached_by:
-                            here, kind = reached_by[here]
-                            walk.append((here[0], kind))
-                        return tuple(step for step in reversed(walk) if step[0] < transactions)
+                        return self._walk_to(here, kind, reached_by)
+
                     reached_by[target, after] = here, kind
                     if target != start or self.may_revisit:
                         (farther if target < transactions else frontier).append((target, after))
             frontier = farther
         return ()
+
+    def _walk_to(
+        self, last: tuple[int, int], kind: str, reached_by: dict[tuple[int, int], tuple[tuple[int, int], str]]
+    ) -> Cycle:
+        """Return the walk that leads to ``last`` and leaves it by an edge of this ``kind``, without helper nodes."""
+        walk = [(last[0], kind)]
+        while last in reached_by:
+            last, kind = reached_by[last]
+            walk.append((last[0], kind))
+        return tuple((node, edge) for node, edge in reversed(walk) if node < self.transactions)

@@ -64,12 +64,15 @@ def _components(edge_lists: Iterable[list[tuple[int, int]]], tick: Callable[[], 
     for pairs in edge_lists:
         for source, target in ticking(pairs, tick):
             successors[source].append(target)
+
     component: dict[int, int] = {}
     low: dict[int, int] = {}  # the lowest visit number that an unassigned node is known to reach
     unassigned: list[int] = []
     for root in list(successors):
         if root in low:
             continue
+
+        # The stack is explicit, because a path can be far longer than Python's recursion limit.
         low[root] = len(low)
         path = [(root, low[root], iter(successors[root]))]
         while path:

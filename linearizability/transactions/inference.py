@@ -54,7 +54,8 @@ class Inference:
     """
 
     def __init__(self, operations: Sequence[Operation], form: int, tick: Callable[[], None]) -> None:
-        self.operations, self.tick = operations, tick
+        self.operations = operations
+        self.tick = tick
         self.keys = group_by_key(operations, tick)
         self.nodes = len(operations)
         self.edges: Edges = {WW: [], WR: [], RW: []}
@@ -63,6 +64,7 @@ class Inference:
         self.unordered_keys: list[Key] = []
         self.committed = {number for number, op in enumerate(operations) if op.outcome is OK}
         self._failed = {number for number, op in enumerate(operations) if op.outcome is FAIL}
+
         keys = list(self.keys.values())
         last_readers = [self._examine(key) for key in ticking(keys, tick)]
         for key, readers in zip(ticking(keys, tick), last_readers, strict=True):  # now ``committed`` is complete
@@ -94,16 +96,22 @@ class Inference:
             if not self._agree(key, longest_reader, order):
                 self._examine_reads(key, [], {})
                 return []
+
         key.order = order
         ordered_writers = list(map(key.writers.__getitem__, order))
         self.committed.update(ordered_writers)
         self.edges[WW] += [edge for edge in pairwise(ordered_writers) if edge[0] != edge[1]]
-        following = {one: other for one, other in pairwise(key.writers) if key.writers[one] == key.writers[other]}
+
+        # The appends of one transaction must appear in the order in which it made them.
+        following = {
+            earlier: later for earlier, later in pairwise(key.writers) if key.writers[earlier] == key.writers[later]
+        }
         positions = dict(zip(order, range(len(order)), strict=True)) if following else {}
-        for one, other in following.items():
-            if other in positions and positions.get(one, len(order)) > positions[other]:
-                writer, where = key.writers[one], (positions[other], positions.get(one, 0))
-                sentence = f"{self._name(writer)} appended {show(one)} and then {show(other)}, but "
+        for earlier, later in following.items():
+            if later in positions and positions.get(earlier, len(order)) > positions[later]:
+                writer = key.writers[earlier]
+                where = (positions[later], positions.get(earlier, 0))
+                sentence = f"{self._name(writer)} appended {show(earlier)} and then {show(later)}, but "
                 sentence += self._read_text(key, longest_reader, order, *where)
                 self._report("reordered-append", sentence, writer, longest_reader)
         return self._examine_reads(key, ordered_writers, following)
@@ -112,7 +120,8 @@ class Inference:
         """Return whether all reads are prefixes of ``order``, whose elements are distinct and may have committed."""
         if not SELF_KEYED.issuperset(map(type, order)):
             return False
-        elements, writers = set(order), map(key.writers.__getitem__, order)
+        elements = set(order)
+        writers = map(key.writers.__getitem__, order)
         if len(elements) < len(order) or not elements <= key.writers.keys() or not self._failed.isdisjoint(writers):
             return False
         for _, values, _ in key.reads:
@@ -163,14 +172,21 @@ class Inference:
 
         ``following`` maps an element to the next one that the same transaction appended.
         """
-        wr, rw, size = self.edges[WR], self.edges[RW], len(ordered_writers)
-        elements, writers = list(key.writers), list(key.writers.values())
-        appenders, is_ordered = set(writers), key.order is not None
+        wr = self.edges[WR]
+        rw = self.edges[RW]
+        size = len(ordered_writers)
+        elements = list(key.writers)
+        writers = list(key.writers.values())
+        appenders = set(writers)
+        is_ordered = key.order is not None
         updaters: dict[tuple[Any, ...], int] = {}  # by what they saw
         last_readers: list[int] = []
-        previous_reader, previous = -1, key.order or ()
+        previous_reader = -1
+        previous = key.order or ()
+
         for reader, values, appended in key.reads if len(key.reads) < MANY_STEPS else ticking(key.reads, self.tick):
             if reader in appenders:
+                # Its own appends are adjacent in ``writers``. Only the rest of the list depends on other transactions.
                 start = end = appended
                 while start and writers[start - 1] == reader:
                     start -= 1
@@ -184,16 +200,17 @@ class Inference:
                 values = others
                 rival = updaters.setdefault(tuple(values), reader)
                 if rival != reader:
-                    sentence = f"{self._name(rival)} and {self._name(reader)} both saw key {show(key.name)} as "
-                    self._report("lost-update", f"{sentence}{excerpt(values)}, and both appended to it", rival, reader)
+                    self._report_lost_update(key, rival, reader, values)
+
             seen = len(values)
             if reader == previous_reader and (seen != len(previous) or (not is_ordered and values != previous)):
-                at = next((at for at, (a, b) in enumerate(zip(previous, values, strict=False)) if a != b), 0)
-                sentence = f"{self._name(reader)} saw key {show(key.name)} as {excerpt(previous, at)} and then as "
-                self._report("non-repeatable-read", f"{sentence}{excerpt(values, at)}, besides its own appends", reader)
-            previous_reader, previous = reader, values
+                self._report_changed_read(key, reader, previous, values)
+            previous_reader = reader
+            previous = values
             if not is_ordered:
                 continue
+
+            # The read follows the last append that it saw, and precedes the first that it missed.
             if seen:
                 writer = ordered_writers[seen - 1]
                 if values[-1] in following:
@@ -207,6 +224,15 @@ class Inference:
             elif ordered_writers[seen] != reader:
                 rw.append((reader, ordered_writers[seen]))
         return last_readers
+
+    def _report_lost_update(self, key: Key, rival: int, reader: int, values: Sequence[Any]) -> None:
+        sentence = f"{self._name(rival)} and {self._name(reader)} both saw key {show(key.name)} as "
+        self._report("lost-update", f"{sentence}{excerpt(values)}, and both appended to it", rival, reader)
+
+    def _report_changed_read(self, key: Key, reader: int, previous: Sequence[Any], values: Sequence[Any]) -> None:
+        at = next((at for at, (a, b) in enumerate(zip(previous, values, strict=False)) if a != b), 0)
+        sentence = f"{self._name(reader)} saw key {show(key.name)} as {excerpt(previous, at)} and then as "
+        self._report("non-repeatable-read", f"{sentence}{excerpt(values, at)}, besides its own appends", reader)
 
     def _without_own(
         self, key: Key, reader: int, values: Sequence[Any], earlier: list[Hashable], later: list[Hashable]
@@ -266,7 +292,8 @@ class Inference:
         edges = self.edges[REALTIME] = []
         returned = {number: ret for number in committed if (ret := self.operations[number].ret) is not None}
         by_return = iter(sorted(returned, key=returned.__getitem__))
-        first, helper = next(by_return, None), None
+        first = next(by_return, None)
+        helper = None
         for number in committed:
             call = self.operations[number].call
             if first is not None and returned[first] < call:

@@ -12,8 +12,12 @@ from typing import NamedTuple
 READ_UNCOMMITTED, READ_COMMITTED, SNAPSHOT_ISOLATION, SERIALIZABLE = range(4)
 PLAIN, SESSION, STRONG = range(3)
 
-WW, WR, RW, PROCESS, REALTIME = "ww", "wr", "rw", "process", "realtime"
-"""The kinds of edge."""
+# The kinds of edge.
+WW = "ww"
+WR = "wr"
+RW = "rw"
+PROCESS = "process"
+REALTIME = "realtime"
 
 ORDER_EDGES = ((), (PROCESS,), (PROCESS, REALTIME))
 """By form: the kinds of edge that it adds."""
@@ -100,4 +104,8 @@ class Anomaly(NamedTuple):
 def weakest_violated(anomalies: Collection[Anomaly]) -> list[Level]:
     """Return the violated levels that imply no other violated level. Levels are only partially ordered."""
     levels = dict.fromkeys(anomaly.level for anomaly in sorted(anomalies, key=Anomaly.rank))
-    return [level for level in levels if not any(level.implies(other) for other in levels if other != level)]
+
+    def implies_another(level: Level) -> bool:
+        return any(level.implies(other) for other in levels if other != level)
+
+    return [level for level in levels if not implies_another(level)]

@@ -65,20 +65,30 @@ class ListAppend(Model[Lists]):
         inferred = Inference(operations, self.level.form, tick)
         if not inferred.counts and not any(key.reads for key in inferred.keys.values()):
             return Decision(Verdict.UNKNOWN, NO_READS)
+
         order = peel(inferred.nodes, inferred.edges, tick)
         cycles: dict[Anomaly, set[Cycle]] = {}
         if len(order) < inferred.nodes:
             cycles = find_cycles(without_nodes(inferred.edges, order), len(operations), self.level.form, tick)
+
         counts = {Anomaly(name): count for name, count in inferred.counts.items()}
         counts |= {anomaly: len(examples) for anomaly, examples in cycles.items()}
-        found = sorted(counts, key=Anomaly.rank)
-        forbidden = {anomaly: counts[anomaly] for anomaly in found if self.level.implies(anomaly.level)}
-        allowed = tuple(anomaly.name for anomaly in found if anomaly not in forbidden)
+        anomalies = sorted(counts, key=Anomaly.rank)
+        forbidden = {anomaly: counts[anomaly] for anomaly in anomalies if self.level.implies(anomaly.level)}
+        allowed = tuple(anomaly.name for anomaly in anomalies if anomaly not in forbidden)
         if forbidden:
             return replace(self._violation(inferred, forbidden, cycles), allowed_anomalies=allowed)
+        return self._confirm(inferred, order, allowed, tick)
+
+    def _confirm(
+        self, inferred: Inference, order: Sequence[int], allowed: tuple[str, ...], tick: Callable[[], None]
+    ) -> Decision:
+        """Decide a history without forbidden anomalies. It is serializable only if ``order`` passes a replay."""
+        operations = inferred.operations
         warnings = () if any(key.order for key in inferred.keys.values()) else (NOTHING_OBSERVED,)
         if self.level.strength < levels.SERIALIZABLE:
             return Decision(Verdict.VALID, self._no_violation(inferred), warnings=warnings, allowed_anomalies=allowed)
+
         if len(order) < inferred.nodes or not _replays(inferred, order, tick):
             return Decision(Verdict.UNKNOWN, "the serial order failed its replay: the checker is wrong")
         serial = tuple([operations[node] for node in order if node in inferred.committed])
@@ -100,7 +110,9 @@ class ListAppend(Model[Lists]):
         self, inferred: Inference, counts: Mapping[Anomaly, int], cycles: Mapping[Anomaly, set[Cycle]]
     ) -> Decision:
         """Return the decision for the anomalies ``counts``, with an example of the first."""
-        operations, first, weakest = inferred.operations, next(iter(counts)), levels.weakest_violated(counts)
+        operations = inferred.operations
+        first = next(iter(counts))
+        weakest = levels.weakest_violated(counts)
         if first in cycles:
             examples = cycles[first]
             if first.form == levels.SESSION:
@@ -113,7 +125,10 @@ class ListAppend(Model[Lists]):
                 details += f" The cycle has {len(cycle):,} edges in all."
             example = f", a cycle of {len(cycle):,} transactions"
         else:
-            (involved, details), cycle, example = inferred.examples[first.base], (), ""
+            involved, details = inferred.examples[first.base]
+            cycle = ()
+            example = ""
+
         names = " and ".join(level.name for level in weakest)
         return Decision(
             Verdict.INVALID,
@@ -134,7 +149,8 @@ def _replays(inferred: Inference, order: Sequence[int], tick: Callable[[], None]
         turn[node] = position
     for key in ticking(list(inferred.keys.values()), tick):
         turns = {element: turn[writer] for element, writer in key.writers.items() if writer in inferred.committed}
-        final, longest = sorted(turns, key=turns.__getitem__), list(key.order or ())
+        final = sorted(turns, key=turns.__getitem__)
+        longest = list(key.order or ())
         if final[: len(longest)] != longest:
             return False
         times = sorted(turns.values())

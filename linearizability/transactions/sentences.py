@@ -51,7 +51,8 @@ def explain_cycle(
     evidence = cache(lambda name: _Evidence(keys[name], operations))
     for (source, kind), (target, _) in pairwise((*cycle, cycle[0])):
         tick()
-        before, after = operations[source], operations[target]
+        before = operations[source]
+        after = operations[target]
         if kind == PROCESS:
             sentence = f"T{before.index} came before T{after.index} in process {before.process}"
         elif kind == REALTIME:
@@ -70,7 +71,10 @@ class _Evidence:
     """
 
     def __init__(self, key: Key, operations: Sequence[Operation]) -> None:
-        self.operations, self.key, self.writers, self.order = operations, show(key.name), key.writers, key.order or ()
+        self.operations = operations
+        self.key = show(key.name)
+        self.writers = key.writers
+        self.order = key.order or ()
         self.positions = {element: at for at, element in enumerate(self.order)}
         self.appends: defaultdict[int, list[Hashable]] = defaultdict(list)
         self.read_lengths: defaultdict[int, list[int]] = defaultdict(list)

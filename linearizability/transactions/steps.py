@@ -14,7 +14,8 @@ from linearizability.history import OK, UNKNOWN, HistoryError, Operation
 from linearizability.limits import ticking
 from linearizability.values import Keyword, as_key, equal, literal, shorten
 
-APPEND, READ = "append", "r"
+APPEND = "append"
+READ = "r"
 
 SEQUENCES = (list, tuple)
 
@@ -77,6 +78,7 @@ def group_by_key(operations: Sequence[Operation], tick: Callable[[], None]) -> d
             if type(name) is not int:
                 name = as_key(name)
             key = keys.get(name) or keys.setdefault(name, Key(name))
+
             if function == APPEND:
                 if type(element) is not int:
                     element = as_key(element)
@@ -88,10 +90,15 @@ def group_by_key(operations: Sequence[Operation], tick: Callable[[], None]) -> d
             elif function != READ:
                 raise _error(op, f"the step {_shown(step)} is neither append nor r", EXPECTED)
             elif reply is not None:
-                got = reply[position]
-                if not isinstance(got, SEQUENCES) or len(got) != 3 or got[0] != step[0] or got[1] != step[1]:
-                    raise _mismatch(op, step, got)
-                values = () if got[2] is None else got[2]
+                answered = reply[position]
+                if (
+                    not isinstance(answered, SEQUENCES)
+                    or len(answered) != 3
+                    or answered[0] != step[0]
+                    or answered[1] != step[1]
+                ):
+                    raise _mismatch(op, step, answered)
+                values = () if answered[2] is None else answered[2]
                 if not isinstance(values, SEQUENCES):
                     fault = f"the read of key {literal(name)} returned {_shown(values)}, which is not a list"
                     raise _error(op, fault, "Record the whole list in its order, or null if it is empty")

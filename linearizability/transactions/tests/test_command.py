@@ -1,4 +1,4 @@
-"""Runs the ``check`` command on list-append histories: its output, its errors, the guide and published files."""
+"""Runs the ``check`` command on list-append histories: its output, its errors and the guide."""
 
 from __future__ import annotations
 
@@ -12,12 +12,10 @@ from typing import Any
 
 import pytest
 
-from linearizability import check, formats
 from linearizability.command import Arguments, run
 from linearizability.report.cycle import MAX_EDGES
-from linearizability.tests.test_corpora import CORPORA, PROJECT
+from linearizability.tests.corpora import PROJECT
 from linearizability.transactions.levels import FORBIDDEN_FROM
-from linearizability.transactions.list_append import ListAppend
 from linearizability.transactions.tests.notation import write
 from linearizability.transactions.tests.stores import run_store
 from linearizability.verdict import ExitCode
@@ -25,30 +23,6 @@ from linearizability.verdict import ExitCode
 Capture = pytest.CaptureFixture[str]
 
 APPEND, READ = [["append", "x", 1]], [["r", "x", None]]
-
-PUBLISHED = {
-    "elle/histories/huge-scc.edn": ("serializable", "strong-snapshot-isolation", "G-single-realtime"),
-    "elle/histories/si-without-g-single.edn": ("snapshot-isolation", "serializable", "G2-item"),
-    "elle/histories/paper-example.edn": ("read-committed", "snapshot-isolation", "G-single"),
-    "elle-cli/histories/elle/paper-example.edn": ("read-committed", "snapshot-isolation", "G-single"),
-    "elle-cli/histories/elle/paper-example.json": ("read-committed", "snapshot-isolation", "G-single"),
-    "elle-cli/histories/elle/list-append-gh-30.edn": ("read-committed", "serializable", "G2-item"),
-}
-"""By file: a level that holds, the weakest that is violated, and the anomaly."""
-
-
-@pytest.mark.parametrize("name", PUBLISHED)
-def test_a_published_history_has_its_known_verdict(name: str, capsys: Capture) -> None:
-    if not (CORPORA / name).is_file():
-        with capsys.disabled():
-            print(f"\nnote: no history at {CORPORA / name}, nothing compared; TELEGRAFT_CORPORA names the folder")
-        return
-    holds, violated, anomaly = PUBLISHED[name]
-    recorded = formats.read(CORPORA / name)
-    operations = recorded.operations + recorded.failed
-    assert check(ListAppend(holds), operations).verdict == "valid"
-    result = check(ListAppend(violated), operations)
-    assert (result.verdict, result.weakest_violated, result.anomaly) == ("invalid", violated, anomaly)
 
 
 def test_the_guide_shows_the_real_output_and_every_anomaly(tmp_path: Path, capsys: Capture) -> None:
