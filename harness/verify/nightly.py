@@ -1,6 +1,8 @@
 """``make nightly``: fresh seeds, the slow tier, mutation testing and the large models, within a time budget.
 
-The four groups share the budget evenly: the next check comes from the group that has used the least time. The seed
+Every run first checks the published histories, which it fetches if necessary. Without them its verdict is unknown.
+
+The other groups share the budget evenly: the next check comes from the group that has used the least time. The seed
 shuffles each group, so short runs cover all checks over time. Fresh seeds never run out and use any time that is left.
 A check that is still running at the end of the budget is stopped and has no verdict; the reports name it.
 """
@@ -30,6 +32,8 @@ MAX_SEED = 1_000_000
 LONG_TIMEOUT_S = 3600.0
 SEED_TIMEOUT_S = 600.0
 """Well below the default budget: a seed that hangs has to end as ``unknown``, not be stopped without a verdict."""
+
+PUBLISHED_HISTORIES = Check("published histories", "python -m linearizability.tests.corpora --test")
 
 Job = Sequence[Check]
 """Checks that run one after the other."""
@@ -87,6 +91,7 @@ def groups(seed: int, folder: Path) -> list[Group]:
     }
     shuffled = {name: [[check] for check in rng.sample(found, len(found))] for name, found in finite.items()}
     return [
+        Group("published histories", iter([[PUBLISHED_HISTORIES]]), 1),
         Group("fresh seeds", fresh_seeds()),
         *(Group(name, iter(jobs), len(jobs)) for name, jobs in shuffled.items()),
     ]

@@ -11,6 +11,7 @@ from harness.verify import nightly, runner
 from harness.verify.nightly import Group
 from harness.verify.runner import Check
 from linearizability.ci_report import CheckResult
+from linearizability.tests import corpora
 from linearizability.verdict import Verdict
 from model_checks.profiles import PROFILES
 
@@ -36,6 +37,11 @@ def test_all_shares_models_and_folders_are_covered_by_commands_that_exist():
     found = commands(1)
     assert [len(set(found[name])) for name in ("slow tier", "mutation testing")] == [48, 6]
     assert {mistake_in(line) for lines in found.values() for line in lines if line.startswith("telegraft")} == {""}
+
+
+def test_every_run_begins_with_the_published_histories():
+    first_group = next(iter(commands(1).values()))
+    assert first_group == [f"{corpora.FETCH_COMMAND} --test"]
 
 
 def test_each_distinct_size_of_a_profile_runs_once():
