@@ -64,9 +64,11 @@ ready
 $ DRINK=\\
 tea
 $ cat <<EOF
-green $DRINK
+green $DRINK.
+and milk
 EOF
-... tea
+... tea.
+...
 $ (exit 3)
 $ echo $?
 3

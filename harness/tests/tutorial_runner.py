@@ -64,7 +64,7 @@ def is_run_by_a_page(command):
 
 
 def matches(shown, printed):
-    parts = "".join(shown.split()).split("...")
+    parts = ["".join(part.split()) for part in shown.split("...")]
     pattern = ".*".join(re.escape(part) for part in parts)
     return re.fullmatch(pattern or ".*", "".join(printed.split())) is not None
 
