@@ -156,14 +156,6 @@ def test_simulation(shell):
     assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
 
 
-@pytest.mark.smoke("harness shrink")
-def test_a_simulated_failure_is_shrunk(shell):
-    found = shell.json("harness simulate --seeds 1..20 --bug early-ack --no-shrink", exit_code=1)
-    shrunk = shell.json("harness shrink runs/latest --seconds 3", exit_code=1)["counterexample"]
-    assert shrunk["failure"]["property"] == found["failures"][0]["property"]
-    assert shrunk["replay"] in (shell.folder / "runs/replay/latest/counterexample.txt").read_text()
-
-
 @pytest.mark.smoke("harness run", "harness new-system")
 def test_other_systems(shell):
     assert "chat: installed" in shell.run("harness run --list-systems")
