@@ -78,7 +78,8 @@ def from_cluster(cluster: Cluster) -> State:
 def steps_between(before: Cluster, after: Cluster) -> list[Action] | None:
     """Return the appends that correspond to a step of the cluster; None if the step removes committed entries, or if
     two servers have committed different entries."""
-    old, new = before.history.committed, after.history.committed
+    old = before.history.committed
+    new = after.history.committed
     if new[: len(old)] != old or after.history.conflicts:
         return None
     return [Action("Append", one.entry) for one in new[len(old) :]]

@@ -210,7 +210,8 @@ class PluginProcess:
 
     def _kill(self) -> None:
         with self._lock:
-            process, self._process = self._process, None
+            process = self._process
+            self._process = None
         if process is not None:
             process.kill()
             process.wait()

@@ -51,28 +51,34 @@ def changed(current: Configuration, members: Collection[Member], voters: Collect
     Raises ``BadChange`` if there are no voters, if a voter is not a member, if an id occurs twice, or if a node would
     keep its vote under another incarnation: its state is lost, so it has to be removed and added again.
     """
-    wanted = tuple(sorted(members, key=lambda member: member.node_id))
-    ids = [member.node_id for member in wanted]
+    new_members = tuple(sorted(members, key=lambda member: member.node_id))
+    ids = [member.node_id for member in new_members]
     new_voters = tuple(sorted(voters))
-    if len(set(ids)) != len(ids) or len(set(new_voters)) != len(new_voters) or any(node_id < 1 for node_id in ids):
-        raise BadChange("node ids must be positive and distinct")
-    if not new_voters:
-        raise BadChange("a cluster needs a voter")
-    if not set(new_voters) <= set(ids):
-        raise BadChange(f"voters must be members: {sorted(set(new_voters) - set(ids))} are not")
-    for member in wanted:
+    _check_ids(ids, new_voters)
+    for member in new_members:
         known = current.member(member.node_id)
         if known is not None and known.incarnation != member.incarnation and member.node_id in current.voters:
             raise BadChange(
                 f"node {member.node_id} votes as incarnation {known.incarnation}: remove it before another "
                 "incarnation of it is added"
             )
+
     if new_voters == current.voters:
-        return Configuration(wanted, new_voters)
+        return Configuration(new_members, new_voters)
     leaving = tuple(member.node_id for member in current.members if member.node_id not in ids)
     leaving_members = tuple(member for member in current.members if member.node_id in leaving)
-    combined = tuple(sorted(wanted + leaving_members, key=lambda member: member.node_id))
+    combined = tuple(sorted(new_members + leaving_members, key=lambda member: member.node_id))
     return Configuration(combined, new_voters, current.voters, leaving)
+
+
+def _check_ids(members: Collection[NodeId], voters: Collection[NodeId]) -> None:
+    has_duplicates = len(set(members)) != len(members) or len(set(voters)) != len(voters)
+    if has_duplicates or any(node_id < 1 for node_id in members):
+        raise BadChange("node ids must be positive and distinct")
+    if not voters:
+        raise BadChange("a cluster needs a voter")
+    if not set(voters) <= set(members):
+        raise BadChange(f"voters must be members: {sorted(set(voters) - set(members))} are not")
 
 
 def final(joint: Configuration) -> Configuration:

@@ -72,8 +72,10 @@ class Durability:
         if changed:
             self._saved = hard_state
             self._saved_sequence = self.sequence
-        entries, self._entries = tuple(self._entries), []
-        base, self._base = self._base, None
+        entries = tuple(self._entries)
+        self._entries = []
+        base = self._base
+        self._base = None
         return Persist(self.sequence, hard_state if changed else None, entries, base)
 
     def release(self) -> list[Message]:

@@ -48,14 +48,16 @@ class Follower:
     # --- the log ---------------------------------------------------------------------------------------------------
 
     def append_entries(self, message: AppendEntries) -> None:
-        core, base = self._core, self._log.base
+        core = self._core
+        base = self._log.base
         if message.term < core.term:
             self._answer_old(message)
             return
         if any(entry.index != message.prev_log_index + 1 + i for i, entry in enumerate(message.entries)):
             raise ProtocolViolation(f"append from {message.source} with entries that are not dense: {message}")
         core.follow(message.term, message.source)
-        prev_log_index, entries = message.prev_log_index, message.entries
+        prev_log_index = message.prev_log_index
+        entries = message.entries
         last_new = prev_log_index + len(entries)
         if prev_log_index < base.index:
             # Entries in the snapshot are committed, and the same in the leader's log: skip them.
@@ -117,8 +119,10 @@ class Follower:
         A heartbeat is answered at once, with the durable index, so that a member whose disk is busy, full or hung can
         still confirm its leader. All other responses wait until the entries that they acknowledge are durable.
         """
-        core, log = self._core, self._log
-        hint_index, hint_term = 0, 0
+        core = self._core
+        log = self._log
+        hint_index = 0
+        hint_term = 0
         if not success:
             hint_index = log.agreement_before(message.prev_log_index, message.prev_log_term)
             hint_term = log.term_at(hint_index) or 0

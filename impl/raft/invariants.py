@@ -118,7 +118,8 @@ def nothing_released_before_restore(core: Core) -> bool:
 
 def configuration_is_in_the_log(core: Core) -> bool:
     """The active configuration comes from an entry in the log, or from the log's compacted prefix (section 6)."""
-    base, index = core.log.base, core.configuration_index
+    base = core.log.base
+    index = core.configuration_index
     if index <= base.index:
         return index == base.configuration_index and core.configuration == base.configuration
     return index <= core.log.evicted or any(entry.kind == CONFIGURATION for entry in core.log.slice(index, index))
@@ -205,7 +206,9 @@ def leader_append_only(before: View, after: View) -> bool:
 
 def match_monotonic(before: View, after: View) -> bool:
     """Within a leader's term, a follower's match index never decreases (figure 2, matchIndex)."""
-    return before.term != after.term or all(
+    if before.term != after.term:
+        return True
+    return all(
         after.match[peer] >= match
         for peer, match in before.match.items()
         if peer in after.match and after.incarnations.get(peer) == before.incarnations.get(peer)
@@ -252,9 +255,9 @@ STEP_INVARIANTS: tuple[Callable[[View, View], bool], ...] = (
 
 def violations(before: View, after: View, core: Core) -> list[str]:
     """Return the names of the invariants that ``core`` violates after a step from ``before`` to ``after``."""
-    return [check.__name__ for check in STATE_INVARIANTS if not check(core)] + [
-        step_check.__name__ for step_check in STEP_INVARIANTS if not step_check(before, after)
-    ]
+    by_state = [check.__name__ for check in STATE_INVARIANTS if not check(core)]
+    by_step = [check.__name__ for check in STEP_INVARIANTS if not check(before, after)]
+    return by_state + by_step
 
 
 class CheckedCore(Core):

@@ -229,7 +229,8 @@ class RaftLog:
             self.evicted = index
 
     def _drop_before(self, base: Base) -> None:
-        first, term = base.index + 1, self.term_at(base.index + 1)
+        first = base.index + 1
+        term = self.term_at(base.index + 1)
         later = [start for start in self._term_starts if start[0] > first]
         self._term_starts = [] if term is None else [(first, term), *later]
         self._evict(base.index)

@@ -17,6 +17,7 @@ driver has the follower fenced, which ends this term (``fence``).
 from __future__ import annotations
 
 from collections import deque
+from typing import Literal
 
 from impl.raft.messages import NO_ROUND, Base, Entry
 from impl.raft.settings import PeerStatistics
@@ -137,11 +138,17 @@ class Progress:
         self.probe(self.match + 1)
         self.replicating = True
 
+    @property
+    def _state(self) -> Literal["probe", "replicate", "snapshot"]:
+        if self.snapshot is not None:
+            return "snapshot"
+        return "replicate" if self.replicating else "probe"
+
     def statistics(self) -> PeerStatistics:
         return PeerStatistics(
             match=self.match,
             next=self.next,
-            state="snapshot" if self.snapshot is not None else "replicate" if self.replicating else "probe",
+            state=self._state,
             in_flight_appends=len(self._in_flight),
             in_flight_bytes=self._in_flight_bytes,
             snapshot_offset_bytes=self.snapshot_offset if self.snapshot is not None else 0,

@@ -43,7 +43,8 @@ class ReadIndexRequests:
         """Start a request for all queued reads and return its number; None if one is in flight or none are queued."""
         if self._in_flight or not self._next:
             return None
-        self._in_flight, self._next = self._next, []
+        self._in_flight = self._next
+        self._next = []
         self._context += 1
         self._ticks = 0
         return self._context
@@ -52,7 +53,8 @@ class ReadIndexRequests:
         """Remove and return the reads that waited for ReadIndex request number ``context``; none if it is outdated."""
         if context != self._context:
             return []
-        tokens, self._in_flight = self._in_flight, []
+        tokens = self._in_flight
+        self._in_flight = []
         return tokens
 
     def tick(self, count: int = 1) -> list[Token]:
@@ -65,5 +67,6 @@ class ReadIndexRequests:
     def drop(self) -> list[Token]:
         """Remove and return all pending reads. A response that arrives for them later is ignored."""
         tokens = self._in_flight + self._next
-        self._in_flight, self._next = [], []
+        self._in_flight = []
+        self._next = []
         return tokens

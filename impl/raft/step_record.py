@@ -16,7 +16,7 @@ import msgspec
 
 from impl.raft.configuration import configuration_of
 from impl.raft.core import Core
-from impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Propose, Receive, Reconfigure, Tick
+from impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Persist, Propose, Receive, Reconfigure, Tick
 from impl.raft.messages import CONFIGURATION, AppendEntries, Base, Configuration, Entry, InstallSnapshot, Message
 from impl.raft.observation import HiddenState, Observed, hidden_state, observed
 from impl.runtime import formats
@@ -92,19 +92,19 @@ class TraceEncoder:
         """Encode a process's first trace record: what it recovered from disk, and the Raft core's initial state."""
         return self._line(
             RecordedStart(
-                self._node,
-                self._life,
-                self._next(),
-                FORMAT,
-                cluster,
-                core.settings.incarnation,
-                term,
-                voted_for,
-                (base.index, base.term),
-                configuration_json(base.configuration),
-                self._entries(entries),
-                observed(core),
-                hidden_state(core),
+                node=self._node,
+                life=self._life,
+                seq=self._next(),
+                format=FORMAT,
+                cluster=cluster,
+                incarnation=core.settings.incarnation,
+                term=term,
+                voted_for=voted_for,
+                base=(base.index, base.term),
+                group=configuration_json(base.configuration),
+                entries=self._entries(entries),
+                after=observed(core),
+                aside=hidden_state(core),
             )
         )
 
@@ -112,13 +112,13 @@ class TraceEncoder:
         """Encode the step that the core has just taken."""
         return self._line(
             RecordedStep(
-                self._node,
-                self._life,
-                self._next(),
-                self._event(event),
-                observed(core),
-                hidden_state(core),
-                self._effects(effects),
+                node=self._node,
+                life=self._life,
+                seq=self._next(),
+                event=self._event(event),
+                after=observed(core),
+                aside=hidden_state(core),
+                effects=self._effects(effects),
             )
         )
 
@@ -200,24 +200,27 @@ class TraceEncoder:
             case _:
                 return {"type": name, **msgspec.structs.asdict(event)}
 
+    def _batch(self, batch: Persist) -> Json:
+        json: Json = {"sequence": batch.sequence}
+        if batch.hard_state is not None:
+            json["hard_state"] = (batch.hard_state.term, batch.hard_state.voted_for)
+        if batch.entries:
+            json["entries"] = self._entries(batch.entries)
+        if batch.base is not None:
+            json["base"] = (batch.base.index, batch.base.term)
+        return json
+
     def _effects(self, effects: Effects) -> Json:
         json: Json = {}
-        batch = effects.persist
-        if batch is not None:
-            written: Json = {"sequence": batch.sequence}
-            if batch.hard_state is not None:
-                written["hard_state"] = (batch.hard_state.term, batch.hard_state.voted_for)
-            if batch.entries:
-                written["entries"] = self._entries(batch.entries)
-            if batch.base is not None:
-                written["base"] = (batch.base.index, batch.base.term)
-            json["persist"] = written
+        if effects.persist is not None:
+            json["persist"] = self._batch(effects.persist)
         if effects.send:
             json["send"] = [self._message(message) for message in effects.send]
         if effects.restore is not None:
             json["restore"] = (effects.restore.index, effects.restore.term)
         if effects.apply:
             json["apply"] = self._entries(effects.apply)
+
         if effects.accepted:
             json["accepted"] = [(one.token, one.index, one.term) for one in effects.accepted]
         if effects.refused:
@@ -226,6 +229,7 @@ class TraceEncoder:
             json["reads"] = [(one.token, one.index) for one in effects.reads]
         if effects.completed:
             json["completed"] = [(one.token, one.index) for one in effects.completed]
+
         if effects.chunks:
             json["chunks"] = [
                 {"target": one.target, "term": one.term, "base": (one.base.index, one.base.term), "round": one.round}

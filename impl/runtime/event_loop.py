@@ -128,7 +128,8 @@ class Waiter(Generic[T]):
             loop = getattr(_run, "inner_loop", None)
             if loop is not None and loop.is_running:
                 self.task = task = _run.task
-                task._abort_func, task.custom_sleep_data = self._abort, _WAIT
+                task._abort_func = self._abort
+                task.custom_sleep_data = _WAIT
                 if (cancellation := (yield _WAIT)) is not None:  # trio has resumed the task
                     cancellation.unwrap()
             else:
@@ -243,7 +244,8 @@ class Alarm(Waiter[bool]):
             finally:
                 self._scope = None
             return
-        loop.alarm, self.value = self, None
+        loop.alarm = self
+        self.value = None
         try:
             await self.outcome()
         finally:
@@ -258,7 +260,8 @@ class InnerLoop(trio.abc.Instrument):
 
         self._context = _run
         self._runner: Any = self._context.runner
-        self._checkpoint, self._trap = _traps.CancelShieldedCheckpoint, _traps.WaitTaskRescheduled
+        self._checkpoint = _traps.CancelShieldedCheckpoint
+        self._trap = _traps.WaitTaskRescheduled
         self._epoll = select.epoll()
         self._trio_epoll = self._runner.io_manager._epoll.fileno()
         self._epoll.register(self._trio_epoll, select.EPOLLIN)
@@ -302,18 +305,24 @@ class InnerLoop(trio.abc.Instrument):
         if time.perf_counter() > self._urgent_at_s:
             self.is_running = True
             self._run_urgent()
-            self.is_running, self._context.task = False, task
+            self.is_running = False
+            self._context.task = task
 
     def _run(self, timeout_s: float) -> bool:
         """Run tasks until trio has work. Return whether trio must poll for events immediately instead of blocking."""
-        runner, woken, woken_last = self._runner, self.woken, self.woken_last
+        runner = self._runner
+        woken = self.woken
+        woken_last = self.woken_last
         ready = self._epoll.poll(0, MAX_EVENTS_PER_POLL)
         has_run = False
         while True:
             if len(ready) < MAX_EVENTS_PER_POLL and not woken and not runner.runq:  # there is no backlog
                 self._urgent_at_s = time.perf_counter() + URGENT_INTERVAL_S
-            if (alarm := self.alarm) is not None and alarm.at_s <= current_time():
+            alarm = self.alarm
+            if alarm is not None and alarm.at_s <= current_time():
                 alarm.wake(True, last=True)
+
+            # Read all input, and then run the tasks that it has woken.
             has_run = has_run or bool(ready or woken or woken_last)
             is_due = self._read(ready) if ready else False
             end_s = time.perf_counter() + READ_TURN_S
@@ -321,6 +330,8 @@ class InnerLoop(trio.abc.Instrument):
                 self._step_task((woken or woken_last).popleft())
                 if time.perf_counter() > end_s:
                     return True
+
+            # Block in trio's place, unless it has work.
             if is_due or not timeout_s or runner.runq:
                 return has_run
             wait_s = runner.clock.deadline_to_sleep_time(runner.deadlines.next_deadline())
@@ -335,7 +346,8 @@ class InnerLoop(trio.abc.Instrument):
     def _read(self, ready: list[tuple[int, int]]) -> bool:
         """Resume the tasks whose files are readable. Keep polling for more input while other tasks are waiting to run,
         so that they handle it as one batch. Return whether trio must run now."""
-        woken, end_s = self.woken, time.perf_counter() + READ_TURN_S
+        woken = self.woken
+        end_s = time.perf_counter() + READ_TURN_S
         is_due = False
         while ready:
             urgent_turns = self._urgent_turns
@@ -354,6 +366,7 @@ class InnerLoop(trio.abc.Instrument):
                     readable.is_watched = False
                     with suppress(OSError):
                         self._epoll.unregister(file)
+
             while woken and time.perf_counter() <= end_s:
                 self._step_task(woken.popleft())
             if is_due or time.perf_counter() > end_s:
@@ -370,8 +383,10 @@ class InnerLoop(trio.abc.Instrument):
         self._urgent_turns += 1
         for file, _ in self._urgent_epoll.poll(0):
             if (readable := self._watched[file]).task is not None:
-                task, readable.task = readable.task, None
-                task._abort_func, readable.value = None, True
+                task = readable.task
+                readable.task = None
+                task._abort_func = None
+                readable.value = True
                 self._step_task(task)
         if (alarm := self.alarm) is not None and alarm.at_s <= current_time():
             alarm.wake(True, last=True)

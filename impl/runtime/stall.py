@@ -26,7 +26,8 @@ async def run_until_stalled(
         while True:
             await trio.sleep(POLL_S)
             if (latest := await progress()) != seen:
-                seen, scope.deadline = latest, trio.current_time() + timeout_s
+                seen = latest
+                scope.deadline = trio.current_time() + timeout_s
 
     try:
         with trio.move_on_after(timeout_s) as scope:

@@ -104,7 +104,13 @@ def encode_identity(
     identity: Identity, directory_id: str, *, version: int = IDENTITY_FORMAT, has_accounts: bool = False
 ) -> bytes:
     line = _IdentityLine(
-        version, identity.cluster, identity.node_id, identity.group, identity.incarnation, directory_id, has_accounts
+        format=version,
+        cluster=identity.cluster,
+        node_id=identity.node_id,
+        group=identity.group,
+        incarnation=identity.incarnation,
+        directory_id=directory_id,
+        has_accounts=has_accounts,
     )
     return encode_line(line)
 

@@ -96,12 +96,16 @@ def format_directory(
             raise AlreadyFormatted(directory, str(read_identity(disk, directory)))
         sync_parents(disk, directory)
         remove_sync_marker(disk, directory)  # of a log that was deleted by hand
-        draft, identity_draft = directory / DRAFT_NAME, directory / IDENTITY_DRAFT
+
+        draft = directory / DRAFT_NAME
+        identity_draft = directory / IDENTITY_DRAFT
         first = _first_segment(identity, base, segment_bytes)
         create_draft(disk, draft, first, max(segment_bytes, len(first))).close()
         line = encode_identity(identity, directory_id or new_directory_id(), has_accounts=has_accounts)
         create_draft(disk, identity_draft, line, len(line)).close()
         sync_directory(disk, directory)
+
+        # The identity gets its name last, because that marks the directory as formatted.
         with disk_operation("rename", draft):
             disk.rename(draft, directory / segment_name(FIRST_SEQUENCE))
         sync_directory(disk, directory)

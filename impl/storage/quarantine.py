@@ -95,7 +95,8 @@ def _read_owner(disk: Disk, directory: Path, names: list[str]) -> Identity:
     try:
         found = read_identity(disk, directory)
     except LogDamaged as error:
-        found, unreadable = None, error
+        found = None
+        unreadable = error
     if found is not None:
         return found
     segments = [name for name in names if first_sequence_of(name) is not None]

@@ -142,9 +142,11 @@ class Recovery:
             self._report_broken_segment()
             expected = segment_name(self.next_sequence)
             raise self._damage(path, 0, f"the next segment should be {expected}; part of the log is missing")
+
         data = self._read(path)
         offset, previous_crc = self._read_header(path, data, first=first)
         self.segments.begin(Segment(name, self.next_sequence, len(data), offset, previous_crc))
+
         last_offset = offset  # of the last valid frame, if any
         problem = ""
         end_sequence = first_sequence_of(successor) if successor is not None else None
@@ -158,7 +160,9 @@ class Recovery:
             self._replay(path, frame)
             self.next_sequence += 1
             self.chain_crc = frame.crc
-            last_offset, offset = frame.offset, frame.end
+            last_offset = frame.offset
+            offset = frame.end
+
         if successor is None:
             self._check_torn(path, data, offset, problem)
             self.tail = Tail(name, offset, last_offset, data[last_offset:offset])
@@ -180,6 +184,7 @@ class Recovery:
             raise kind(path, other.version, FORMAT_VERSION) from other
         except InvalidEncoding as problem:
             raise self._damage(path, 0, str(problem)) from problem
+
         if header.identity != self._identity:
             raise WrongIdentity(path, str(header.identity), str(self._identity))
         if first and self.next_sequence > 1:
@@ -192,6 +197,7 @@ class Recovery:
                 f"the file ends here, but it was made with {header.size_bytes} bytes: it was truncated, and the lost "
                 "part may have been acknowledged",
             )
+
         previous_crc = header.previous_crc if first and self.next_sequence > 1 else self.chain_crc
         expected = segment_header(self._identity, self.next_sequence, previous_crc, self.end, header.size_bytes)
         if header != expected:
@@ -248,7 +254,8 @@ class Recovery:
             size_bytes = sum([len(entry.payload) + ENTRY_OVERHEAD_BYTES for entry in record.entries])
             self._memory_bytes += size_bytes
             if self._memory_bytes > self._max_memory_bytes:
-                self.entries, self._memory_bytes = outline(self.entries), size_bytes
+                self.entries = outline(self.entries)
+                self._memory_bytes = size_bytes
             self.entries.extend(record.entries)
 
     def _position(self, index: int) -> int:
@@ -266,7 +273,8 @@ class Recovery:
 
 def read_extent(disk: Disk, directory: Path, seed: int, extent: Extent) -> list[Entry]:
     """Read the entries of an extent. ``seed`` is the log's ``frame_seed``. Raises ``LogDamaged``, ``StorageFailed``."""
-    path, count = directory / extent.name, extent.last_index - extent.first_index + 1
+    path = directory / extent.name
+    count = extent.last_index - extent.first_index + 1
     with disk_operation("read", path):
         data = disk.read_at(path, extent.offset, extent.end - extent.offset)
     entries: list[Entry] = []

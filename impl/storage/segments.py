@@ -97,13 +97,16 @@ class Segments:
 
     def _index(self, end: int, first_index: int, last_index: int) -> None:
         """Add the newest frame, which ends at offset ``end``, to the last extent or to a new one."""
-        newest, extents = self.newest, self._extents
+        newest = self.newest
+        extents = self._extents
         if extents and (last := extents[-1]).last_index >= first_index:
             self._extents = extents = [extent for extent in extents if extent.first_index < first_index]
             for extent in extents[-1:]:
                 extent.last_index = first_index - 1
         elif extents and last.name == newest.name and last.end - last.offset < newest.size_bytes // EXTENT_PART:
-            last.end, last.last_index = end, last_index  # in this order, for a reader in another thread
+            # In this order, for a reader in another thread.
+            last.end = end
+            last.last_index = last_index
             return
         extents.append(Extent(newest.name, newest.used_bytes, end, first_index, last_index))
 

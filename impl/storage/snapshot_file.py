@@ -117,7 +117,8 @@ def payload(disk: Disk, path: Path) -> Iterator[bytes]:
     blocks = payload_bytes = 0
     while True:
         prefix = disk.read_at(path, offset, PREFIX_BYTES)
-        length, stored_crc = int.from_bytes(prefix[:4], "big"), int.from_bytes(prefix[4:], "big")
+        length = int.from_bytes(prefix[:4], "big")
+        stored_crc = int.from_bytes(prefix[4:], "big")
         if len(prefix) < PREFIX_BYTES or length > BLOCK_BYTES:
             raise SnapshotDamaged(path, offset, f"block {blocks + 1} is truncated or has an invalid length")
         data = disk.read_at(path, offset + PREFIX_BYTES, length or 16)

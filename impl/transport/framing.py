@@ -127,8 +127,10 @@ class FrameReader:
         if self._buffer:  # usually empty: the data starts with a frame and need not be copied
             self._buffer += data
             data = self._buffer
+
         messages: list[WireMessage | Hello] = []
-        start, size = 0, len(data)
+        start = 0
+        size = len(data)
         while size - start >= HEADER_BYTES:
             length, checksum = _HEADER.unpack_from(data, start)
             if length > MAX_FRAME_BYTES:
@@ -138,6 +140,7 @@ class FrameReader:
             end = start + HEADER_BYTES + length
             if size < end:
                 break
+
             body = bytes(data[start + HEADER_BYTES : end])
             if crc32c(body) != checksum:
                 raise BadFrame("frame has an invalid checksum")
@@ -146,6 +149,7 @@ class FrameReader:
             except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:  # the last: nested too deeply
                 raise BadFrame(f"frame is not a message of this version: {error}") from error
             start = end
+
         if data is self._buffer:
             del self._buffer[:start]
         elif start < size:

@@ -115,7 +115,8 @@ class PeerSecurity:
     def check(self, stream: PeerStream, claimed: NodeId) -> None:
         """Raise ``BadFrame`` if the stream is encrypted and its certificate is not for node ``claimed``."""
         if isinstance(stream, SecureStream) and stream.is_encrypted:
-            expected, names = node_name(self._cluster, claimed), stream.names()
+            expected = node_name(self._cluster, claimed)
+            names = stream.names()
             if expected not in names:
                 shown = ", ".join(sorted(names)) or "no name"
                 raise BadFrame(f"its certificate is for {shown}, but it claims to be {expected}")

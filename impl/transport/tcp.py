@@ -329,7 +329,8 @@ class _Link:
 
     async def _read_until_closed(self, stream: PeerStream, scope: trio.CancelScope) -> None:
         """Handle any ``Hello`` that arrives on an outbound stream, and cancel ``scope`` when the stream ends."""
-        reader, frames = _Reader(stream), FrameReader()
+        reader = _Reader(stream)
+        frames = FrameReader()
         with suppress(BadFrame):
             while data := await reader.next():
                 for message in frames.feed(data):
@@ -528,8 +529,10 @@ class TcpNetwork:
         incompatible or misaddressed frame ends it with a warning, and preceding messages may be lost.
         """
         stream = accepted if self._security is None else self._security.accepted(accepted)
-        reader, frames = _Reader(stream), FrameReader()
+        reader = _Reader(stream)
+        frames = FrameReader()
         source: NodeId | None = None
+
         async with stream:
             _enable_keepalive(stream)
             with trio.CancelScope(deadline=trio.current_time() + HELLO_TIMEOUT_S) as cancel_scope:
@@ -554,6 +557,7 @@ class TcpNetwork:
                             self._refused += 1
                             await self._send_refusal(stream, reader, hello.source)
                             return
+
                         if source is not None:
                             self._received_bytes[source] = self._received_bytes.get(source, 0) + len(data)
                         for message in messages:

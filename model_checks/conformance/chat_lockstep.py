@@ -65,7 +65,8 @@ def pair_with_spec(kind: Any) -> None:
         pair_with_spec(inner)
     if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct) or kind in SPEC_TYPES:
         return
-    name, fields = kind.__name__, kind.__struct_fields__
+    name = kind.__name__
+    fields = kind.__struct_fields__
     if kind in DATED:
         fields = fields[:-1]  # the specification derives ``id_ahead_ms`` from its state; see ``check_dates``
     # ``user_views`` comes first, because it extends the chat's ``User`` and ``Users`` with profiles.
@@ -221,24 +222,28 @@ def specified_state(service: account_types.State) -> LogicalState:
         scope = msgspec.msgpack.encode(stored.scope)
         kind = type(stored.reply).__name__
         responses.append(LogicalResponse(scope, _body_digest(stored.command), kind, stored.reply, stored.time_ms))
+
+    closed_names = frozenset(map(digest_of, state.closed_names))
+    if service.is_registration_closed:
+        closed_names |= {EVERY_NAME}
     return LogicalState(
-        state.users,
-        state.chats,
-        tuple(sorted(responses)),
-        state.last_id,
-        state.time_ms,
-        state.stamp_ms,
-        state.corrections,
-        tuple(sorted(service.passwords)),
-        service.sessions,
-        tuple(sorted(service.administrators)),
-        service.claim,
-        tuple(sorted(service.personal.markers)),
-        frozenset(map(digest_of, state.closed_names)) | ({EVERY_NAME} if service.is_registration_closed else set()),
-        tuple(sorted(service.personal.profiles)),
-        service.personal.mutes,
-        frozenset(service.reset_codes),
-        service.offered_claims,
+        users=state.users,
+        chats=state.chats,
+        responses=tuple(sorted(responses)),
+        last_id=state.last_id,
+        time_ms=state.time_ms,
+        stamp_ms=state.stamp_ms,
+        corrections=state.corrections,
+        passwords=tuple(sorted(service.passwords)),
+        sessions=service.sessions,
+        administrators=tuple(sorted(service.administrators)),
+        claim=service.claim,
+        markers=tuple(sorted(service.personal.markers)),
+        closed_names=closed_names,
+        profiles=tuple(sorted(service.personal.profiles)),
+        mutes=service.personal.mutes,
+        reset_codes=frozenset(service.reset_codes),
+        offered_claims=service.offered_claims,
     )
 
 
@@ -258,74 +263,87 @@ def _body_layout(kind: Any) -> tuple[str, list[str]]:
     return name, [field for field in kind._fields if field not in left_out]
 
 
+def _implemented_chat(connection: sqlite3.Connection, chat_id: int, name: str) -> spec.Chat:
+    def rows(columns: str, table: str, order: str = "") -> list[Any]:
+        return connection.execute(f"SELECT {columns} FROM {table} WHERE chat_id = ? {order}", (chat_id,)).fetchall()
+
+    messages = rows("seq, message_id, kind, author, txn_id, text", "messages", "ORDER BY message_id")
+    log = tuple(spec.Message(*row) for row in messages)
+
+    members = _users_in(connection, "members", chat_id)
+    guests = _users_in(connection, "guests", chat_id) if rows("1", "private_chats") else None
+    if rows("1", "implicit_guests"):
+        guests = members.union(guests or ())
+
+    # The creator owns a chat unless a row names someone else.
+    if owners := _users_in(connection, "roles", chat_id, "role = 'owner'"):
+        (owner,) = owners
+    else:
+        owner = log[0].author if log[0].kind == "create" else 0
+
+    topics = rows("topic", "topics")
+    return spec.Chat(
+        chat_id=chat_id,
+        name=name,
+        messages=log,
+        members=members,
+        guests=guests,
+        owner=owner,
+        moderators=_users_in(connection, "roles", chat_id, "role = 'moderator'"),
+        topic=topics[0][0] if topics else "",
+        banned=_users_in(connection, "bans", chat_id),
+        invitations=frozenset(rows("user_id, invited_by", "invitations")),
+        replaced=frozenset(rows("user_id, invited_by", "replaced_invitations")),
+    )
+
+
+def _implemented_responses(connection: sqlite3.Connection, since_ms: int) -> tuple[LogicalResponse, ...]:
+    responses = []
+    rows = connection.execute("SELECT scope, body, reply, time_ms FROM answers WHERE time_ms >= ?", (since_ms,))
+    for scope, body, encoded, stored_ms in rows:
+        if msgspec.msgpack.decode(scope)[0] == "custom":
+            continue  # the plug-in's responses are specified elsewhere
+        reply = to_spec(impl.decode_reply(encoded))
+        responses.append(LogicalResponse(scope, body, type(reply).__name__, reply, stored_ms))
+    return tuple(sorted(responses))
+
+
 def implemented_state(machine: ChatStateMachine) -> LogicalState:
     """Read every row of the database into the form in which it is compared with the specification."""
     connection = machine.database.conn
-    users = tuple(spec.User(*row) for row in connection.execute("SELECT user_id, username FROM users ORDER BY user_id"))
-    chats = []
-    for chat_id, name in connection.execute("SELECT chat_id, name FROM chats ORDER BY chat_id").fetchall():
-        messages = connection.execute(
-            "SELECT seq, message_id, kind, author, txn_id, text FROM messages WHERE chat_id = ? ORDER BY message_id",
-            (chat_id,),
-        )
-        log = tuple(spec.Message(*row) for row in messages)
-        is_private = connection.execute("SELECT 1 FROM private_chats WHERE chat_id = ?", (chat_id,)).fetchone()
-        guests = _users_in(connection, "guests", chat_id) if is_private else None
-        (owner,) = _users_in(connection, "roles", chat_id, "role = 'owner'") or (
-            log[0].author if log[0].kind == "create" else 0,
-        )
-        moderators = _users_in(connection, "roles", chat_id, "role = 'moderator'")
-        members = _users_in(connection, "members", chat_id)
-        if connection.execute("SELECT 1 FROM implicit_guests WHERE chat_id = ?", (chat_id,)).fetchone():
-            guests = members.union(guests or ())
-        (topic,) = connection.execute("SELECT topic FROM topics WHERE chat_id = ?", (chat_id,)).fetchone() or ("",)
-        banned = _users_in(connection, "bans", chat_id)
-        invited = frozenset(
-            connection.execute("SELECT user_id, invited_by FROM invitations WHERE chat_id = ?", (chat_id,))
-        )
-        replaced = frozenset(
-            connection.execute("SELECT user_id, invited_by FROM replaced_invitations WHERE chat_id = ?", (chat_id,))
-        )
-        chat = spec.Chat(chat_id, name, log, members, guests, owner, moderators, topic, banned)
-        chats.append(chat._replace(invitations=invited, replaced=replaced))
+
+    def records(kind: type, query: str) -> tuple[Any, ...]:
+        return tuple(kind(*row) for row in connection.execute(query))
+
+    def column(query: str) -> tuple[Any, ...]:
+        return tuple(value for (value,) in connection.execute(query))
+
     ((last_id, time_ms, stamp_ms),) = connection.execute("SELECT last_id, time_ms, stamp_ms FROM progress").fetchall()
     if machine.uncommitted:  # the row is written with the commit
         last_id = machine.last_id
         time_ms = machine.progress.time_ms
         stamp_ms = machine.stamp_ms
-    responses = []
-    for scope, body, encoded, stored_ms in connection.execute(
-        "SELECT scope, body, reply, time_ms FROM answers WHERE time_ms >= ?",
-        (time_ms - RETENTION_MS,),
-    ):
-        if msgspec.msgpack.decode(scope)[0] == "custom":
-            continue  # the plug-in's responses are specified elsewhere
-        reply = to_spec(impl.decode_reply(encoded))
-        responses.append(LogicalResponse(scope, body, type(reply).__name__, reply, stored_ms))
-    passwords = connection.execute("SELECT user_id, password FROM passwords ORDER BY user_id")
-    sessions = connection.execute(f"{SELECT_SESSION} ORDER BY session_id")
-    administrators = connection.execute("SELECT user_id FROM administrators ORDER BY user_id")
-    claims = connection.execute("SELECT claim FROM claims").fetchall()
-    profiles = connection.execute("SELECT user_id, name, about FROM profiles ORDER BY user_id")
-    markers = connection.execute("SELECT user_id, chat_id, seq FROM markers ORDER BY user_id, chat_id")
+
+    chats = connection.execute("SELECT chat_id, name FROM chats ORDER BY chat_id").fetchall()
+    claims = column("SELECT claim FROM claims")
     return LogicalState(
-        users,
-        tuple(chats),
-        tuple(sorted(responses)),
-        last_id,
-        time_ms,
-        stamp_ms,
-        tuple(spec.Correction(*row) for row in connection.execute("SELECT * FROM clock_corrections ORDER BY after_id")),
-        tuple(account_types.Password(*row) for row in passwords),
-        tuple(account_types.Session(*row) for row in sessions),
-        tuple(user_id for (user_id,) in administrators),
-        claims[0][0] if claims else "",
-        tuple(user_views.Marker(*row) for row in markers),
-        frozenset(name for (name,) in connection.execute("SELECT name FROM closed_names")),
-        tuple(user_views.Profile(*row) for row in profiles),
-        frozenset(connection.execute("SELECT user_id, chat_id FROM mutes")),
-        frozenset(account_types.ResetCode(*row) for row in connection.execute(SELECT_CODE)),
-        frozenset(claim for (claim,) in connection.execute("SELECT claim FROM offered_claims")),
+        users=records(spec.User, "SELECT user_id, username FROM users ORDER BY user_id"),
+        chats=tuple(_implemented_chat(connection, chat_id, name) for chat_id, name in chats),
+        responses=_implemented_responses(connection, time_ms - RETENTION_MS),
+        last_id=last_id,
+        time_ms=time_ms,
+        stamp_ms=stamp_ms,
+        corrections=records(spec.Correction, "SELECT * FROM clock_corrections ORDER BY after_id"),
+        passwords=records(account_types.Password, "SELECT user_id, password FROM passwords ORDER BY user_id"),
+        sessions=records(account_types.Session, f"{SELECT_SESSION} ORDER BY session_id"),
+        administrators=column("SELECT user_id FROM administrators ORDER BY user_id"),
+        claim=claims[0] if claims else "",
+        markers=records(user_views.Marker, "SELECT user_id, chat_id, seq FROM markers ORDER BY user_id, chat_id"),
+        closed_names=frozenset(column("SELECT name FROM closed_names")),
+        profiles=records(user_views.Profile, "SELECT user_id, name, about FROM profiles ORDER BY user_id"),
+        mutes=frozenset(connection.execute("SELECT user_id, chat_id FROM mutes")),
+        reset_codes=frozenset(records(account_types.ResetCode, SELECT_CODE)),
+        offered_claims=frozenset(column("SELECT claim FROM offered_claims")),
     )
 
 

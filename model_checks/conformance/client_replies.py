@@ -148,7 +148,8 @@ def check_accepted(step: CoreStep) -> None:
     """Check that every proposal is refused, or accepted with the index and term of its entry."""
     expected: list[Accepted] = []
     if isinstance(step.event, events.Propose):
-        first, refused = len(step.before.log) + 1, step.refused
+        first = len(step.before.log) + 1
+        refused = step.refused
         taken = [token for token, _ in step.event.proposals if token not in refused]
         expected = [Accepted(token, first + offset, step.before.current_term) for offset, token in enumerate(taken)]
     if step.effects.accepted != expected:
@@ -158,28 +159,38 @@ def check_accepted(step: CoreStep) -> None:
 # --- reads ---------------------------------------------------------------------------------------------------------
 
 
+def _receive_read_index(
+    pending: Pending, step: CoreStep, response: ReadIndexResponse
+) -> tuple[Pending, list[ReadResponse]]:
+    """End the request in flight if this is its response, and return the reads that may be served now."""
+    answered = ReadIndexId(response.target, response.run_id, response.context)
+    if response.source not in step.heard or response.target != step.node_id or answered != pending.request:
+        return pending, []
+
+    due: list[ReadResponse] = []
+    if response.granted:
+        due = [(token, response.index) for token in pending.requested]
+    elif not step.refused.issuperset(pending.requested):
+        raise WrongResponse(f"the leader denied the read index, but reads {list(pending.requested)} are not refused")
+    return pending._replace(requested=()), due
+
+
 def check_follower_reads(pending: Pending, step: CoreStep) -> tuple[Pending, list[ReadResponse]]:
     """Check a follower's reads, and return the pending requests and the reads that may be served now.
 
     At most one read-index request is in flight, and its response covers only the reads that it was sent for.
     """
-    event, refused = step.event, step.refused
+    event = step.event
+    refused = step.refused
     due: list[ReadResponse] = []
     if isinstance(event, events.Receive) and isinstance(event.message, ReadIndexResponse):
-        response = event.message
-        answered = ReadIndexId(response.target, response.run_id, response.context)
-        if response.source in step.heard and response.target == step.node_id and answered == pending.request:
-            if response.granted:
-                due = [(token, response.index) for token in pending.requested]
-            elif not refused.issuperset(pending.requested):
-                raise WrongResponse(
-                    f"the leader denied the read index, but reads {list(pending.requested)} are not refused"
-                )
-            pending = pending._replace(requested=())
-    queued = (
-        (*pending.queued, *event.tokens) if isinstance(event, events.Read) and not step.was_leader else pending.queued
-    )
+        pending, due = _receive_read_index(pending, step, event.message)
+
+    queued = pending.queued
+    if isinstance(event, events.Read) and not step.was_leader:
+        queued = (*queued, *event.tokens)
     pending = pending._replace(requested=_without(pending.requested, refused), queued=_without(queued, refused))
+
     for sent in step.effects.send:
         if isinstance(sent, ReadIndex):
             request_id = ReadIndexId(step.node_id, sent.run_id, sent.context)
@@ -188,6 +199,7 @@ def check_follower_reads(pending: Pending, step: CoreStep) -> tuple[Pending, lis
                     f"unexpected {sent} after {pending.request}; in flight {pending.requested}, queued {pending.queued}"
                 )
             pending = pending._replace(request=request_id, requested=pending.queued, queued=())
+
     leader_changed = step.after.leader in (state.NOBODY, step.node_id) or step.after.leader != step.before.leader
     if leader_changed and (pending.requested or pending.queued):
         raise WrongResponse(f"reads {[*pending.requested, *pending.queued]} still wait for a former leader")
@@ -235,7 +247,8 @@ def lease_reads(step: CoreStep) -> list[ReadResponse]:
 
     The lease is not observable, so any such response is accepted.
     """
-    event, after = step.event, step.after
+    event = step.event
+    after = step.after
     if not (isinstance(event, events.Read) and event.lease and step.was_leader):
         return []
     if term_at(after.log, after.commit_index) != after.current_term:
@@ -270,30 +283,52 @@ def check_changes(pending: Pending, step: CoreStep) -> Pending:
     A change completes when its final configuration commits, and a transfer when the term rises. Neither may stay
     pending after the leader steps down.
     """
-    event, effects, refused = step.event, step.effects, step.refused
-    if isinstance(event, events.Reconfigure):
-        if step.changes is (event.token in refused):
-            raise WrongResponse(
-                f"the change {event.token} is {'refused, and begun' if step.changes else 'left unanswered'}"
-            )
-        if step.changes:
-            pending = pending._replace(change=event.token)
-    elif isinstance(event, events.Transfer) and event.token not in refused:
-        pending = pending._replace(transfer=event.token)
-    done = step.committed_configuration if pending.change is not None or effects.completed else 0
-    for one in effects.completed:
-        if one.token == pending.change and done and one.index == done:
+    pending = _begin_change(pending, step)
+
+    final_index = 0  # of a committed final configuration
+    if pending.change is not None or step.effects.completed:
+        final_index = step.committed_configuration
+    for completed in step.effects.completed:
+        if completed.token == pending.change and final_index and completed.index == final_index:
             pending = pending._replace(change=None)
-        elif one.token == pending.transfer and step.after.current_term > step.before.current_term and not one.index:
+        elif (
+            completed.token == pending.transfer
+            and step.after.current_term > step.before.current_term
+            and not completed.index
+        ):
             pending = pending._replace(transfer=None)
         else:
             terms = f"{step.after.current_term} after {step.before.current_term}"
-            raise WrongResponse(f"unexpected {one}; committed final configuration: {done}, term: {terms}")
+            raise WrongResponse(f"unexpected {completed}; committed final configuration: {final_index}, term: {terms}")
+    return _end_refused_changes(pending, step, is_committed=bool(final_index))
+
+
+def _begin_change(pending: Pending, step: CoreStep) -> Pending:
+    """Add the change or the transfer that a step accepts. A change must be either begun or refused."""
+    event = step.event
+    if isinstance(event, events.Transfer) and event.token not in step.refused:
+        return pending._replace(transfer=event.token)
+    if not isinstance(event, events.Reconfigure):
+        return pending
+
+    if event.token in step.refused:
+        if step.changes:
+            raise WrongResponse(f"the change {event.token} is refused, and begun")
+        return pending
+    if not step.changes:
+        raise WrongResponse(f"the change {event.token} is left unanswered")
+    return pending._replace(change=event.token)
+
+
+def _end_refused_changes(pending: Pending, step: CoreStep, *, is_committed: bool) -> Pending:
+    """Remove the requests that a step refuses, and check that the others may stay pending."""
+    refused = step.refused
     if pending.change is not None:
         if pending.change in refused and not step.still_leader:
             pending = pending._replace(change=None)
-        elif pending.change in refused or done or not step.still_leader:
+        elif pending.change in refused or is_committed or not step.still_leader:
             raise WrongResponse(f"the response to change {pending.change} does not match its state")
+
     if pending.transfer is not None and pending.transfer in refused:
         pending = pending._replace(transfer=None)
     if pending.transfer is not None and not step.still_leader:

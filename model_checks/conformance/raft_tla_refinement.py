@@ -81,19 +81,25 @@ class Refinement:
 
     # --- small steps -----------------------------------------------------------------------------------------------
 
+    def _start_election(self, tla_state: tla.State, i: int) -> tla.State:
+        """In raft.tla, a candidate gets its own vote by a message like any other."""
+        tla_state = self._take(tla_state, tla.Action("Timeout", i))
+        tla_state = self._take(tla_state, tla.Action("RequestVote", i, i))
+        for _ in range(2):  # the request, and the answer to it
+            (to_itself,) = [message for message, _ in tla_state.messages if message.msource == message.mdest == i]
+            tla_state = self._receive(tla_state, to_itself)
+
+        for j in range(1, self.constants.servers + 1):
+            if j != i:
+                tla_state = self._take(tla_state, tla.Action("RequestVote", i, j))
+        return tla_state
+
     def replay(self, tla_state: tla.State, before: State, action: Action, after: State) -> tla.State:
         """Take the raft.tla steps for one step of ``spec.raft`` and return the new state. Raises ``NotRefined``."""
         i = action.server
         match action.name:
             case "Timeout":
-                tla_state = self._take(tla_state, tla.Action("Timeout", i))
-                tla_state = self._take(tla_state, tla.Action("RequestVote", i, i))
-                for _ in range(2):  # the request, and the answer to it
-                    (own,) = [one for one, _ in tla_state.messages if one.msource == one.mdest == i]
-                    tla_state = self._receive(tla_state, own)
-                for j in range(1, self.constants.servers + 1):
-                    if j != i:
-                        tla_state = self._take(tla_state, tla.Action("RequestVote", i, j))
+                tla_state = self._start_election(tla_state, i)
             case "Receive":
                 (message,) = action.arguments
                 tla_state = self._receive(tla_state, tla_message(message))  # type: ignore[arg-type]
@@ -104,7 +110,10 @@ class Refinement:
                 tla_state = self._take(tla_state, tla.Action("AppendEntries", i, action.arguments[0]))  # type: ignore[arg-type]
             case _:
                 raise NotRefined(f"raft.tla has no {action}")
-        server, was = after.servers[i - 1], before.servers[i - 1]
+
+        # These are actions of their own in raft.tla.
+        server = after.servers[i - 1]
+        was = before.servers[i - 1]
         if server.role == LEADER and was.role != LEADER:
             tla_state = self._take(tla_state, tla.Action("BecomeLeader", i))
         if server.role == LEADER and server.commit_index > was.commit_index:
@@ -161,16 +170,16 @@ def tla_server(constants: Constants, server: values.Server, actual: tla.Server) 
     """Convert a server to raft.tla. ``votesResponded``, which only raft.tla has, is copied from ``actual``."""
     is_leader = server.role == LEADER
     return tla.Server(
-        server.current_term,
-        server.role,
-        server.voted_for or None,
-        tla_log(server.log),
-        server.commit_index,
-        actual.votes_responded,
-        frozenset(server.votes),
+        current_term=server.current_term,
+        state=server.role,
+        voted_for=server.voted_for or None,
+        log=tla_log(server.log),
+        commit_index=server.commit_index,
+        votes_responded=actual.votes_responded,
+        votes_granted=frozenset(server.votes),
         # Only a leader reads these indexes.
-        tuple(server.next_index) if is_leader else (1,) * constants.servers,
-        tuple(server.match_index) if is_leader else (0,) * constants.servers,
+        next_index=tuple(server.next_index) if is_leader else (1,) * constants.servers,
+        match_index=tuple(server.match_index) if is_leader else (0,) * constants.servers,
     )
 
 

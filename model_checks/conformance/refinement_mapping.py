@@ -58,13 +58,13 @@ def message(sent: CoreMessage, committed: Log) -> state.Message | None:
     match sent:
         case RequestVote():
             return state.RequestVoteRequest(
-                sent.source,
-                sent.target,
-                sent.term,
-                sent.last_log_term,
-                sent.last_log_index,
-                sent.pre_vote,
-                sent.transfer,
+                source=sent.source,
+                dest=sent.target,
+                term=sent.term,
+                last_log_term=sent.last_log_term,
+                last_log_index=sent.last_log_index,
+                pre_vote=sent.pre_vote,
+                transfer=sent.transfer,
             )
         case RequestVoteResponse():
             return state.RequestVoteResponse(
@@ -72,14 +72,14 @@ def message(sent: CoreMessage, committed: Log) -> state.Message | None:
             )
         case AppendEntries():
             return state.AppendEntriesRequest(
-                sent.source,
-                sent.target,
-                sent.term,
-                sent.prev_log_index,
-                sent.prev_log_term,
-                log(sent.entries),
-                min(sent.leader_commit, sent.prev_log_index + len(sent.entries)),
-                sent.round,
+                source=sent.source,
+                dest=sent.target,
+                term=sent.term,
+                prev_log_index=sent.prev_log_index,
+                prev_log_term=sent.prev_log_term,
+                entries=log(sent.entries),
+                commit_index=min(sent.leader_commit, sent.prev_log_index + len(sent.entries)),
+                round=sent.round,
             )
         case AppendEntriesResponse():
             match_index = sent.index if sent.success else 0
@@ -88,7 +88,13 @@ def message(sent: CoreMessage, committed: Log) -> state.Message | None:
             )
         case InstallSnapshot():
             return state.InstallSnapshot(
-                sent.source, sent.target, sent.term, sent.base.index, committed[: sent.base.index], None, sent.round
+                sent.source,
+                sent.target,
+                sent.term,
+                last_included_index=sent.base.index,
+                log=committed[: sent.base.index],
+                machine=None,
+                round=sent.round,
             )
         case InstallSnapshotResponse():
             match_index = sent.index if sent.done else 0

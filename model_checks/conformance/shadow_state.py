@@ -97,7 +97,8 @@ class LongLog:
         return LongLog(self._branch, last) if at.start is None else tuple(self._branch.entries[first:last])
 
     def __add__(self, entries: tuple[Entry, ...]) -> LongLog:
-        branch, length = self._branch, self._length
+        branch = self._branch
+        length = self._length
         for entry in entries:
             if length == len(branch.entries):
                 branch.append(entry)
@@ -273,19 +274,24 @@ class ShadowState:
         if after == expected:
             return
         for name in Observed.__struct_fields__:
-            theirs, ours = getattr(after, name), getattr(expected, name)
+            theirs = getattr(after, name)
+            ours = getattr(expected, name)
             if theirs != ours:
                 raise NotRefined(node_id, event, f"{name} is {theirs!r}, and {ours!r} in the specification")
 
     def check_properties(self, node_id: NodeId, event: object, before: State) -> None:
         """Evaluate the specification's properties on the new state and the step that led to it."""
-        after, constants = self.state, self.constants
+        after = self.state
+        constants = self.constants
         if before is after or not self.checks_properties:
             return
+
         step = Action("Restart" if event == "restart" else "Step", node_id)
-        was, now = before.servers[node_id - 1], self.server(node_id)
+        was = before.servers[node_id - 1]
+        now = self.server(node_id)
         self._steps_unchecked += 1
         check_global = self._steps_unchecked > len(self.committed) * self.global_check_spacing
+
         for property_ in self.properties:
             holds = True
             match property_:
@@ -303,6 +309,7 @@ class ShadowState:
                     holds = property_.holds(constants, node_id, was, step, now)
             if not holds:
                 raise NotRefined(node_id, event, f"{property_.name} ({property_.source}) no longer holds")
+
         if check_global:
             self._steps_unchecked = 0
             self.global_checks += 1
@@ -321,9 +328,11 @@ class ShadowState:
         return Saved(self.state, self.committed, arrived, self.durable[node_id], self.released[node_id], pending)
 
     def restore(self, node_id: NodeId, saved: Saved) -> None:
-        self.state, self.committed = saved.state, saved.committed
+        self.state = saved.state
+        self.committed = saved.committed
         self.arrived[node_id] = list(saved.arrived)
-        self.durable[node_id], self.released[node_id] = saved.durable, saved.released
+        self.durable[node_id] = saved.durable
+        self.released[node_id] = saved.released
         self.pending[node_id] = saved.pending
 
 
@@ -335,7 +344,17 @@ def _with_long_log(server: Server, log: LongLog) -> Server:
 
 def chunk_message(node_id: NodeId, chunk: events.SendChunk) -> InstallSnapshot:
     """Return the message that a driver sends for a snapshot chunk, without the data, which is not compared."""
-    return InstallSnapshot(0, node_id, chunk.target, chunk.term, chunk.base, chunk.offset, b"", 0, chunk.round)
+    return InstallSnapshot(
+        0,
+        node_id,
+        chunk.target,
+        chunk.term,
+        base=chunk.base,
+        offset=chunk.offset,
+        data=b"",
+        total_bytes=0,
+        round=chunk.round,
+    )
 
 
 def is_contiguous(entries: Sequence[CoreEntry], after: int) -> bool:

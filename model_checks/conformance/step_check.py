@@ -89,18 +89,10 @@ class StepCheck:
         match self.event:
             case events.Receive(message):
                 self.receive(message)
-            case events.Propose(proposals):
-                accepted = {one.token for one in self.effects.accepted}
-                taken = [payload for token, payload in proposals if token in accepted]
-                if taken:
-                    self.take("ClientRequest", *taken)
+            case events.Propose():
+                self.propose(self.event)
             case events.Persisted(sequence):
-                if sequence < 1:
-                    raise self.problem(f"no batch has the number {sequence}: they are counted from 1")
-                self.synced = max(sequence - self.shadow.durable[self.node_id], 0)
-                if self.synced:
-                    self.shadow.durable[self.node_id] = sequence
-                    self.take("Fsync", self.synced)
+                self.persisted(sequence)
             case events.Read():
                 if self.server.role == state.LEADER:
                     for _ in self.readers():
@@ -119,8 +111,23 @@ class StepCheck:
             case events.Tick():
                 self.tick()
 
+    def propose(self, event: events.Propose) -> None:
+        tokens = {accepted.token for accepted in self.effects.accepted}
+        payloads = [payload for token, payload in event.proposals if token in tokens]
+        if payloads:
+            self.take("ClientRequest", *payloads)
+
+    def persisted(self, sequence: int) -> None:
+        if sequence < 1:
+            raise self.problem(f"no batch has the number {sequence}: they are counted from 1")
+        self.synced = max(sequence - self.shadow.durable[self.node_id], 0)
+        if self.synced:
+            self.shadow.durable[self.node_id] = sequence
+            self.take("Fsync", self.synced)
+
     def tick(self) -> None:
-        server, after = self.server, self.after
+        server = self.server
+        after = self.after
         if server.role == state.LEADER:
             return  # what a leader does on a tick shows in its messages
         asks = any(isinstance(sent, RequestVote) for sent in self.effects.send) or after.held > len(server.held)
@@ -130,18 +137,21 @@ class StepCheck:
             self.take("Abandon")
 
     def receive(self, message: Message) -> None:
-        shadow, server = self.shadow, self.server
+        shadow = self.shadow
+        server = self.server
         if message.target != self.node_id or message.source == self.node_id:
             return
         if isinstance(message, ReadIndex):
             if server.role == state.LEADER and message.term <= server.current_term and not self._refuses(message):
                 self.take("ReadRequest")
             return
+
         sent = shadow.to_spec_message(message)
         if sent is None:
             return
         if sent not in shadow.sent:
             raise self.problem(f"{sent} was never sent")
+
         if isinstance(message, RequestVoteResponse | AppendEntriesResponse | InstallSnapshotResponse):
             if message.source not in self.hidden_before.heard:
                 return  # ignored, as if it were lost
@@ -188,7 +198,8 @@ class StepCheck:
         The core responds to the sender of the last chunk if that belongs to the same snapshot. It installs a complete
         snapshot regardless of the sender.
         """
-        server, sent = self.server, self.hidden_before.receiving
+        server = self.server
+        sent = self.hidden_before.receiving
         responds = (
             sent is not None and sent[2] == index and sent[1] == server.current_term and server.role != state.LEADER
         )
@@ -228,7 +239,8 @@ class StepCheck:
 
     def check_persist(self, before: tuple[state.Image, ...]) -> None:
         """Check that the Raft core requests the same disk write as the specification makes in this step."""
-        batch, disk = self.effects.persist, self.server.disk
+        batch = self.effects.persist
+        disk = self.server.disk
         pending = len(before) - self.synced
         if batch is None:
             if len(disk) != pending:
@@ -241,7 +253,8 @@ class StepCheck:
             raise self.problem(
                 f"the core writes batch {batch.sequence}, and it is number {sequence} since the last start"
             )
-        old, new = disk[-2], disk[-1]
+        old = disk[-2]
+        new = disk[-1]
         hard_state = batch.hard_state or HardState(old.current_term, old.voted_for)
         entries = refinement_mapping.log(batch.entries)
         kept = batch.entries[0].index - 1 if batch.entries else len(new.log)
@@ -273,8 +286,10 @@ class StepCheck:
 
     def check_applied(self) -> None:
         """Check that the core hands each committed, locally durable entry to the state machine once, in order."""
-        shadow, node_id = self.shadow, self.node_id
-        server, committed = self.server, shadow.committed
+        shadow = self.shadow
+        node_id = self.node_id
+        server = self.server
+        committed = shadow.committed
         stable = stable_index(server.disk)
         durable = min(server.commit_index, stable)
         released = shadow.released[node_id]
@@ -292,18 +307,19 @@ class StepCheck:
 
     def check_responses(self, before: Server) -> None:
         """Check the responses to clients and read-index requests."""
-        shadow, node_id = self.shadow, self.node_id
+        shadow = self.shadow
+        node_id = self.node_id
         step = client_replies.CoreStep(
-            node_id,
-            self.event,
-            self.effects,
-            before,
-            self.server,
-            shadow.constants.configuration,
-            self.hidden_before.heard,
-            self.readers()[: self.taken["ReadRequest"]],
-            self.served,
-            self.taken["Reconfigure"] > 0,
+            node_id=node_id,
+            event=self.event,
+            effects=self.effects,
+            before=before,
+            after=self.server,
+            initial_configuration=shadow.constants.configuration,
+            heard=self.hidden_before.heard,
+            arrived=self.readers()[: self.taken["ReadRequest"]],
+            served=self.served,
+            changes=self.taken["Reconfigure"] > 0,
         )
         try:
             pending = shadow.pending.get(node_id, client_replies.NOTHING)

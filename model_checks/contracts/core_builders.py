@@ -63,7 +63,9 @@ def leader(term: int, terms: Sequence[int], match: Sequence[int], *, commit_inde
     """Return server 1 of three as a new leader. ``match`` holds the match indexes of servers 2 and 3."""
     core = follower(term, 1, terms, commit_index=commit_index)
     leader = Leader(core)
-    core.role, core.leader_id, core.leader = "leader", 1, leader
+    core.role = "leader"
+    core.leader_id = 1
+    core.leader = leader
     for peer, index in zip(VOTERS[1:], match, strict=True):
         leader.progress[peer] = Progress(core.log.last_index + 1, window=4)
         leader.progress[peer].match = index

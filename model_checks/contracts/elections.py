@@ -29,7 +29,12 @@ def forgets_its_vote(original: Any) -> Any:
 
 def counts_refusals(original: Any) -> Any:
     def receive(core: Core, message: RequestVoteResponse) -> None:
-        original(core, RequestVoteResponse(GROUP, 2, 1, message.term, message.round, True, message.pre_vote))
+        original(
+            core,
+            RequestVoteResponse(
+                GROUP, 2, 1, message.term, round=message.round, granted=True, pre_vote=message.pre_vote
+            ),
+        )
 
     return receive
 
@@ -103,7 +108,7 @@ def vote_counted(term: int, round: int, granted: bool, pre_vote: bool) -> bool:
     """
     core = candidate()
     own = core.term
-    core.step(Receive(RequestVoteResponse(GROUP, 2, 1, term, round, granted, pre_vote)))
+    core.step(Receive(RequestVoteResponse(GROUP, 2, 1, term, round=round, granted=granted, pre_vote=pre_vote)))
     wins = granted and not pre_vote and term == own and round == own
     return (core.role == "leader") == wins and core.term == (term if term > own else own)
 

@@ -95,11 +95,20 @@ def append(t1: int, t2: int, t3: int, prev_index: int, prev_term: int, u1: int, 
     pre: 0 <= prev_term <= u1 <= u2 and 1 <= u1 and (prev_index > 0 or prev_term == 0)
     post: _
     """
-    terms, new = (t1, t2, t3), (u1, u2)[:count]
+    terms = (t1, t2, t3)
+    new = (u1, u2)[:count]
     term = t3 + u2
     core = follower(term, 0, terms)
     message = AppendEntries(
-        GROUP, 2, 1, term, prev_index, prev_term, entries(new, prev_index + 1, LEADER_PAYLOAD), 0, 1
+        GROUP,
+        2,
+        1,
+        term,
+        prev_log_index=prev_index,
+        prev_log_term=prev_term,
+        entries=entries(new, prev_index + 1, LEADER_PAYLOAD),
+        leader_commit=0,
+        round=1,
     )
     responses = [one for one in step(core, Receive(message)) if isinstance(one, AppendEntriesResponse)]
     log = spec_log(terms)
@@ -123,7 +132,21 @@ def follower_commit(commit: int, leader_commit: int, prev_index: int, count: int
     core = follower(1, 0, (1, 1, 1), commit_index=commit)
     new = entries((1, 1)[:count], prev_index + 1, OWN_PAYLOAD)
     prev_term = 1 if prev_index else 0
-    core.step(Receive(AppendEntries(GROUP, 2, 1, 1, prev_index, prev_term, new, leader_commit, 1)))
+    core.step(
+        Receive(
+            AppendEntries(
+                GROUP,
+                2,
+                1,
+                1,
+                prev_log_index=prev_index,
+                prev_log_term=prev_term,
+                entries=new,
+                leader_commit=leader_commit,
+                round=1,
+            )
+        )
+    )
     return core.commit_index == max(commit, min(leader_commit, prev_index + count))
 
 

@@ -44,7 +44,8 @@ def page(after: int, limit: int, far_after: bool, far_limit: bool) -> bool:
     pre: -2 <= after <= 5 and -2 <= limit <= 5
     post: _
     """
-    after, limit = after + HUGE * far_after, limit + HUGE * far_limit
+    after = after + HUGE * far_after
+    limit = limit + HUGE * far_limit
     machine: Any = FakeStateMachine()
     found = chats.read_messages(machine, commands.ReadMessages(1, 1, after, limit), Membership(True, LENGTH, True))
     messages = tuple(chat.Message(seq, seq, "text", 1, "txn", "") for seq in range(1, LENGTH + 1))

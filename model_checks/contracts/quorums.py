@@ -63,8 +63,10 @@ def quorums_meet(a: bool, b: bool, c: bool, d: bool, e: bool, a2: bool, b2: bool
 
     post: _
     """
-    joint, other = agreeing_servers(a, b, c, d, e), agreeing_servers(a2, b2, c2, d2, e2)
-    old, new = Configuration((), JOINT_OF_FIVE.outgoing), Configuration((), JOINT_OF_FIVE.voters)
+    joint = agreeing_servers(a, b, c, d, e)
+    other = agreeing_servers(a2, b2, c2, d2, e2)
+    old = Configuration((), JOINT_OF_FIVE.outgoing)
+    new = Configuration((), JOINT_OF_FIVE.voters)
     if not quorum.has_quorum(JOINT_OF_FIVE, joint):
         return True
     if not quorum.has_quorum(old, other) and not quorum.has_quorum(new, other):

@@ -56,7 +56,11 @@ def read_index(commit: int, answers: bool, round: int) -> bool:
         core.step(Tick(0, 0))  # a heartbeat: rounds 1 and 2
     served = list(core.step(Read((TOKEN,), lease=False, now_ms=0)).reads)
     if answers:
-        served += core.step(Receive(AppendEntriesResponse(GROUP, 2, 1, 2, True, 0, 0, 0, round))).reads
+        served += core.step(
+            Receive(
+                AppendEntriesResponse(GROUP, 2, 1, 2, success=True, index=0, hint_index=0, hint_term=0, round=round)
+            )
+        ).reads
     confirmed = rules.quorum_index(state.Configuration(VOTERS), (3, round if answers else 0, 0))
     expected = [(TOKEN, commit)] if commit == 2 and confirmed >= 3 else []
     return [(read.token, read.index) for read in served] == expected

@@ -68,7 +68,8 @@ def back_off(l1: int, l2: int, l3: int, f1: int, f2: int, f3: int, next_index: i
     pre: 1 <= l1 <= l2 <= l3 and 1 <= f1 <= f2 <= f3 and 2 <= next_index <= 4
     post: _
     """
-    theirs, own = RaftLog(entries((f1, f2, f3)), base(0, 0)), RaftLog(entries((l1, l2, l3)), base(0, 0))
+    theirs = RaftLog(entries((f1, f2, f3)), base(0, 0))
+    own = RaftLog(entries((l1, l2, l3)), base(0, 0))
     prev = next_index - 1
     prev_term = rules.term_at(spec_log((l1, l2, l3)), prev)
     if theirs.matches(prev, prev_term):

@@ -55,7 +55,11 @@ def snapshot_wanted(term: int, commit: int, asked: int, index: int) -> bool:
     post: _
     """
     core = follower(term, 0, (1, 1), commit_index=commit)
-    effects = core.step(Receive(InstallSnapshot(GROUP, 2, 1, asked, base(index, 1), 0, b"piece", 9, 1)))
+    effects = core.step(
+        Receive(
+            InstallSnapshot(GROUP, 2, 1, asked, base=base(index, 1), offset=0, data=b"piece", total_bytes=9, round=1)
+        )
+    )
     return [chunk.base.index for chunk in effects.store] == ([index] if asked >= term and index > commit else [])
 
 
@@ -74,14 +78,25 @@ def append_before_the_base(t1: int, t2: int, t3: int, t4: int, u3: int, u4: int,
     pre: 1 <= t1 <= t2 <= t3 <= t4 and t2 <= u3 <= u4 and 0 <= prev_index < 2 and 0 <= count <= 4 - prev_index
     post: _
     """
-    own, theirs = (t1, t2, t3, t4), (t1, t2, u3, u4)
+    own = (t1, t2, t3, t4)
+    theirs = (t1, t2, u3, u4)
     term = t4 + u4
     core = follower(term, 0, own[2:], log_base=base(2, t2))
     new = theirs[prev_index : prev_index + count]
     prev_term = rules.term_at(spec_log(theirs), prev_index)
     core.step(
         Receive(
-            AppendEntries(GROUP, 2, 1, term, prev_index, prev_term, entries(new, prev_index + 1, LEADER_PAYLOAD), 0, 1)
+            AppendEntries(
+                GROUP,
+                2,
+                1,
+                term,
+                prev_log_index=prev_index,
+                prev_log_term=prev_term,
+                entries=entries(new, prev_index + 1, LEADER_PAYLOAD),
+                leader_commit=0,
+                round=1,
+            )
         )
     )
     after = rules.with_entries(spec_log(own), 2, spec_log(new, LEADER_PAYLOAD)[2 - prev_index :])

@@ -90,7 +90,9 @@ def build_trace(specification: Any, constants: Any, path: Path, name: str) -> Tr
     )
 
 
-Story, tell = Trace, build_trace  # the names in earlier releases
+# The names in earlier releases.
+Story = Trace
+tell = build_trace
 
 
 def _step(narration: Narration, path: Behavior, number: int, moved: Traffic, statuses: tuple[Status, ...]) -> Step:

@@ -44,7 +44,8 @@ class Explanation(NamedTuple):
 
 def explain_action(model: ModelInstance, state: Any, action: Any) -> Explanation:
     """Return whether the action is enabled in the state, and if not, why."""
-    specification, constants = model.specification, model.constants
+    specification = model.specification
+    constants = model.constants
     try:
         after = specification.step(constants, state, action)
     except Disabled as disabled:
@@ -59,7 +60,8 @@ def explain_action(model: ModelInstance, state: Any, action: Any) -> Explanation
 
 def vocabulary_of(model: ModelInstance, states: Iterable[Any], actions: Iterable[Any]) -> Vocabulary:
     """Return a parser for action text, which learns argument types from actions on this path and near the start."""
-    specification, constants = model.specification, model.constants
+    specification = model.specification
+    constants = model.constants
     names = Narration(specification, constants).action_names()
     enabled = [action for state in states for action in specification.actions(constants, state)]
     return Vocabulary(specification, [*actions, *enabled, *actions_near_start(model)], names)
@@ -70,7 +72,8 @@ def actions_near_start(model: ModelInstance) -> list[Any]:
 
     Actions are compared by text, because named tuples of different classes are equal if their fields are.
     """
-    specification, constants = model.specification, model.constants
+    specification = model.specification
+    constants = model.constants
     queue = list(dict.fromkeys(specification.initial(constants)))
     seen = set(queue)
     found: dict[str, Any] = {}

@@ -41,8 +41,10 @@ class Flight:
 
 def traffic(narration: Narration, before: Any, action: Any, after: Any) -> Traffic:
     """Return the messages that one step sent, received, lost or duplicated."""
-    old, new = narration.in_flight(before), narration.in_flight(after)
-    sent, gone = new - old, old - new
+    old = narration.in_flight(before)
+    new = narration.in_flight(after)
+    sent = new - old
+    gone = old - new
     subject = narration.message_of(action, old)
     fate = narration.fate(action)
     if subject is not None and fate is Fate.DUPLICATED:

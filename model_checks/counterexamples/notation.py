@@ -213,8 +213,10 @@ class Vocabulary:
         fields = fields_of(value)
         if fields is not None:
             self._classes.setdefault(type(value).__name__, type(value))
-        for inner in fields.values() if fields is not None else value if isinstance(value, tuple | frozenset) else ():
-            self.learn_classes(inner)
+            value = tuple(fields.values())
+        if isinstance(value, tuple | frozenset):
+            for inner in value:
+                self.learn_classes(inner)
 
     def action_names(self) -> list[str]:
         return sorted(self._names.union(self._actions))
@@ -248,15 +250,20 @@ class Vocabulary:
                 raise NotationError(f"{_usage(example)}; {text_of(values[parameter])} stands for none")
         return built
 
-    def _build_without_example(self, name: str, arguments: list[tuple[str | None, ast.expr]], text: str) -> Any:
-        """Build an action when no example with its name is known, using the class that all known actions share."""
+    def _shared_action_class(self, name: str) -> Any:
+        """Return the one class of all known actions that have a field for their name."""
         shared = {type(example) for example in self._actions.values() if "name" in (fields_of(example) or {})}
         if len(shared) != 1:
             raise NotationError(f"{name} was enabled nowhere near this path, so it is not known how it is written")
-        (found,) = shared
+        return shared.pop()
+
+    def _build_without_example(self, name: str, arguments: list[tuple[str | None, ast.expr]], text: str) -> Any:
+        """Build an action when no example with its name is known, using the class that all known actions share."""
+        action_class = self._shared_action_class(name)
         fields = fields_of(next(iter(self._actions.values()))) or {}
         known = [field for field in fields if field != "name"]
-        given = {parameter: self._read(node, text) for parameter, node in arguments if parameter is not None}
+
+        named = {parameter: self._read(node, text) for parameter, node in arguments if parameter is not None}
         positional = [self._read(node, text) for parameter, node in arguments if parameter is None]
         held = _positional_field(fields)
         if positional and held is None:
@@ -264,10 +271,10 @@ class Vocabulary:
                 f"{name} was enabled nowhere near this path: write its parameters by name, {', '.join(known)}, "
                 f"as in {name}({known[0] if known else 'parameter'}=1)"
             )
+
         try:
-            return found(
-                name=name, **(_assign_to_fields(found, known, held, positional) if positional and held else {}), **given
-            )
+            assigned = _assign_to_fields(action_class, known, held, positional) if positional and held else {}
+            return action_class(name=name, **assigned, **named)
         except TypeError as error:
             raise NotationError(f"{name}: {error}") from error
 
@@ -283,6 +290,7 @@ class Vocabulary:
                 number, bool
             ):
                 return -_check_size(number)
+
             case ast.Tuple(elts=elements) | ast.List(elts=elements):
                 return tuple(self._read(element, text) for element in elements)
             case ast.Set(elts=elements):
@@ -292,6 +300,7 @@ class Vocabulary:
                     raise NotationError(f"{_source(node, text)} is not a set of plain values") from error
             case ast.Dict(keys=[]):
                 return frozenset()
+
             case ast.Attribute(value=ast.Name(id=name), attr=member):
                 found = self._classes.get(name)
                 if found is not None and issubclass(found, Enum) and member in found.__members__:
@@ -317,12 +326,12 @@ class Vocabulary:
 
 def _classes_in(module: ModuleType) -> list[type]:
     """Return the named tuples, dataclasses and enums that a module defines or imports."""
-    return [
-        value
-        for value in vars(module).values()
-        if isinstance(value, type)
-        and (hasattr(value, "_fields") or dataclasses.is_dataclass(value) or issubclass(value, Enum))
-    ]
+    classes = [value for value in vars(module).values() if isinstance(value, type)]
+    return [kind for kind in classes if _is_plain_class(kind)]
+
+
+def _is_plain_class(kind: type) -> bool:
+    return hasattr(kind, "_fields") or dataclasses.is_dataclass(kind) or issubclass(kind, Enum)
 
 
 def _package(module: str) -> str:

@@ -53,7 +53,8 @@ def render(trace: Trace, path_file: str | None) -> str:
         text=block(as_text(trace)),
         file=path_file_section(path_file) if path_file is not None else "",
     )
-    title, brand = f"{headlines(trace)[0]} – {trace.name} – Telegraft", f"Telegraft, a behavior of {trace.name}"
+    title = f"{headlines(trace)[0]} – {trace.name} – Telegraft"
+    brand = f"Telegraft, a behavior of {trace.name}"
     return document(title, brand, main, footer=HOW_TO_READ, style=style(), script=asset("trace.js"))
 
 
@@ -146,7 +147,8 @@ def change_list(changes: Iterable[Change]) -> str:
 def _change(change: Change) -> str:
     match change.kind:
         case ChangeKind.BECOMES:
-            before, after = _code(change.before), _code(change.after)
+            before = _code(change.before)
+            after = _code(change.after)
             return f'<span class="before">{before}</span> {ARROW} <span class="after">{after}</span>'
         case ChangeKind.JOINS | ChangeKind.INSERTED:
             return f'<span class="after">+ {_code(change.after)}</span>'
@@ -172,7 +174,8 @@ def state_tables(narration: Narration, state: Any, changes: Sequence[Change] = (
     fields = fields_of(state)
     if fields is None:
         return f'<p class="whole">{_code(state)}</p>'
-    tables, rest = "", ""
+    tables = ""
+    rest = ""
     for field, value in fields.items():
         if field in narration.message_fields() and narration.in_flight(state):
             rest += _row(field, _cell(_messages(narration, state), False))
@@ -185,13 +188,10 @@ def state_tables(narration: Narration, state: Any, changes: Sequence[Change] = (
 
 def _is_table(value: Any) -> bool:
     """Return whether the value is a tuple of records of one class."""
-    return (
-        isinstance(value, tuple)
-        and fields_of(value) is None
-        and bool(value)
-        and fields_of(value[0]) is not None
-        and len({type(record) for record in value}) == 1
-    )
+    is_plain_tuple = isinstance(value, tuple) and fields_of(value) is None
+    if not is_plain_tuple or len({type(record) for record in value}) != 1:
+        return False
+    return fields_of(value[0]) is not None
 
 
 def _table(narration: Narration, field: str, records: tuple[Any, ...], touched: set[tuple[str | int, ...]]) -> str:

@@ -86,11 +86,15 @@ def dumps(model: ModelInstance, path: Path) -> str:
             for status in violations(evaluate_properties(model.specification, model.constants, unrolled))
         ],
     )
+
+    # Each digest covers the one before, so a replay can name the first step that differs.
     record.head = _header_digest(record)
-    record.start = digest = digest_of(record.head, text_of(unrolled.states[0]))
+    digest = digest_of(record.head, text_of(unrolled.states[0]))
+    record.start = digest
     for action, state in zip(unrolled.actions, unrolled.states[1:], strict=True):
         digest = digest_of(digest, action_text(action), text_of(state))
         record.steps.append(StepRecord(action_text(action), digest))
+
     fields = msgspec.to_builtins(record)
     steps = ",\n".join(f"    {json.dumps(step, ensure_ascii=False)}" for step in fields["steps"])
     lines = [
@@ -151,6 +155,7 @@ def loads(data: bytes | str, find: Callable[[str], ModelInstance]) -> tuple[Mode
         raise PathFileError(
             f"its profile, specification, constants or loop were changed after it was written; {RECREATE_HINT}"
         )
+
     try:
         model = find(record.profile)
     except LookupError as error:
@@ -164,6 +169,7 @@ def loads(data: bytes | str, find: Callable[[str], ModelInstance]) -> tuple[Mode
             f"it was written for {record.specification}, but profile {record.profile} now uses "
             f"{model.specification_name()}"
         )
+
     profile_constants = model.constants
     model = model._replace(constants=_decode_constants(record, model))
     try:
@@ -216,7 +222,8 @@ def _decode_constants(record: PathRecord, model: ModelInstance) -> Any:
 
 
 def _replay(record: PathRecord, model: ModelInstance) -> Path:
-    specification, constants = model.specification, model.constants
+    specification = model.specification
+    constants = model.constants
     starts = [s for s in specification.initial(constants) if digest_of(record.head, text_of(s)) == record.start]
     if not starts:
         raise PathFileError("the file's initial state is not an initial state of the specification", 0)

@@ -103,23 +103,29 @@ def _liveness(specification: Any, constants: Any, checked: Eventually, path: Beh
             required_since = number
     if required_since is None:
         return Status(checked, Outcome.HOLDS)
+
     if path.loop is None or any(checked.holds(constants, state) for state in path.states[path.loop :]):
         return Status(checked, Outcome.OPEN, required_since)
     loop = zip(path.states[path.loop :], path.actions[path.loop :], strict=False)
     if not all(checked.assumes(constants, state, action) for state, action in loop):
         return Status(checked, Outcome.OPEN, required_since)
-    # The loop is weakly fair if each fairness class is taken or somewhere disabled in it.
-    taken = {checked.fair(constants, action) for action in path.actions[path.loop :]}
-    enabled = [
-        {
+    is_fair = _is_weakly_fair(specification, constants, checked, path)
+    return Status(checked, Outcome.VIOLATED if is_fair else Outcome.OPEN, required_since)
+
+
+def _is_weakly_fair(specification: Any, constants: Any, checked: Eventually, path: Behavior) -> bool:
+    """Return whether each fairness class is taken, or somewhere disabled, in the loop of a path."""
+
+    def enabled_in(state: Any) -> set[Any]:
+        return {
             checked.fair(constants, action)
             for action in specification.actions(constants, state)
             if checked.assumes(constants, state, action) and specification.step(constants, state, action) != state
         }
-        for state in path.states[path.loop :]
-    ]
-    is_fair = set.intersection(*enabled) - {None} <= taken
-    return Status(checked, Outcome.VIOLATED if is_fair else Outcome.OPEN, required_since)
+
+    taken = {checked.fair(constants, action) for action in path.actions[path.loop :]}
+    always_enabled = set.intersection(*map(enabled_in, path.states[path.loop :]))
+    return always_enabled - {None} <= taken
 
 
 def violations(statuses: Sequence[Status]) -> list[Status]:
@@ -163,15 +169,21 @@ def describe_failure(constants: Any, checked: Property, before: Any, action: Any
     problems = getattr(checked.holds, "problems", None)
     if problems is not None:
         return next((text for _, arguments in failures for text in problems(constants, *arguments)), "")
-    sentence = (
-        " ".join((checked.holds.__doc__ or "").split()) if isinstance(unwrap(checked.holds), FunctionType) else ""
-    )
-    sentence = sentence.partition(". ")[0].rstrip(".")
+
+    sentence = _first_sentence(checked.holds)
     named = failures[0][0] if isinstance(checked, EachPair) else [i for ids, _ in failures for i in ids]
-    servers = f"server{'s' if len(named) > 1 else ''} {' and '.join(map(str, named))}" if named else ""
-    if not sentence:
-        return f"it does not hold for {servers}" if servers else ""
-    return f"false for {servers}: {sentence}" if servers else f"false: {sentence}"
+    if not named:
+        return f"false: {sentence}" if sentence else ""
+    noun = "servers" if len(named) > 1 else "server"
+    servers = f"{noun} {' and '.join(map(str, named))}"
+    return f"false for {servers}: {sentence}" if sentence else f"it does not hold for {servers}"
+
+
+def _first_sentence(predicate: Any) -> str:
+    if not isinstance(unwrap(predicate), FunctionType):
+        return ""  # the docstring would be that of its class
+    text = " ".join((predicate.__doc__ or "").split())
+    return text.partition(". ")[0].rstrip(".")
 
 
 def predicate_calls(

@@ -100,7 +100,8 @@ class Diagram:
         self.height = self._rows[-1].top + self._rows[-1].height + BOTTOM_MARGIN
 
     def _layout(self) -> Iterator[_Row]:
-        top, shown = 0.0, dict[int, Log]()
+        top = 0.0
+        shown: dict[int, Log] = {}
         last = len(self._trace.steps)
         flights = list(enumerate(self._trace.flights))
         for number in range(last + 1):
@@ -188,7 +189,8 @@ class Diagram:
         path = self._trace.path
         if path.loop is None:
             return ""
-        top, bottom = self._rows[path.loop].middle, self._rows[-1].middle
+        top = self._rows[path.loop].middle
+        bottom = self._rows[-1].middle
         if path.stutters:
             top = bottom - ROW_PADDING
             turn = f"M{LOOP_X + 9} {_n(bottom + 4)}h-9v-{_n(bottom - top + 4)}h9"
@@ -203,10 +205,13 @@ class Diagram:
         ends = self._trace.narration.ends(flight.message)
         if ends is None:
             return ""
-        source, dest = self._lanes[ends[0]], self._lanes[ends[1]]
+
+        source = self._lanes[ends[0]]
+        dest = self._lanes[ends[1]]
         start_y = self._rows[flight.sent_at].departures[position]
         half = source + BULGE if source == dest else (source + dest) / 2
         start_x = source if flight.copy_of is None else half
+
         drawn: list[str] = []
         for number in flight.readings:
             drawn.append(self._line(start_x, start_y, dest, self._rows[number].arrivals[position], "arrow reading"))
@@ -220,6 +225,7 @@ class Diagram:
         elif not flight.readings:
             towards = start_x + (STUB if dest >= start_x else -STUB)
             drawn.append(self._line(start_x, start_y, towards, start_y + STUB / 5, "arrow open", head=False))
+
         label = self._trace.narration.label(flight.message)
         content = self._trace.narration.content(flight.message)
         full = content if content.startswith(label) else f"{label}: {content}"
@@ -237,8 +243,10 @@ class Diagram:
 def _arrowhead(x1: float, y1: float, x2: float, y2: float) -> str:
     """Return the head of an arrow that ends at (x2, y2)."""
     length = ((x2 - x1) ** 2 + (y2 - y1) ** 2) ** 0.5 or 1.0
-    ux, uy = (x2 - x1) / length, (y2 - y1) / length
-    back_x, back_y = x2 - 9 * ux, y2 - 9 * uy
+    ux = (x2 - x1) / length
+    uy = (y2 - y1) / length
+    back_x = x2 - 9 * ux
+    back_y = y2 - 9 * uy
     points = (
         f"{_n(x2)},{_n(y2)} {_n(back_x - 4 * uy)},{_n(back_y + 4 * ux)} {_n(back_x + 4 * uy)},{_n(back_y - 4 * ux)}"
     )

@@ -148,7 +148,8 @@ class Narration:
             return {}
         found = {}
         for position, server in enumerate(servers, 1):
-            entries, committed = getattr(server, "log", None), getattr(server, "commit_index", 0)
+            entries = getattr(server, "log", None)
+            committed = getattr(server, "commit_index", 0)
             if isinstance(entries, tuple):
                 found[position] = Log(entries, committed if isinstance(committed, int) else 0)
         return found
@@ -275,4 +276,6 @@ class Narration:
 
 
 def _name_of(id_: Any) -> str:
-    return f"server {id_}" if isinstance(id_, int) else id_ if isinstance(id_, str) else text_of(id_)
+    if isinstance(id_, int):
+        return f"server {id_}"
+    return id_ if isinstance(id_, str) else text_of(id_)

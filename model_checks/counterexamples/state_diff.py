@@ -61,7 +61,8 @@ def _difference(where: tuple[str | int, ...], before: Any, after: Any) -> Iterat
     if before == after:
         return
     if type(before) is type(after):
-        old, new = fields_of(before), fields_of(after)
+        old = fields_of(before)
+        new = fields_of(after)
         if old is not None and new is not None:
             for name, value in old.items():
                 yield from _difference((*where, name), value, new[name])

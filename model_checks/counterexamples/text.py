@@ -54,7 +54,8 @@ def missed_lines(status: Status) -> list[str]:
 
 
 def _violation(status: Status) -> str:
-    name, source = status.checked.name, status.checked.source
+    name = status.checked.name
+    source = status.checked.source
     if isinstance(status.checked, Eventually):
         since = "from the beginning" if status.since == 0 else f"since step {status.since}"
         return f"Violated: {name} ({source}). It is required {since}, and never happens."

@@ -73,7 +73,8 @@ class BoundedMemory(BaseSearch):
 
     def _find_slot(self, fingerprint: int) -> tuple[int, bool]:
         """Return the slot for a fingerprint, and whether the fingerprint is already stored there."""
-        fingerprints, slots = self._fingerprints, self._slots
+        fingerprints = self._fingerprints
+        slots = self._slots
         slot = fingerprint % slots
         while True:
             stored = fingerprints[slot]
@@ -108,13 +109,16 @@ class BoundedMemory(BaseSearch):
         self.collision_probability = self.distinct * (self.distinct - 1) / 2.0 ** (8 * FINGERPRINT_BYTES + 1)
 
     def _next_level(self, level: list[tuple[Key, int]]) -> list[tuple[Key, int]]:
-        system, limits = self.system, self.limits
-        generated, cut = self.tally.generated, self.tally.cut
-        found: list[tuple[Key, int]] = []
+        system = self.system
+        limits = self.limits
+        generated = self.tally.generated
+        cut = self.tally.cut
+        next_level: list[tuple[Key, int]] = []
+
         for count_done, (key, parent_slot) in enumerate(level):
             if count_done % STATES_PER_CLOCK_CHECK == 0 and self.clock.is_over:
                 self.stopped = self.clock.stop_reason
-                return found
+                return next_level
             for action, after, bound in system.steps(key):
                 name = name_of(action)
                 generated[name] += 1
@@ -122,22 +126,24 @@ class BoundedMemory(BaseSearch):
                     cut[bound] += 1
                 if after is None or after == key:
                     continue
+
                 if system.is_symmetric:
                     (after,) = system.canonical({after})
                 fingerprint = self._fingerprint(after)
                 slot, known = self._find_slot(fingerprint)
                 if known:
                     continue
+
                 if self.distinct >= self._capacity:
                     self.stopped = f"{limits.memory_bytes:,} bytes of memory"
-                    return found
+                    return next_level
                 self._fingerprints[slot] = fingerprint
                 self._parents[slot] = parent_slot
                 self.distinct += 1
                 self.by_action[name] += 1
-                found.append((after, slot))
+                next_level.append((after, slot))
         self.stopped = self._state_limit()
-        return found
+        return next_level
 
     def path_to(self, finding: Finding) -> Path:
         slot, _ = self._find_slot(self._fingerprint(finding.key))

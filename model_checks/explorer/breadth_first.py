@@ -118,7 +118,8 @@ class BreadthFirst(BaseSearch):
 
     def _new_states(self, reached: dict[str, set[Key]], level: Level) -> list[Key]:
         """Return the states that were not seen before, and mark them as seen."""
-        system, seen = self.system, self.seen
+        system = self.system
+        seen = self.seen
         if self.communicator.size > 1:
             reached = self.communicator.share({name: system.canonical(keys - seen) for name, keys in reached.items()})
         new: list[Key] = []

@@ -245,7 +245,8 @@ class GroupedSystem:
     ) -> tuple[Move, ...]:
         moves = []
         for action, after in outcomes:
-            difference, bound = 0, None
+            difference = 0
+            bound = None
             for (position, shift), part in zip(table.shifts, after, strict=True):
                 number = self._ids[position][part]
                 difference += number - (key >> shift & ID_MASK) << shift

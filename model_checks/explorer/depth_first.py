@@ -37,7 +37,8 @@ class DepthFirst(PathSearch):
                 if self._enter(step) or self._is_over():
                     break
                 if steps and (limit := self._depth_limit(len(self._trail))):
-                    depth_cut, steps = limit, []
+                    depth_cut = limit
+                    steps = []
                 pending.append(iter(steps))
         self.stopped = self.stopped or depth_cut
 

@@ -59,21 +59,32 @@ class Graph:
         self._system = system
         self._property = property_
         self._is_required = False  # ``after`` is true in some state
-        constants, decode = system.constants, system.decode
-        visited = set(keys)
-        number: dict[Key, int] = {}
+        self._add_starts(keys, clock)
+        self.starts = list(range(len(self.nodes)))
+        self._add_successors(set(keys), clock)
+
+    def _add_starts(self, keys: Collection[Key], clock: Clock) -> None:
+        """Add the states in which the property is required, and does not hold yet."""
+        constants = self._system.constants
         for count_done, key in enumerate(keys):
             if count_done % 1024 == 0:
                 clock.check()
-            state = decode(key)
-            if not property_.after(constants, state):
+            state = self._system.decode(key)
+            if not self._property.after(constants, state):
                 continue
             self._is_required = True
-            if not property_.holds(constants, state):
-                number[key] = len(self.nodes)
+            if not self._property.holds(constants, state):
                 self.nodes.append(Node(key))
-        self.starts = list(range(len(self.nodes)))
+
+    def _add_successors(self, visited: set[Key], clock: Clock) -> None:
+        """Add the steps, and their states, after which the property still does not hold."""
+        system = self._system
+        property_ = self._property
+        constants = system.constants
+        decode = system.decode
+        number = {node.key: at for at, node in enumerate(self.nodes)}
         is_pending: dict[Key, bool] = dict.fromkeys(number, True)
+
         for at, node in enumerate(self.nodes):  # grows while it is read
             if at % 1024 == 0:
                 clock.check()
@@ -86,6 +97,7 @@ class Graph:
                     node.cut.add((bound, fair))
                 if fair is not None:
                     node.enabled.add(fair)
+
                 if after not in visited:  # or None, outside the bounds
                     continue
                 if after not in is_pending:
@@ -129,15 +141,15 @@ class Graph:
         inside = set(component)
         start, steps = self._shortest_path(sorted(self.starts, key=self._encoding), inside, None)
         entry = steps[-1].target if steps else start
+
+        # For each fairness class, the cycle passes a state in which it is disabled, or takes one of its steps.
         cycle: list[Edge] = []
         at = entry
         for fair in sorted(set.union(*(self.nodes[n].enabled for n in component)), key=canonical_bytes):
             disabled_in = {n for n in component if fair not in self.nodes[n].enabled}
             if disabled_in & {entry, *(e.target for e in cycle)} or any(e.fair == fair for e in cycle):
                 continue
-            class_edges = {
-                n: e for n in component for e in self.nodes[n].edges[::-1] if e.fair == fair and e.target in inside
-            }
+            class_edges = self._edges_of_class(fair, inside)
             cycle += self._shortest_path([at], disabled_in or set(class_edges), inside)[1]
             at = cycle[-1].target if cycle else entry
             if not disabled_in:
@@ -146,6 +158,15 @@ class Graph:
         if at != entry:
             cycle += self._shortest_path([at], {entry}, inside)[1]
         return self.nodes[start].key, steps, cycle
+
+    def _edges_of_class(self, fair: object, inside: set[int]) -> dict[int, Edge]:
+        """Return, by state, the first step of a fairness class that stays inside a component."""
+        edges: dict[int, Edge] = {}
+        for number in inside:
+            for edge in self.nodes[number].edges:
+                if edge.fair == fair and edge.target in inside:
+                    edges.setdefault(number, edge)
+        return edges
 
     def _shortest_path(self, starts: Sequence[int], goals: set[int], inside: set[int] | None) -> tuple[int, list[Edge]]:
         """Return the start and the steps of a shortest path from any of ``starts`` to any of ``goals``."""
@@ -171,12 +192,14 @@ def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
     index: dict[int, int] = {}
     low: dict[int, int] = {}
     stack: dict[int, None] = {}  # a dict, for fast membership tests
+
     for root in range(len(nodes)):
         if root in index:
             continue
         work: list[tuple[int, Iterator[Edge]]] = [(root, iter(nodes[root].edges))]
         index[root] = low[root] = len(index)
         stack[root] = None
+
         while work:
             n, edges = work[-1]
             for edge in edges:
@@ -189,6 +212,7 @@ def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
                 if target in stack:
                     low[n] = min(low[n], index[target])
             else:
+                # All successors are done, which is where the recursive form returns.
                 work.pop()
                 if work:
                     parent = work[-1][0]

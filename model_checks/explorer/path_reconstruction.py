@@ -66,7 +66,8 @@ def path_through_orbits(
     """
     start = [key for key in system.initial() if chain[0] in system.canonical({key})]
     key = smallest(system, start)
-    states, actions = [system.decode(key)], []
+    states = [system.decode(key)]
+    actions = []
     for orbit in chain[1:]:
         step = _steps_into(system, key, orbit)[0]
         key = step.key

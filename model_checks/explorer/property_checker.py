@@ -63,7 +63,8 @@ class PropertyChecker:
         state_goals = [(index, each) for index, each in self._state_goals if index not in self.reached]
         if not self._state_invariants and not state_goals:
             return
-        decode, constants = self._system.decode, self._system.constants
+        decode = self._system.decode
+        constants = self._system.constants
         held: list[Finding] = []
         for key in keys:
             state = decode(key)
@@ -119,7 +120,8 @@ class PropertyChecker:
         step_goals = self._step_goals if self._grouped is None else []
         if not self._step_invariants and not step_goals:
             return
-        decode, constants = self._system.decode, self._system.constants
+        decode = self._system.decode
+        constants = self._system.constants
         for key in frontier:
             before = decode(key)
             for action, after_key, _ in self._system.steps(key):
@@ -143,7 +145,8 @@ class PropertyChecker:
             for position, _ in table.shifts:
                 if position >= system.servers:
                     continue
-                before, after = system.part(position, bits), system.part(position, bits + move.difference)
+                before = system.part(position, bits)
+                after = system.part(position, bits + move.difference)
                 arguments = system.constants, position + 1, before, move.action, after
                 for index, each in self._server_step_invariants:
                     if not each.holds(*arguments):

@@ -48,7 +48,8 @@ class BaseSearch(ABC):
         """Record the first violation with its path. Return False if there is none."""
         violation = self.checker.first_violation(violations)
         if violation is not None:
-            self.violated, self.path = violation.property_index, self.path_to(violation)
+            self.violated = violation.property_index
+            self.path = self.path_to(violation)
         return violation is not None
 
     def record_deadlock(self, keys: list[Key]) -> None:

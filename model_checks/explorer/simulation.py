@@ -31,7 +31,8 @@ class Simulation(PathSearch):
         if runs < 1:
             raise ExplorerError(f"invalid number of runs {runs}; expected at least 1")
         self._check_weights(weights)
-        self._weights, self._random = weights, Random(seed)
+        self._weights = weights
+        self._random = Random(seed)
         initial = self.system.initial()
         while initial and self.starts < runs and self.violated is None and self.stopped is None:
             self._run_once(self._random.choice(initial))
@@ -42,7 +43,8 @@ class Simulation(PathSearch):
         self.stopped = self.stopped or f"{self.starts:,} random runs"
 
     def _check_weights(self, weights: Mapping[str, float]) -> None:
-        specification, constants = self.system.specification, self.system.constants
+        specification = self.system.specification
+        constants = self.system.constants
         known = list(specification.action_names(constants)) if isinstance(specification, NamesActions) else None
         for name, weight in weights.items():
             if known is not None and name not in known:

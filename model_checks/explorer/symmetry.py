@@ -112,7 +112,8 @@ class Orbits:
         """Map each packed state to the one representative of all its permutations, and return the set of results."""
         if keys and not self._arrangements:
             self._classify_positions(next(iter(keys)))
-        sorting, least = self._sorting, self._least
+        sorting = self._sorting
+        least = self._least
         fixed_mask = self._fixed_mask
         moving_masks = [self._masks[k] for k in self._moving]
         fixed_masks = [self._masks[k] for k in self._fixed]

@@ -44,6 +44,7 @@ def canonical_bytes(value: Any) -> bytes:
         return b"s%d:%b" % (len(text), text)
     if value is None or kind is bool:
         return {None: b"n", False: b"f", True: b"t"}[value]
+
     if isinstance(value, tuple):
         name = b"" if kind is tuple else kind.__qualname__.encode()
         return b"(%b:%b)" % (name, b"".join(map(canonical_bytes, value)))
@@ -226,7 +227,8 @@ class DirectSystem:
         return list(self._initial_states)
 
     def steps(self, key: State) -> list[Successor]:
-        spec, constants = self.specification, self.constants
+        spec = self.specification
+        constants = self.constants
         found = []
         for action in spec.actions(constants, key):
             after = spec.step(constants, key, action)
@@ -238,7 +240,8 @@ class DirectSystem:
         self, frontier: Collection[State], agree: Agree = agree_locally, check_deadline: DeadlineCheck = no_deadline
     ) -> dict[str, set[State]]:
         reached: dict[str, set[State]] = {}
-        generated, cut = self._tally.generated, self._tally.cut
+        generated = self._tally.generated
+        cut = self._tally.cut
         self._can_act = set()
         for key in frontier:
             check_deadline()

@@ -140,7 +140,8 @@ class PipeCommunicator(Communicator):
         with _detecting_lost_workers():
             levels = search.levels if pickle.loads(self._pipes[0].recv_bytes()) else []
             tally = search.system.tally()
-            generated, cut = tally.generated - before.generated, tally.cut - before.cut
+            generated = tally.generated - before.generated
+            cut = tally.cut - before.cut
             self._pipes[0].send_bytes(pickle.dumps((generated, cut, levels, peak_bytes())))
 
 

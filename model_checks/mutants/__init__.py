@@ -51,7 +51,7 @@ class Bug:
     """What the product does wrong, in one sentence."""
     replaces: tuple[Replacement, ...]
     source: str = ""
-    """Its entry in the catalog of historical bugs, or the section of the paper that it violates."""
+    """Where a bug of this kind was reported or fixed, or the section of the paper that it violates."""
 
 
 @contextmanager
@@ -59,7 +59,8 @@ def injected(bug: Bug) -> Iterator[None]:
     """Inject a bug for the duration of a ``with`` block. Raises ``AttributeError`` if its target no longer exists."""
     with ExitStack() as undo:
         for replacement in bug.replaces:
-            owner, attribute = replacement.owner, replacement.attribute
+            owner = replacement.owner
+            attribute = replacement.attribute
             is_code = attribute == "__code__"  # of a function; it is not stored in a dict
             original = getattr(owner, attribute) if is_code else getattr_static(owner, attribute, None)
             if original is None:

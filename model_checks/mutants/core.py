@@ -1,8 +1,8 @@
 """Bugs injected into the Raft core: historical bugs of Raft implementations, and wrong responses to clients.
 
-Each ``@bug`` function replaces a method and receives the original as its first argument. The decorator cites the
-catalog entry: V votes and terms, P pre-vote and leader liveness, R replication and commit, D durability, N snapshots, M
-membership, C reads and clients. For each bug, a golden trace in ``impl/raft/tests/traces`` rejects it.
+Each ``@bug`` function replaces a method and receives the original as its first argument. The decorator cites where a
+bug of this kind was reported (``project#issue``) or fixed (``project@commit``). For each bug, a golden trace in
+``impl/raft/tests/traces`` rejects it.
 """
 
 from __future__ import annotations
@@ -62,19 +62,19 @@ def bug(source: str, *targets: tuple[object, str]) -> Callable[[Wrapper], Wrappe
 # --- votes and terms -------------------------------------------------------------------------------------------------
 
 
-@bug("V1", (Durability, "batch"))
+@bug("PySyncObj#84", (Durability, "batch"))
 def vote_not_persisted(original: Original, self: Durability, hard_state: HardState) -> Any:
     """A node fails to write its vote to disk, so it can vote again in the same term after a restart."""
     return original(self, HardState(hard_state.term, NOBODY))
 
 
-@bug("V1", (Core, "send_gated"))
+@bug("PySyncObj#84", (Core, "send_gated"))
 def vote_before_fsync(original: Original, self: Core, message: Message) -> None:
     """A node wrongly sends its vote before the vote is safely on disk."""
     _send_before_fsync(RequestVoteResponse, original, self, message)
 
 
-@bug("V10", (Core, "send_gated"))
+@bug("canonical/raft@a54636b", (Core, "send_gated"))
 def candidate_asks_before_fsync(original: Original, self: Core, message: Message) -> None:
     """A candidate wrongly asks for votes before its new term and its vote for itself are on disk."""
     _send_before_fsync(RequestVote, original, self, message)
@@ -87,14 +87,14 @@ def _send_before_fsync(kind: type[Message], original: Original, self: Core, mess
         original(self, message)
 
 
-@bug("V2", (Durability, "batch"))
+@bug("hashicorp/raft#661", (Durability, "batch"))
 def entries_persisted_before_term(original: Original, self: Durability, hard_state: HardState) -> Any:
     """A node writes log entries to disk but fails to write its new term and vote along with them."""
     batch: Persist | None = original(self, hard_state)
     return replace(batch, hard_state=None) if batch is not None and batch.entries else batch
 
 
-@bug("V4", (Durability, "batch"))
+@bug("redisraft@46a6ad0", (Durability, "batch"))
 def vote_forgotten_with_snapshot(original: Original, self: Durability, hard_state: HardState) -> Any:
     """A node wrongly drops its vote from disk when it rewrites its log after a snapshot."""
     batch: Persist | None = original(self, hard_state)
@@ -103,46 +103,46 @@ def vote_forgotten_with_snapshot(original: Original, self: Durability, hard_stat
     return replace(batch, hard_state=HardState(hard_state.term))
 
 
-@bug("V5", (Core, "become_follower"))
+@bug("camunda#5356", (Core, "become_follower"))
 def vote_cleared_in_same_term(original: Original, self: Core, term: int, leader_id: NodeId) -> None:
     """A node wrongly forgets its vote when it steps down within a term, so it may vote twice in that term."""
     self.voted_for = NOBODY
     original(self, term, leader_id)
 
 
-@bug("V6", (Core, "_receive_vote"))
+@bug("xraft#33", (Core, "_receive_vote"))
 def stale_votes_counted(original: Original, self: Core, message: RequestVoteResponse) -> None:
     """A candidate wrongly counts votes from an earlier election toward the current election."""
     stale = not message.pre_vote and message.term < self.term
     original(self, replace(message, term=self.term, round=self.term) if stale else message)
 
 
-@bug("V6", (Core, "_receive_vote"))
+@bug("xraft#33", (Core, "_receive_vote"))
 def pre_votes_counted_as_votes(original: Original, self: Core, message: RequestVoteResponse) -> None:
     """A candidate wrongly counts a late response to its pre-vote request as a real vote."""
     late = message.pre_vote and self.role == "candidate"
     original(self, replace(message, pre_vote=False, term=self.term) if late else message)
 
 
-@bug("V7", (Core, "hears_leader"))
+@bug("daos-stack/raft#70", (Core, "hears_leader"))
 def leader_helps_candidates(original: Original, self: Core) -> bool:
     """An active leader wrongly grants votes to candidates instead of ignoring their requests."""
     return self.leader is None and original(self)
 
 
-@bug("V8", (RaftLog, "is_up_to_date"))
+@bug("openraft@a48a3282", (RaftLog, "is_up_to_date"))
 def up_to_date_by_length_first(original: Original, self: RaftLog, last_index: int, last_term: int) -> bool:
     """A voter wrongly treats the longer log as more up to date, even if that log ends in an older term."""
     return (last_index, last_term) >= (self.last_index, self.last_term)
 
 
-@bug("V9", (Core, "_receive_vote"))
+@bug("openraft#1220", (Core, "_receive_vote"))
 def refusals_counted_as_votes(original: Original, self: Core, message: RequestVoteResponse) -> None:
     """A candidate wrongly counts every response to its vote request as a vote, even a refusal."""
     original(self, replace(message, granted=True))
 
 
-@bug("V11", (Core, "become_follower"))
+@bug("hashicorp/raft#695", (Core, "become_follower"))
 def leader_goes_on_in_a_newer_term(original: Original, self: Core, term: int, leader_id: NodeId) -> None:
     """A leader that learns of a newer term fails to step down, and leads that term without being elected."""
     if self.leader is not None and term > self.term:
@@ -151,7 +151,7 @@ def leader_goes_on_in_a_newer_term(original: Original, self: Core, term: int, le
         original(self, term, leader_id)
 
 
-@bug("V12", (quorum, "majority"))
+@bug("hashicorp/raft@163a55f", (quorum, "majority"))
 def majority_is_half(original: Original, voters: Sequence[NodeId]) -> int:
     """Exactly half of the voters of an even-sized cluster wrongly count as a majority."""
     return (len(voters) + 1) // 2
@@ -160,62 +160,62 @@ def majority_is_half(original: Original, voters: Sequence[NodeId]) -> int:
 # --- pre-vote, check-quorum, leadership transfer ---------------------------------------------------------------------
 
 
-@bug("P1, P4", (Core, "_receive_vote"))
+@bug("etcd#8243, openraft#1796", (Core, "_receive_vote"))
 def term_in_refused_pre_vote_ignored(original: Original, self: Core, message: RequestVoteResponse) -> None:
     """A node fails to adopt the newer term that it is told in a rejection of its pre-vote request."""
     original(self, replace(message, term=min(message.term, self.term)) if message.pre_vote else message)
 
 
-@bug("P1", (Follower, "_answer_old"))
+@bug("etcd#8243", (Follower, "_answer_old"))
 def old_append_not_answered(original: Original, self: Follower, message: AppendEntries) -> None:
     """A follower fails to answer an append of an older term, so a deposed leader does not learn the newer term."""
 
 
-@bug("P6", (Core, "_receive_request_vote"))
+@bug("dragonboat#223", (Core, "_receive_request_vote"))
 def transfer_refused(original: Original, self: Core, message: RequestVote) -> None:
     """Voters wrongly refuse to vote for the node to which the leader is transferring its leadership."""
     original(self, replace(message, transfer=False))
 
 
-@bug("P7", (Core, "_become_pre_candidate"))
+@bug("Cloudflare's outage of 2020-11-02", (Core, "_become_pre_candidate"))
 def no_pre_vote(original: Original, self: Core) -> None:
     """A node wrongly skips the pre-vote, so after a partition it rejoins with a higher term and deposes the leader."""
     self._become_candidate(transfer=False)
 
 
-@bug("P7", (leader, "has_quorum"))
+@bug("Cloudflare's outage of 2020-11-02", (leader, "has_quorum"))
 def no_check_quorum(original: Original, configuration: Configuration, agreeing: Sequence[NodeId]) -> bool:
     """A leader fails to step down although it no longer hears from a quorum."""
     return True
 
 
-@bug("P8", (Durability, "tick"))
+@bug("hashicorp/raft#503", (Durability, "tick"))
 def leader_with_hung_disk_stays(original: Original, self: Durability) -> None:
     """A leader whose disk has stalled fails to step down, and keeps sending heartbeats forever."""
     original(self)
     self.stalled_ticks = 0
 
 
-@bug("P8", (Core, "disk_lacks_only_entries"))
+@bug("hashicorp/raft#503", (Core, "disk_lacks_only_entries"))
 def heartbeats_wait_for_the_disk(original: Original, self: Core) -> bool:
     """A follower whose disk is full fails to acknowledge heartbeats, although they need no disk write."""
     return False
 
 
-@bug("P9", (Leader, "_end_transfer"))
+@bug("hashicorp/raft#696", (Leader, "_end_transfer"))
 def transfer_never_given_up(original: Original, self: Leader, *, done: bool) -> None:
     """A leader fails to abandon an unsuccessful leadership transfer, which then blocks proposals forever."""
     if done:
         original(self, done=done)
 
 
-@bug("P9", (Core, "_receive_timeout_now"))
+@bug("hashicorp/raft#696", (Core, "_receive_timeout_now"))
 def late_timeout_now_obeyed(original: Original, self: Core, message: TimeoutNow) -> None:
     """A node wrongly starts an election on a leadership transfer request (TimeoutNow) from an earlier term."""
     original(self, replace(message, term=self.term, source=self.leader_id))
 
 
-@bug("P10", (Leader, "_begin_transfer"))
+@bug("openraft#1805", (Leader, "_begin_transfer"))
 def transfer_before_caught_up(original: Original, self: Leader, token: Token | None, target: NodeId) -> None:
     """A leader wrongly tells its chosen successor to start an election before the successor has the full log."""
     original(self, token, target)
@@ -225,7 +225,7 @@ def transfer_before_caught_up(original: Original, self: Leader, token: Token | N
 # --- replication and commitment --------------------------------------------------------------------------------------
 
 
-@bug("R1", (Leader, "maybe_commit"))
+@bug("LogCabin#44", (Leader, "maybe_commit"))
 def commit_counts_older_terms(original: Original, self: Leader) -> None:
     """A leader wrongly commits an entry of an older term merely because a majority has stored that entry."""
     reached = {peer: progress.match for peer, progress in self.progress.items()}
@@ -236,20 +236,20 @@ def commit_counts_older_terms(original: Original, self: Leader) -> None:
     original(self)
 
 
-@bug("R2", (Leader, "maybe_commit"))
+@bug("raftos#30", (Leader, "maybe_commit"))
 def commit_stops_at_older_terms(original: Original, self: Leader) -> None:
     """A leader that inherits uncommitted entries from an older term fails to commit them or any later entry."""
     if self._log.term_at(self._core.commit_index + 1) == self.term:
         original(self)
 
 
-@bug("R3", (Core, "advance_commit"))
+@bug("PySyncObj#166", (Core, "advance_commit"))
 def commit_index_goes_back(original: Original, self: Core, index: int) -> None:
     """A follower wrongly lowers its commit index when a delayed append arrives."""
     self.commit_index = index
 
 
-@bug("R4", (Progress, "succeeded"))
+@bug("PySyncObj#167", (Progress, "succeeded"))
 def match_index_goes_back(original: Original, self: Progress, index: int) -> Any:
     """A leader wrongly lowers a follower's match index when a delayed response arrives."""
     advanced = original(self, index)
@@ -257,14 +257,14 @@ def match_index_goes_back(original: Original, self: Progress, index: int) -> Any
     return advanced
 
 
-@bug("R5", (Follower, "_store"))
+@bug("raftos#26", (Follower, "_store"))
 def truncate_on_every_append(original: Original, self: Follower, entries: Sequence[Entry]) -> None:
     """On a delayed append, a follower wrongly truncates later entries that it has already acknowledged."""
     if entries:
         self._core.append(entries)
 
 
-@bug("R6", (Follower, "append_entries"))
+@bug("copycat#265", (Follower, "append_entries"))
 def commit_to_last_index(original: Original, self: Follower, message: AppendEntries) -> None:
     """A follower wrongly commits entries at the end of its log that it has not checked against the leader's log."""
     original(self, message)
@@ -272,33 +272,33 @@ def commit_to_last_index(original: Original, self: Follower, message: AppendEntr
         self._core.advance_commit(min(message.leader_commit, self._log.last_index))
 
 
-@bug("R7", (Core, "_receive"))
+@bug("openraft@cecb5de8", (Core, "_receive"))
 def answers_of_older_terms_counted(original: Original, self: Core, message: Message) -> None:
     """A leader wrongly counts an acknowledgement from an earlier term as if it were from the current term."""
     late = isinstance(message, AppendEntriesResponse) and message.term < self.term
     original(self, replace(message, term=self.term) if late else message)
 
 
-@bug("R9", (RaftLog, "agreement_before"))
+@bug("CCF#2835", (RaftLog, "agreement_before"))
 def back_tracking_entry_by_entry(original: Original, self: RaftLog, index: int, term: int) -> int:
     """A leader fails to skip a follower's conflicting entries in bulk, and needs a round trip for each entry."""
     return max(min(index, self.last_index) - 1, 0)
 
 
-@bug("R10", (Follower, "_store"))
+@bug("yugabyte#23453", (Follower, "_store"))
 def conflict_with_committed_entry_ignored(original: Original, self: Follower, entries: Sequence[Entry]) -> None:
     """A follower silently ignores an append that conflicts with a committed entry, instead of reporting an error."""
     with contextlib.suppress(ProtocolViolation):
         original(self, entries)
 
 
-@bug("R11", (Core, "send_gated"))
+@bug("yugabyte#32875", (Core, "send_gated"))
 def follower_acknowledges_before_fsync(original: Original, self: Core, message: Message) -> None:
     """A follower wrongly acknowledges entries before they are safely on its disk."""
     _send_before_fsync(AppendEntriesResponse, original, self, message)
 
 
-@bug("R13", (Progress, "probe"))
+@bug("etcd/raft#54", (Progress, "probe"))
 def window_not_emptied(original: Original, self: Progress, next_index: int) -> None:
     """A leader wrongly keeps counting lost appends toward its limit on appends in flight to a follower."""
     in_flight = self._in_flight.copy()
@@ -306,7 +306,7 @@ def window_not_emptied(original: Original, self: Progress, next_index: int) -> N
     self._in_flight = in_flight
 
 
-@bug("R14", (Leader, "_send_append"))
+@bug("etcd/raft@49bac48", (Leader, "_send_append"))
 def lost_probe_not_repeated(original: Original, self: Leader, peer: NodeId, entries: tuple[Entry, ...]) -> None:
     """A leader fails to resend a lost probe, the append that finds where a follower's log matches its own."""
     progress = self.progress[peer]
@@ -314,15 +314,16 @@ def lost_probe_not_repeated(original: Original, self: Leader, peer: NodeId, entr
         original(self, peer, entries)
 
 
-@bug("R15", (Leader, "propose"))
+@bug("etcd/raft@a370b6f", (Leader, "propose"))
 def proposals_never_settled(original: Original, self: Leader, proposals: Sequence[tuple[Token, bytes]]) -> None:
     """A leader wrongly counts committed proposals toward its limit on uncommitted proposals."""
-    commit_index, self._core.commit_index = self._core.commit_index, 0
+    commit_index = self._core.commit_index
+    self._core.commit_index = 0
     original(self, proposals)
     self._core.commit_index = commit_index
 
 
-@bug("R19", (Core, "follow"))
+@bug("NuRaft#531", (Core, "follow"))
 def second_leader_followed(original: Original, self: Core, term: int, source: NodeId) -> None:
     """A node follows a second leader in the same term instead of reporting a protocol violation."""
     self.leader_id = source
@@ -332,32 +333,33 @@ def second_leader_followed(original: Original, self: Core, term: int, source: No
 # --- durability ------------------------------------------------------------------------------------------------------
 
 
-@bug("D1", (Core, "_release_committed"))
+@bug("etcd#14370", (Core, "_release_committed"))
 def applied_before_durable(original: Original, self: Core) -> None:
     """A node wrongly applies committed entries before they are safely on its own disk."""
     _treating_memory_as_durable(self.log, lambda: original(self))
 
 
-@bug("D4", (Leader, "maybe_commit"))
+@bug("openraft@a9f696a9", (Leader, "maybe_commit"))
 def leader_counts_before_fsync(original: Original, self: Leader) -> None:
     """A leader wrongly counts its own copy of an entry toward a quorum before that copy is on disk."""
     _treating_memory_as_durable(self._log, lambda: original(self))
 
 
 def _treating_memory_as_durable(log: RaftLog, action: Callable[[], None]) -> None:
-    stable, log.stable = log.stable, log.last_index
+    stable = log.stable
+    log.stable = log.last_index
     action()
     log.stable = stable
 
 
-@bug("D2", (Core, "__init__"))
+@bug("etcd#13766", (Core, "__init__"))
 def applied_again_after_restart(original: Original, self: Core, *args: Any, **kwargs: Any) -> None:
     """After a restart, a node wrongly applies entries that its state machine has already applied."""
     original(self, *args, **kwargs)
     self.released_index = self.log.base.index
 
 
-@bug("D4", (RaftLog, "append"))
+@bug("openraft@a9f696a9", (RaftLog, "append"))
 def overtaken_write_counts(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
     """When the fsync of since-overwritten log entries completes, their replacements wrongly count as durable."""
     open_writes = self._open.copy()
@@ -366,7 +368,7 @@ def overtaken_write_counts(original: Original, self: RaftLog, entries: Sequence[
     return changed
 
 
-@bug("D5", (RaftLog, "append"))
+@bug("ClickHouse#102629", (RaftLog, "append"))
 def stable_not_cut_by_truncation(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
     """New log entries that overwrite durable entries wrongly count as durable before they are written to disk."""
     stable = self.stable
@@ -375,7 +377,7 @@ def stable_not_cut_by_truncation(original: Original, self: RaftLog, entries: Seq
     return changed
 
 
-@bug("D9", (Core, "_counts"))
+@bug("RethinkDB#5289", (Core, "_counts"))
 def wiped_node_counts(original: Original, self: Core, source: NodeId, incarnation: int) -> bool:
     """The votes and acknowledgements of a node that lost its disk wrongly still count toward a quorum."""
     return self.configuration.member(source) is not None
@@ -384,46 +386,47 @@ def wiped_node_counts(original: Original, self: Core, source: NodeId, incarnatio
 # --- snapshots -------------------------------------------------------------------------------------------------------
 
 
-@bug("N1", (RaftLog, "matches"))
+@bug("willemt/raft#118", (RaftLog, "matches"))
 def gap_accepted(original: Original, self: RaftLog, index: int, term: int) -> Any:
     """A follower wrongly accepts an append that starts beyond the end of its log and so leaves a gap."""
     return index > self.last_index or original(self, index, term)
 
 
-@bug("N2", (RaftLog, "term_at"))
+@bug("RedisLabs/raft#47", (RaftLog, "term_at"))
 def term_of_the_base_forgotten(original: Original, self: RaftLog, index: int) -> Any:
     """A node wrongly treats the last entry that its snapshot covers as having term 0."""
     return 0 if index == self.base.index else original(self, index)
 
 
-@bug("N3", (Core, "install"))
+@bug("SandTable's WRaft bug 4", (Core, "install"))
 def snapshot_sets_the_term(original: Original, self: Core, base: Base) -> None:
     """A node wrongly lowers its current term to that of the last entry in a snapshot that it installs."""
     original(self, base)
     self.term = base.term
 
 
-@bug("N4", (RaftLog, "last_term"))
+@bug("RedisLabs/raft#49", (RaftLog, "last_term"))
 def empty_log_ends_with_term_0(original: Original, self: RaftLog) -> Any:
     """A node whose log is fully compacted wrongly reports 0 as its last log term, and so wins no election."""
     return original(self) if self.last_index > self.base.index else 0
 
 
-@bug("N6", (Follower, "install_snapshot"))
+@bug("openraft#543", (Follower, "install_snapshot"))
 def old_snapshot_received(original: Original, self: Follower, message: InstallSnapshot) -> None:
     """A follower wrongly accepts a snapshot although it has already committed every entry in that snapshot."""
-    commit_index, self._core.commit_index = self._core.commit_index, 0
+    commit_index = self._core.commit_index
+    self._core.commit_index = 0
     original(self, message)
     self._core.commit_index = commit_index
 
 
-@bug("N7", (RaftLog, "install"))
+@bug("hashicorp/raft#697", (RaftLog, "install"))
 def conflicting_suffix_kept(original: Original, self: RaftLog, base: Base) -> Any:
     """After installing a snapshot that conflicts with its log, a node fails to discard the later log entries."""
     return original(self, replace(base, term=self.term_at(base.index) or base.term))
 
 
-@bug("N8", (RaftLog, "base_at"))
+@bug("redisraft#44", (RaftLog, "base_at"))
 def snapshot_without_group(original: Original, self: RaftLog, index: int) -> Any:
     """A new snapshot wrongly records the previous snapshot's cluster membership, ignoring later changes."""
     before = self.base
@@ -434,12 +437,12 @@ def snapshot_without_group(original: Original, self: RaftLog, index: int) -> Any
     )
 
 
-@bug("N9", (Leader, "_tick_snapshots"))
+@bug("LogCabin#174", (Leader, "_tick_snapshots"))
 def piece_not_sent_again(original: Original, self: Leader) -> None:
     """A leader fails to resend a lost snapshot chunk, so the snapshot transfer stalls."""
 
 
-@bug("N11", (RaftLog, "base_at"))
+@bug("dragonboat#369", (RaftLog, "base_at"))
 def configuration_index_of_the_snapshot(original: Original, self: RaftLog, index: int) -> Any:
     """A snapshot records the wrong configuration index, so valid membership changes are refused afterward."""
     return replace(original(self, index), configuration_index=index)
@@ -451,33 +454,33 @@ QUORUM_FUNCTIONS = ((core, "has_quorum"), (leader, "has_quorum"), (leader, "quor
 """The functions that count votes, acknowledgments and read confirmations."""
 
 
-@bug("M1, C2", (Leader, "_has_committed"))
+@bug("the dissertation's errata, etcd#7331", (Leader, "_has_committed"))
 def own_term_not_awaited(original: Original, self: Leader) -> bool:
     """A new leader wrongly changes membership and serves reads before it has committed an entry of its own term."""
     return True
 
 
-@bug("M2", (Core, "configuration"))
+@bug("etcd#7280", (Core, "configuration"))
 def committed_configuration_in_force(original: Original, self: Core) -> Configuration:
     """A node wrongly counts votes by the newest committed configuration instead of the newest in its log."""
     return self.log.configurations_since(self.commit_index)[0]
 
 
-@bug("M3", (Core, "_receive_request_vote"))
+@bug("etcd#10998", (Core, "_receive_request_vote"))
 def voter_that_does_not_know_refuses(original: Original, self: Core, message: RequestVote) -> None:
     """A node that has not yet learned of its promotion to voter wrongly ignores vote requests."""
     if self.is_voter:
         original(self, message)
 
 
-@bug("M4", (Leader, "_configuration_committed"))
+@bug("etcd#12136", (Leader, "_configuration_committed"))
 def joint_never_left(original: Original, self: Leader) -> None:
     """A leader fails to finish a membership change, so the joint (old plus new) configuration stays in force."""
     if not self._core.configuration.joint:
         original(self)
 
 
-@bug("M5", (Leader, "_configuration_committed"))
+@bug("etcd#11038", (Leader, "_configuration_committed"))
 def removed_leader_leads_on(original: Original, self: Leader) -> None:
     """A leader fails to step down after its own removal from the cluster is committed."""
     configuration = self._core.configuration
@@ -485,20 +488,20 @@ def removed_leader_leads_on(original: Original, self: Leader) -> None:
         original(self)
 
 
-@bug("M6", *QUORUM_FUNCTIONS)
+@bug("CCF#3948", *QUORUM_FUNCTIONS)
 def majority_of_the_union(original: Original, configuration: Configuration, counted: Any) -> Any:
     """During a membership change, one majority of all voters wrongly replaces separate old and new majorities."""
     union = tuple({*configuration.voters, *configuration.outgoing})
     return original(replace(configuration, voters=union, outgoing=()), counted)
 
 
-@bug("M7", *QUORUM_FUNCTIONS)
+@bug("CCF#5973", *QUORUM_FUNCTIONS)
 def leaving_voters_not_asked(original: Original, configuration: Configuration, counted: Any) -> Any:
     """During a membership change, a majority of the new voters wrongly suffices without a majority of the old."""
     return original(replace(configuration, outgoing=()), counted)
 
 
-@bug("M8", (RaftLog, "append"))
+@bug("canonical/raft#250", (RaftLog, "append"))
 def configuration_not_rolled_back(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
     """A node wrongly keeps using a cluster configuration after the log entry that held it is truncated."""
     before = self._configurations.copy()
@@ -510,58 +513,58 @@ def configuration_not_rolled_back(original: Original, self: RaftLog, entries: Se
 # --- reads and clients -----------------------------------------------------------------------------------------------
 
 
-@bug("C1", (Leader, "read"))
+@bug("etcd#741", (Leader, "read"))
 def reads_without_confirmation(original: Original, self: Leader, tokens: Sequence[Token], lease: bool) -> None:
     """A leader wrongly serves reads without confirming with a quorum that it is still the leader."""
     self._core.effects.reads.extend(ReadReady(token, self._core.commit_index) for token in tokens)
 
 
-@bug("C3", (Leader, "answered"))
+@bug("etcd#20418", (Leader, "answered"))
 def any_answer_confirms_reads(original: Original, self: Leader, message: AppendEntriesResponse) -> None:
     """A leader wrongly accepts responses to heartbeats sent before a read as proof that it may serve that read."""
     original(self, replace(message, round=self.round))
 
 
-@bug("C3", (Follower, "_answer_old"))
+@bug("etcd#20418", (Follower, "_answer_old"))
 def old_append_confirms_reads(original: Original, self: Follower, message: AppendEntries) -> None:
     """The response to an append of an older term wrongly counts as confirming the leadership for a current read."""
     self._answer_append(message, success=False, index=0)
 
 
-@bug("C3", (ReadIndexRequests, "answered"))
+@bug("etcd#20418", (ReadIndexRequests, "answered"))
 def late_read_index_believed(original: Original, self: ReadIndexRequests, context: int) -> Any:
     """A follower wrongly serves reads at a read index that it requested before those reads arrived."""
     return original(self, self._context)
 
 
-@bug("C4", (PendingReads, "has_lease"))
+@bug("SOFAJRaft#25", (PendingReads, "has_lease"))
 def lease_without_end(original: Original, self: PendingReads, now_ms: int, lease_ms: int) -> Any:
     """A leader's read lease fails to expire, so a deposed leader can serve stale reads."""
     return original(self, now_ms, 1 << 62)
 
 
-@bug("C4", (PendingReads, "forget_lease"))
+@bug("SOFAJRaft#25", (PendingReads, "forget_lease"))
 def lease_kept_after_handing_over(original: Original, self: PendingReads, *, for_good: bool) -> None:
     """A leader wrongly keeps serving reads from its lease after starting a leadership transfer."""
     if not for_good:
         original(self, for_good=for_good)
 
 
-@bug("C4", (Core, "__init__"))
+@bug("SOFAJRaft#25", (Core, "__init__"))
 def restarted_node_votes_at_once(original: Original, self: Core, *args: Any, **kwargs: Any) -> None:
     """A restarted node wrongly votes at once, although the leader's lease may still be valid."""
     original(self, *args, **kwargs)
     self._hears_leader_ticks = 0
 
 
-@bug("C5", *QUORUM_FUNCTIONS)
+@bug("MicroRaft@c768342", *QUORUM_FUNCTIONS)
 def learners_counted(original: Original, configuration: Configuration, counted: Any) -> Any:
     """Learners (non-voting members) wrongly count toward a majority."""
     members = tuple(member.node_id for member in configuration.members)
     return original(replace(configuration, voters=members), counted)
 
 
-@bug("C6", (Core, "step"))
+@bug("redisraft#23", (Core, "step"))
 def refused_but_done(original: Original, self: Core, event: Event) -> Any:
     """A proposal is wrongly reported as definitely failed although the leader accepted it into the log."""
     effects: Effects = original(self, event)

@@ -96,12 +96,14 @@ def edits(node: ast.AST) -> Iterator[Edit]:
             yield from _forced("require", condition, True)
             if isinstance(condition, ast.BoolOp) and isinstance(condition.op, ast.Or):
                 return  # dropping an alternative would strengthen the requirement
+
         case ast.Attribute(value=ast.Name(id="step") as step, attr="gated"):
             yield "sent before fsync", node, ast.Attribute(step, "sent", ast.Load())
         case ast.Attribute(value=ast.Name(id="step"), attr="stable"):
             yield "counted before fsync", node, ast.parse("len(step.server.log)", mode="eval").body
         case ast.IfExp(test=ast.Attribute(attr="fsync"), orelse=without_fsync):
             yield "as without fsync", node, without_fsync
+
         case ast.If(test=condition, body=[*_, ast.Return()], orelse=[]):
             yield from _forced("never", condition, False)
         case ast.If(test=condition) | ast.IfExp(test=condition):
@@ -112,6 +114,7 @@ def edits(node: ast.AST) -> Iterator[Edit]:
                 yield from _forced("always", condition, True)
         case ast.Return(value=ast.Compare() | ast.BoolOp() as condition):
             yield from _forced("always", condition, True)
+
         case ast.BoolOp(op=operator, values=operands):
             for operand in operands:
                 yield from _forced("without", operand, isinstance(operator, ast.And))
@@ -123,6 +126,7 @@ def edits(node: ast.AST) -> Iterator[Edit]:
         case ast.Call(func=ast.Name(id="min" | "max"), args=[one, other]):
             yield f"unclamped {_text(one)}", node, other
             yield f"unclamped {_text(other)}", node, one
+
     for child in ast.iter_child_nodes(node):
         yield from edits(child)
 

@@ -22,6 +22,7 @@ from impl.chat.store.cache import TableCache
 from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Gap, SharedMessage, Subscriber
+from impl.node import reasons
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.writes import Writes
 from impl.raft import Core
@@ -49,7 +50,9 @@ def _recording_snapshots(original: Original, self: ChatStateMachine, **options: 
 
 
 def _repeating_one_message(original: Original, self: Dispatcher, user_id: int, *, position: int, **options: Any) -> Any:
-    return original(self, user_id, position=max(position - (self._machine in _snapshotted), 0), **options)
+    if self._machine in _snapshotted:
+        position = max(position - 1, 0)
+    return original(self, user_id, position=position, **options)
 
 
 def _ignoring_limit(original: Original, self: Subscriber, limit: int = 0) -> Any:
@@ -95,7 +98,8 @@ class _SpeculativeStateMachine:
 
     def catch_up(self) -> tuple[Sequence[Entry], Sequence[EntryReply]]:
         """Apply new log entries and return (entries, responses); both are empty if a needed entry was compacted."""
-        log, machine = self._core.log, self._machine
+        log = self._core.log
+        machine = self._machine
         if log.base.index > machine.applied_index:
             return (), ()
         if log.term_at(machine.applied_index) != machine.applied_term:  # what it had applied was replaced
@@ -130,9 +134,10 @@ def _without_recovered_vote(open_log: Any) -> Any:
     """
 
     def wrong(wal_class: type[Wal], *arguments: Any, **options: Any) -> tuple[Wal, Recovered]:
-        wal, found = open_log.__func__(wal_class, *arguments, **options)
-        term = found.entries[-1].term if found.entries else found.base.term if found.base is not None else 0
-        return wal, msgspec.structs.replace(found, hard_state=HardState(term=term))
+        wal, recovered = open_log.__func__(wal_class, *arguments, **options)
+        last = recovered.entries[-1] if recovered.entries else recovered.base
+        term = last.term if last is not None else 0
+        return wal, msgspec.structs.replace(recovered, hard_state=HardState(term=term))
 
     return classmethod(wrong)
 
@@ -146,7 +151,7 @@ def _session_optional(
 
 def _timeout_as_failure(original: Original, self: Writes, *arguments: Any) -> Any:
     outcome = original(self, *arguments)
-    return NotDone("overloaded", outcome.detail) if isinstance(outcome, OutcomeUnknown) else outcome
+    return NotDone(reasons.OVERLOADED, outcome.detail) if isinstance(outcome, OutcomeUnknown) else outcome
 
 
 def _wrap_handler(command: type, wrapper: Wrapper) -> Replacement:
@@ -179,14 +184,14 @@ def _erasing_only_reactions(original: Original, state: Any, progress: Any, comma
 
 
 BUGS = SUBSCRIPTION_BUGS | _by_name(
-    _demo_bug("stale-read", wrap(ChatNode, "execute", _without_confirmation), source="C1"),
-    _demo_bug("early-ack", wrap(Writes, "accepted", _acknowledged_before_commit), source="D1"),
-    _demo_bug("no-dedupe", wrap(idempotency, "stored_response", lambda *_: None), source="C8"),
+    _demo_bug("stale-read", wrap(ChatNode, "execute", _without_confirmation), source="etcd#741"),
+    _demo_bug("early-ack", wrap(Writes, "accepted", _acknowledged_before_commit), source="etcd#14370"),
+    _demo_bug("no-dedupe", wrap(idempotency, "stored_response", lambda *_: None), source="atomix#466"),
     _demo_bug(
         "lost-vote",
         wrap(Wal, "append", _without_hard_state),
         Replacement(Wal, "open", _without_recovered_vote),
-        source="V1",
+        source="PySyncObj#84",
     ),
     _demo_bug("open-door", wrap(chats, "may_join", lambda original, state, chat_id, user_id: True)),
     _demo_bug("kept-key", wrap(TableCache, "forget_member", lambda original, self, chat_id, user_id: None)),
@@ -206,6 +211,6 @@ BUGS = SUBSCRIPTION_BUGS | _by_name(
         FALSE_FAILURE,
         "a write reported as definitely failed is committed later",
         (wrap(Writes, "_late", _timeout_as_failure),),
-        source="C6",
+        source="redisraft#23",
     ),
 )

@@ -49,7 +49,8 @@ def _ignoring_corruption(original: Original, self: Recovery, *arguments: Any) ->
 
 
 def _index_saved_after(original: Original, self: ChatStateMachine, entries: Sequence[Entry]) -> Any:
-    save, self._save = self._save, lambda progress: None  # type: ignore[method-assign]
+    save = self._save
+    self._save = lambda progress: None  # type: ignore[method-assign]
     try:
         replies = original(self, entries)
     finally:
@@ -63,7 +64,7 @@ NEVER_SYNCED = Bug(
     "log-never-synced",
     "Acknowledged writes are only in the page cache.",
     (wrap(Wal, "sync", lambda *_: None),),
-    source="D3, D10",
+    source="etcd#14143",
 )
 SYNC_RETRIED = Bug(
     "failed-sync-tried-again",
@@ -75,29 +76,29 @@ IN_TWO_FRAMES = Bug(
     "term-apart-from-entries",
     "A crash separates the term and vote from the entries that were written with them.",
     (wrap(Wal, "append", _in_two_frames),),
-    source="V2",
+    source="hashicorp/raft#661",
 )
 VOTE_LOST_WITH_COMPACTION = Bug(
     "vote-lost-with-compaction",
     "When old segments are removed, the term and vote are lost.",
     (wrap(wal, "segment_header", _without_hard_state),),
-    source="V4",
+    source="redisraft@46a6ad0",
 )
 CORRUPTION_IGNORED = Bug(
     "damage-taken-for-the-end",
     "A log that is damaged in the middle is read as a shorter one.",
     (wrap(Recovery, "_check_torn", _ignoring_corruption),),
-    source="D7",
+    source="camunda#6098",
 )
 SNAPSHOT_NOT_CHECKED = Bug(
     "snapshot-not-checked",
     "A damaged snapshot is sent to other nodes.",
     (wrap(SnapshotStore, "_verify", lambda *_: None),),
-    source="D8",
+    source="NATS#7556",
 )
 INDEX_NOT_ATOMIC = Bug(
     "applied-index-apart",
     "The applied index is committed after the effects: after a crash in between, entries are applied twice.",
     (wrap(ChatStateMachine, "apply", _index_saved_after),),
-    source="D2",
+    source="etcd#13766",
 )

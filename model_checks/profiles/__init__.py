@@ -92,7 +92,7 @@ def raft_profile(
     """Return a profile of ``spec.raft`` that must reach these situations, and refine ``spec.atomic_log``."""
     ci = ci._replace(refinement=True, reaches=ci.reaches + reaches)
     deep = deep._replace(refinement=True, reaches=deep.reaches + reaches)
-    return Profile(name, about, raft, ci, deep, deep_takes, BOUNDS)
+    return Profile(name, about, raft, ci=ci, deep=deep, deep_takes=deep_takes, adjustable=BOUNDS)
 
 
 ELECTION = Constants(max_term=3, max_log=0, max_messages=3, features=Features(reordering=True))
@@ -174,13 +174,13 @@ PROFILES: dict[str, Profile] = {
     profile.name: profile
     for profile in (
         Profile(
-            "raft-tla",
-            "raft.tla as published, without history variables",
-            raft_tla,
-            raft_tla.Constants(servers=2, values=1, max_term=2, max_log=1, max_messages=2),
-            raft_tla.Constants(servers=3, values=1, max_term=2, max_log=1, max_messages=1),
-            "1,931,973 states in about 10 s",
-            ("servers", "values", "max_term", "max_log", "max_messages"),
+            name="raft-tla",
+            about="raft.tla as published, without history variables",
+            specification=raft_tla,
+            ci=raft_tla.Constants(servers=2, values=1, max_term=2, max_log=1, max_messages=2),
+            deep=raft_tla.Constants(servers=3, values=1, max_term=2, max_log=1, max_messages=1),
+            deep_takes="1,931,973 states in about 10 s",
+            adjustable=("servers", "values", "max_term", "max_log", "max_messages"),
         ),
         raft_profile(
             "election",
@@ -327,7 +327,7 @@ PROFILES: dict[str, Profile] = {
         ),
         *(raft_profile(name, about, model, model, "same as the ci size") for name, (about, model) in DIRECTED.items()),
         *(
-            Profile(name, about, fencing, model, model, "same as the ci size", BOUNDS)
+            Profile(name, about, fencing, ci=model, deep=model, deep_takes="same as the ci size", adjustable=BOUNDS)
             for name, (about, model) in FENCING.items()
         ),
         Profile(

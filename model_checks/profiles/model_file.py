@@ -27,7 +27,15 @@ def load(file: Path, constants_text: str | None = None) -> Profile:
 
     constants = _constants(module, constants_text)
     adjustable = tuple(name for name in fields_of(constants) or () if name in BOUNDS)
-    return Profile(str(file), "a model file", module, constants, constants, "same as the ci size", adjustable)
+    return Profile(
+        str(file),
+        "a model file",
+        module,
+        ci=constants,
+        deep=constants,
+        deep_takes="same as the ci size",
+        adjustable=adjustable,
+    )
 
 
 def describe_error(file: Path, error: BaseException) -> str:

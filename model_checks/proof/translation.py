@@ -214,6 +214,7 @@ class Frame:
                 return _lift(vars(self.look_up(owner))[name])
             case ast.Subscript(ast.Attribute(ast.Name(owner), table), key) if self.is_state(owner):
                 return self.names[owner].read(table, self.key(key))
+
             case ast.BoolOp(ast.And(), operands):
                 return z3.And([self.evaluate(operand) for operand in operands])
             case ast.BoolOp(ast.Or(), operands):
@@ -223,6 +224,7 @@ class Frame:
             case ast.Compare(first, operators, others):
                 pairs = pairwise(self.evaluate(operand) for operand in (first, *others))
                 return z3.And([COMPARISONS[type(op)](*pair) for op, pair in zip(operators, pairs, strict=True)])
+
             case ast.Call(callee, [ast.GeneratorExp() as generator], []):
                 return self.quantify(self.evaluate(callee), generator)
             case ast.Call(callee, arguments, []) if inspect.isfunction(self.evaluate(callee)):

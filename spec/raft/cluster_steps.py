@@ -123,6 +123,7 @@ def candidates(
         yield Action("Timeout", i)
         if features.membership and constants.tracks_leader:
             yield Action("Abandon", i)
+
     for message in deliverable(constants, messages):
         if message.dest == i:
             yield Action("Receive", i, (message,))
@@ -130,6 +131,13 @@ def candidates(
                 yield Action("Disregard", i, (message,))
     if leads:
         yield from _leader_candidates(constants, i, server)
+    yield from _storage_candidates(constants, i, server)
+    if features.leases:
+        yield Action("Tick", i)
+
+
+def _storage_candidates(constants: Constants, i: Id, server: Server) -> Iterator[Action]:
+    features = constants.features
     if features.restarts:
         for image in range(max(len(server.disk), 1)):
             base_index = server.disk[image].base_index if features.fsync else server.base_index
@@ -139,6 +147,7 @@ def candidates(
                 yield Action("Restart", i, (image, known))
     for writes in range(1, len(server.disk)):
         yield Action("Fsync", i, (writes,))
+
     if features.snapshots and server.commit_index > server.snapshot_index:
         yield Action("Compact", i, (server.commit_index, server.commit_index))
     if server.receiving is not None:
@@ -146,8 +155,6 @@ def candidates(
         if features.chunks:
             yield Action("Store", i)
             yield Action("Acknowledge", i)
-    if features.leases:
-        yield Action("Tick", i)
 
 
 def _leader_candidates(constants: Constants, i: Id, server: Server) -> Iterator[Action]:
@@ -159,6 +166,7 @@ def _leader_candidates(constants: Constants, i: Id, server: Server) -> Iterator[
     else:
         for value in range(1, constants.values + 1):
             yield Action("ClientRequest", i, (value,))
+
     for j in range(1, constants.servers + 1):
         if j != i and (not constants.links or (i, j) in constants.links):
             for prev_log_index, count in _windows(constants, server, j):
@@ -167,6 +175,7 @@ def _leader_candidates(constants: Constants, i: Id, server: Server) -> Iterator[
                 yield Action("SendSnapshot", i, (j,))
             if features.transfer:
                 yield Action("Transfer", i, (j,))
+
     if features.membership:
         current = configuration_of(server.log, constants.configuration)
         for voters in constants.groups:
@@ -174,6 +183,7 @@ def _leader_candidates(constants: Constants, i: Id, server: Server) -> Iterator[
                 yield Action("Reconfigure", i, (voters, ()))
     if features.check_quorum or features.membership:
         yield Action("StepDown", i)
+
     if features.reads:
         yield Action("ReadRequest", i)
     if constants.has_rounds:

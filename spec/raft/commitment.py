@@ -55,7 +55,8 @@ def has_committed(step: Step) -> bool:
 def reconfigure(step: Step, voters: tuple[Id, ...], learners: tuple[Id, ...]) -> None:
     """Begin a membership change. Only one may be in progress, and none may begin before the leader has committed an
     entry of its own term (Ongaro's 2015 correction to the dissertation)."""
-    server, current = step.server, step.configuration
+    server = step.server
+    current = step.configuration
     require(step.features.membership, "membership is fixed in this model")
     require(server.role == LEADER, "only a leader changes the membership")
     require(not current.outgoing, "a membership change is in progress")

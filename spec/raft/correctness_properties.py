@@ -338,7 +338,8 @@ def match_monotonic(constants: Constants, i: Id, before: Server, action: Action,
         return
     members = all_members(configuration_of(before.log, constants.configuration))
     for j in all_members(configuration_of(after.log, constants.configuration)):
-        known, match = before.match_index[j - 1], after.match_index[j - 1]
+        known = before.match_index[j - 1]
+        match = after.match_index[j - 1]
         if j in members and match < known:
             yield f"server {i} knew that server {j} has the entries up to {known}, and now knows of {match}"
 
@@ -377,6 +378,7 @@ def exactly_once(constants: Constants, i: Id, server: Server) -> Problems:
         done = [command for command in effects if command.client == client]
         if done == sorted(set(done)) and requested and done[-1:] == [max(requested)]:
             continue
+
         for command in dict.fromkeys(done):
             if done.count(command) > 1:
                 yield f"server {i} has applied {done.count(command)} times: {value_text(command)}"
@@ -412,7 +414,8 @@ def refines_atomic_log(constants: Constants, before: State, action: Action, afte
     """A step can only append to the cluster's committed log, and every server has applied a prefix of that log."""
     if refined_by(before, after):
         return
-    old, new = atomic_log(before), atomic_log(after)
+    old = atomic_log(before)
+    new = atomic_log(after)
     if new[: len(old)] != old:
         index = first_difference(old, new)
         yield f"the atomic log had {entry_at(old, index)} and has {entry_at(new, index)}"
@@ -532,7 +535,15 @@ def _is_directed(constants: Constants) -> bool:
 def _progress(name: str, source: str, after: Callable[..., bool], holds: Callable[..., bool]) -> Eventually:
     """Return a liveness property. Traffic, requests and faults may pause at their bounds, but terms may not run out."""
     capacities = ("max_messages", "max_copies", "max_writes", "max_rounds", "max_log", "max_requests")
-    return Eventually(name, source, after, holds, fair, timely, (*capacities, "max_restarts", "max_losses"))
+    return Eventually(
+        name,
+        source,
+        after,
+        holds=holds,
+        fair=fair,
+        assumes=timely,
+        capacities=(*capacities, "max_restarts", "max_losses"),
+    )
 
 
 PROPERTIES: tuple[tuple[ModelFilter, Property], ...] = (

@@ -92,7 +92,17 @@ def request_votes(step: Step, term: int, *, pre_vote: bool, transfer: bool) -> N
     for j in all_voters(step.configuration):
         if j != step.id:
             log = step.server.log
-            step.gated.append(RequestVoteRequest(step.id, j, term, last_term(log), len(log), pre_vote, transfer))
+            step.gated.append(
+                RequestVoteRequest(
+                    step.id,
+                    j,
+                    term,
+                    last_log_term=last_term(log),
+                    last_log_index=len(log),
+                    pre_vote=pre_vote,
+                    transfer=transfer,
+                )
+            )
 
 
 def count_votes(step: Step) -> None:
@@ -105,7 +115,8 @@ def count_votes(step: Step) -> None:
 
 
 def become_leader(step: Step) -> None:
-    server, constants = step.server, step.constants
+    server = step.server
+    constants = step.constants
     everyone = constants.servers
     step.become(
         role=LEADER,

@@ -73,7 +73,8 @@ class Cluster(NamedTuple):
         cluster = self
         while True:
             cluster = cluster.append_entries(i, j).exchange(i, j)
-            leader, follower = cluster.state.servers[i - 1], cluster.state.servers[j - 1]
+            leader = cluster.state.servers[i - 1]
+            follower = cluster.state.servers[j - 1]
             if (leader.log, leader.commit_index) == (follower.log, follower.commit_index):
                 return cluster
 
@@ -89,7 +90,8 @@ def new_cluster(constants: Constants) -> Cluster:
 
 def describe_server(i: Id, server: Server) -> str:
     """Format a server, as in ``1  Leader     term 2  log [2:x] 2:y``."""
-    committed, rest = server.log[: server.commit_index], server.log[server.commit_index :]
+    committed = server.log[: server.commit_index]
+    rest = server.log[server.commit_index :]
     parts = [f"[{entries(committed)}]"] if committed else []
     parts += [entries(rest)] if rest else []
     return f"{i}  {server.role:<9}  term {server.current_term}  log {' '.join(parts) or '-'}"
@@ -110,4 +112,6 @@ def arrow(message: Message) -> str:
     return f"{message.source} -> {message.dest}  {message.mtype}({', '.join(fields)})"
 
 
-founded, picture = new_cluster, describe_server  # the names in release 0.1.0
+# The names in release 0.1.0.
+founded = new_cluster
+picture = describe_server

@@ -38,7 +38,8 @@ def start_round(step: Step) -> None:
 
 def confirm_reads(step: Step) -> None:
     """Answer the reads whose heartbeat round a quorum has confirmed, and renew the lease from that round's start."""
-    server, constants = step.server, step.constants
+    server = step.server
+    constants = step.constants
     confirmed = quorum_index(step.configuration, with_item(server.acked, step.id, server.round))
     step.served.extend(read for read in server.reads if read.round <= confirmed)
     step.become(reads=tuple(read for read in server.reads if read.round > confirmed))

@@ -36,7 +36,8 @@ def client_request(step: Step, *values: Value) -> None:
 def append_entries(step: Step, j: Id, prev_log_index: int, count: int, commit_index: int | None = None) -> None:
     """The leader sends ``j`` the ``count`` entries after ``prev_log_index``; a heartbeat has none. The message carries
     ``commit_index`` (None: the leader's own), but no more than the index of its last entry."""
-    server, constants = step.server, step.constants
+    server = step.server
+    constants = step.constants
     require(server.role == LEADER, "only a leader sends entries")
     require(j != step.id, "a leader sends itself nothing")
     require(j in recipients(step), "only members, and members that are being removed, are sent entries")
@@ -44,22 +45,24 @@ def append_entries(step: Step, j: Id, prev_log_index: int, count: int, commit_in
     require(0 <= count <= constants.max_entries, "a message holds at most max_entries entries")
     known = commit_index is None or commit_index <= server.commit_index
     require(known, "the leader does not know this index to be committed")
+
     last_entry = prev_log_index + count
     require(last_entry <= len(server.log), "only entries of the log are sent")
     if not step.features.pipelining:
         require(prev_log_index == server.next_index[j - 1] - 1, "an append begins at nextIndex")
         all_that_fit = min(len(server.log), prev_log_index + constants.max_entries)
         require(last_entry == all_that_fit, "an append holds all entries that fit")
+
     step.sent.append(
         AppendEntriesRequest(
-            step.id,
-            j,
-            server.current_term,
-            prev_log_index,
-            term_at(server.log, prev_log_index),
-            server.log[prev_log_index:last_entry],
-            min(server.commit_index if commit_index is None else commit_index, last_entry),
-            server.round,
+            source=step.id,
+            dest=j,
+            term=server.current_term,
+            prev_log_index=prev_log_index,
+            prev_log_term=term_at(server.log, prev_log_index),
+            entries=server.log[prev_log_index:last_entry],
+            commit_index=min(server.commit_index if commit_index is None else commit_index, last_entry),
+            round=server.round,
         )
     )
 
@@ -82,7 +85,8 @@ def receive_append_entries(step: Step, message: AppendEntriesRequest) -> None:
     if not accept_leader(step, message):
         return
     server = step.server
-    prev_log_index, entries = message.prev_log_index, message.entries
+    prev_log_index = message.prev_log_index
+    entries = message.entries
     last_new = prev_log_index + len(entries)
     if prev_log_index < server.base_index:  # the snapshot is committed, so its entries are the same: skip them
         entries = entries[server.base_index - prev_log_index :]
@@ -116,7 +120,8 @@ def term_is_durable(server: Server) -> bool:
 def receive_append_entries_response(step: Step, message: AppendEntriesResponse | InstallSnapshotResponse) -> None:
     """Record at the leader how much of the log a follower has (Raft paper, figure 2, Leaders) and which round of
     heartbeats the follower has answered (dissertation 6.4)."""
-    server, j = step.server, message.source
+    server = step.server
+    j = message.source
     if not is_counted_member(step, j):
         return
     if message.term > server.current_term:

@@ -159,7 +159,8 @@ def is_new_command(last_number: int, number: int) -> bool:
 
 def apply_entries(machine: Machine, entries: Iterable[Entry]) -> Machine:
     """Return the state machine after these entries. Only a ``Command`` changes it."""
-    effects, sessions = list(machine.effects), dict(machine.sessions)
+    effects = list(machine.effects)
+    sessions = dict(machine.sessions)
     for entry in entries:
         command = entry.value
         if isinstance(command, Command) and is_new_command(sessions.get(command.client, 0), command.number):

@@ -37,7 +37,15 @@ def send_snapshot(step: Step, j: Id) -> None:
     require(server.match_index[j - 1] < server.base_index, "the log still holds the next entries")
     index = server.snapshot_index
     step.sent.append(
-        InstallSnapshot(step.id, j, server.current_term, index, server.log[:index], server.snapshot, server.round)
+        InstallSnapshot(
+            step.id,
+            j,
+            server.current_term,
+            last_included_index=index,
+            log=server.log[:index],
+            machine=server.snapshot,
+            round=server.round,
+        )
     )
 
 

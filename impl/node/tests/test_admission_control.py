@@ -20,7 +20,7 @@ from impl.node.writes import Writes
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 
-def test_what_is_handed_to_the_core_together_is_bounded():
+def test_a_group_of_proposals_is_bounded():
     waiting = admission_control.WriteQueue()
     for token in range(5):
         waiting.add(token, b"x" * (DEFAULT_LIMITS.max_group_bytes // 2), 0.0)
@@ -103,7 +103,7 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
         assert sorted(await chat.texts(chat.leader)) == sorted(done)
 
 
-async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, virtual_clock):
+async def test_a_leader_with_a_stalled_log_refuses_writes_at_once(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
         chat.leader.raft.applier._can_run_inline = lambda queries: False
         chat.leader.raft.applier._run_blocking = InlineRunner(10.0)
@@ -133,7 +133,7 @@ async def test_a_node_with_many_requests_in_progress_takes_as_many_more_as_fit(t
         assert (await chat.send(chat.leader, "one more")).seq == 2
 
 
-async def test_writes_before_the_log_of_a_lost_leader_are_done_by_the_next(tmp_path, virtual_clock):
+async def test_writes_queued_at_a_lost_leader_are_executed_by_the_next(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
         chat.cluster.isolate(chat.leader_id)
         async with trio.open_nursery() as nursery:

@@ -6,8 +6,6 @@ import errno
 import os
 import resource
 import sqlite3
-from collections.abc import Sequence
-from functools import partial
 from itertools import pairwise
 
 import pytest
@@ -26,9 +24,7 @@ from impl.chat.commands import (
     ListRoles,
     LookUpUsers,
     Page,
-    Query,
     ReadMessages,
-    Reply,
     User,
     UserCreated,
     Users,
@@ -38,55 +34,14 @@ from impl.chat.node.data_directory import is_disk_full
 from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
 from impl.chat.rules.dispatch import is_short
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.logical_state import Progress
-from impl.node.applier import (
-    Applier,
-)
-from impl.node.disk_io import HANGS_AFTER_S, DiskMonitor
-from impl.node.futures import Future, Tokens
+from impl.node.disk_io import HANGS_AFTER_S
+from impl.node.futures import Future
 from impl.node.service import NotDone
-from impl.node.tests.chatting import application
+from impl.node.tests.applier_task import FullDiskStateMachine, Task, in_memory, sqlite_error
 from impl.node.tests.inline_workers import InlineRunner
-from impl.raft.events import DiskSpace, Event
+from impl.raft.events import DiskSpace
 from impl.raft.messages import NO_OP, NORMAL, Base, Entry
 from impl.runtime.limits import DEFAULT_LIMITS
-from impl.tests.cleanup import closed_after_test
-
-
-def sqlite_error(code: int) -> sqlite3.OperationalError:
-    error = sqlite3.OperationalError("database or disk is full")
-    error.sqlite_errorcode = code
-    return error
-
-
-class FullDiskStateMachine(ChatStateMachine):
-    """A state machine whose disk is full for a given number of batches, commits and queries."""
-
-    full_batches = 0
-    full_commits = 0
-    full_queries = 0
-
-    def apply(self, entries: Sequence[Entry], *, commit: bool = True) -> list[Reply | None]:
-        if self.full_batches:
-            self.full_batches -= 1
-            raise sqlite_error(sqlite3.SQLITE_IOERR_SHMSIZE)
-        return super().apply(entries, commit=commit)
-
-    def _save(self, progress: Progress) -> None:
-        if self.full_commits:
-            self.full_commits -= 1
-            raise sqlite_error(sqlite3.SQLITE_FULL)
-        super()._save(progress)
-
-    def query(self, query: Query) -> Reply:
-        if self.full_queries:
-            self.full_queries -= 1
-            raise sqlite_error(sqlite3.SQLITE_FULL)
-        return super().query(query)
-
-
-def in_memory():
-    return closed_after_test(FullDiskStateMachine.open(":memory:"))
 
 
 @pytest.fixture(params=["in the node", "apart"])
@@ -101,42 +56,10 @@ def places(request, tmp_path):
     machine.close()
 
 
-class Task:
-    """The task, its machine, and what it said."""
-
-    def __init__(self, run_blocking=InlineRunner(), places=in_memory):  # noqa: B008
-        self.posted: list[Event] = []
-        self.replies: list[Reply | None] = []
-        self.room = DiskMonitor(self.posted.append)
-        self.machine = places()
-        self.applier = Applier(
-            self.machine,
-            self._read_snapshot,
-            run_blocking,
-            self.room,
-            Tokens(),
-            lambda _, replies: self.replies.extend(replies),
-            lambda _: None,
-            application(
-                may_block=self.machine.plugin is not None,
-                is_short=is_short,
-                storage_errors=(sqlite3.Error,),
-                is_disk_full=partial(is_disk_full, database=self.machine.path),
-            ),
-            self._read_log,
-        )
-
-    async def _read_log(self, first: int, last: int):
-        raise AssertionError("no entry has been evicted")
-
-    def _read_snapshot(self, base: Base):
-        raise AssertionError("nobody has sent a snapshot")
-
-
 ANN = Entry(1, 1, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)), NORMAL)
 
 
-async def test_a_batch_that_found_no_space_is_applied_once_when_there_is(places, autojump_clock):
+async def test_a_batch_that_hit_a_full_disk_is_applied_once_after_space_is_freed(places, autojump_clock):
     task = Task(places=places)
     served(task.machine).full_batches = 3
     async with trio.open_nursery() as nursery:
@@ -155,7 +78,7 @@ async def test_a_batch_that_found_no_space_is_applied_once_when_there_is(places,
         nursery.cancel_scope.cancel()
 
 
-async def test_entries_whose_commit_found_no_space_are_in_the_state_all_the_time(places, autojump_clock):
+async def test_entries_stay_visible_while_their_commit_waits_for_disk_space(places, autojump_clock):
     """Their replies have been given. Entries behind them wait for room."""
     task = Task(places=places)
     served(task.machine).full_commits = 3
@@ -204,7 +127,7 @@ class Worker(InlineRunner):
         return await super().__call__(function, *arguments)
 
 
-async def test_what_may_wait_for_the_disk_runs_in_a_worker(autojump_clock):
+async def test_calls_that_may_wait_for_the_disk_run_in_a_worker(autojump_clock):
     """Commits and long answers always; anything that reads the file, once the log waits for a disk that may hang."""
     task = Task(worker := Worker())
     async with trio.open_nursery() as nursery:
@@ -254,7 +177,7 @@ async def test_a_few_entries_are_applied_at_once_and_more_when_the_task_has_its_
         nursery.cancel_scope.cancel()
 
 
-async def test_entries_that_nobody_waits_for_are_applied_together(autojump_clock):
+async def test_entries_without_waiting_clients_are_applied_in_one_batch(autojump_clock):
     """After a moment, when there are many, when a query asks for them, or before others that somebody waits for."""
     task = Task()
     log = [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, DEFAULT_LIMITS.max_apply_entries + 10))]
@@ -339,7 +262,7 @@ async def test_queries_are_answered_as_soon_as_their_entry_is_applied(places, au
         nursery.cancel_scope.cancel()
 
 
-async def test_a_client_that_leaves_takes_its_query_along_and_no_other(places, autojump_clock):
+async def test_a_cancelled_client_withdraws_only_its_own_query(places, autojump_clock):
     task = Task(places=places)
     answered = []
     async with trio.open_nursery() as nursery:
@@ -447,7 +370,7 @@ class AloneInTheWorker(InlineRunner):
         return checked
 
 
-async def test_nobody_touches_the_state_machine_while_a_worker_has_it(autojump_clock, monkeypatch):
+async def test_a_worker_has_exclusive_access_to_the_state_machine(autojump_clock, monkeypatch):
     task = Task(worker := AloneInTheWorker())
     for name in ("apply", "query", "commit"):
         monkeypatch.setattr(task.machine, name, worker.unless_busy(getattr(task.machine, name)))
@@ -466,7 +389,7 @@ async def test_nobody_touches_the_state_machine_while_a_worker_has_it(autojump_c
         nursery.cancel_scope.cancel()
 
 
-async def test_many_entries_are_committed_without_waiting_for_the_time_to_come(places, autojump_clock):
+async def test_many_entries_are_committed_before_the_commit_period_ends(places, autojump_clock):
     task = Task(places=places)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task.applier.run)
@@ -477,7 +400,7 @@ async def test_many_entries_are_committed_without_waiting_for_the_time_to_come(p
         nursery.cancel_scope.cancel()
 
 
-async def test_a_snapshot_for_which_there_is_no_space_is_restored_once_there_is(autojump_clock, monkeypatch):
+async def test_a_restore_on_a_full_disk_is_retried_until_it_succeeds(autojump_clock, monkeypatch):
     task = Task()
     restored = []
 
@@ -521,7 +444,7 @@ MANY = DEFAULT_LIMITS.max_items_in_place + 1
     ],
     ids=lambda query: type(query).__name__,
 )
-def test_what_is_computed_inline_is_short(short, long):
+def test_only_short_queries_run_inline(short, long):
     assert is_short(short)
     assert not is_short(long)
 

@@ -70,7 +70,7 @@ async def test_the_driver_of_a_leader_is_woken_once_for_a_write_and_that_of_a_fo
 
 
 @pytest.mark.long
-async def test_nothing_but_heartbeats_and_their_answers_wakes_an_idle_cluster(tmp_path, virtual_clock):
+async def test_an_idle_cluster_wakes_only_for_heartbeats(tmp_path, virtual_clock):
     """With the times that nodes have by default. Each message takes one turn of the node that gets it. The test ends
     before the first comparison of states; ``test_comparison`` counts those of an idle cluster."""
     limits = Limits(comparison_period_s=2 * IDLE_S + 10)
@@ -92,7 +92,7 @@ async def test_nothing_but_heartbeats_and_their_answers_wakes_an_idle_cluster(tm
     assert sum(nodes.values()) <= 1, nodes
 
 
-async def test_writes_that_come_one_by_one_are_few_batches_for_the_state_machines_of_followers(tmp_path, virtual_clock):
+async def test_followers_batch_sequential_writes(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
 
         def batches():
@@ -123,7 +123,7 @@ async def test_a_message_takes_an_append_to_each_follower_and_its_answer(tmp_pat
 
 
 @pytest.mark.parametrize(("kind", "most_calls"), [("write", 36), ("read", 44)])
-async def test_requests_that_come_together_share_what_they_cost(kind, most_calls, tmp_path, virtual_clock):
+async def test_concurrent_requests_share_syncs_and_calls(kind, most_calls, tmp_path, virtual_clock):
     """The bounds are a fifth above what is needed."""
     async with chatting(tmp_path, 1, check_invariants=False) as chat:
         before = chat.leader.statistics()

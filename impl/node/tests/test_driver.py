@@ -32,7 +32,7 @@ def driver():
     return Driver(Recorded(), Random(1), 100, lambda: 7)
 
 
-async def test_news_has_its_turn_before_the_caller_goes_on(driver, autojump_clock):
+async def test_take_processes_an_event_before_it_returns(driver, autojump_clock):
     async with trio.open_nursery() as nursery:
         driver.take(Unreachable(2))
         assert driver.core.events == []  # nobody carries out effects yet
@@ -45,7 +45,7 @@ async def test_news_has_its_turn_before_the_caller_goes_on(driver, autojump_cloc
     assert len(driver.core.events) == 2, "the parts that would carry out its effects have ended, too"
 
 
-async def test_news_within_a_turn_waits_for_its_end(driver, autojump_clock):
+async def test_an_event_raised_during_a_turn_waits_for_its_end(driver, autojump_clock):
     said = []
 
     def leadership_changed():
@@ -76,7 +76,7 @@ async def test_messages_leave_before_anything_else_is_done(driver, autojump_cloc
         nursery.cancel_scope.cancel()
 
 
-async def test_a_failed_turn_ends_the_driver_and_not_the_task_that_brought_the_news(driver, autojump_clock):
+async def test_a_failed_turn_raises_in_the_driver_and_not_in_the_calling_task(driver, autojump_clock):
     with pytest.RaisesGroup(pytest.RaisesExc(Exception, match="batch 7 reported durable, of 0 given out")):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(driver.run, handlers())
@@ -86,7 +86,7 @@ async def test_a_failed_turn_ends_the_driver_and_not_the_task_that_brought_the_n
             assert driver.core.events == [Persisted(7)]
 
 
-async def test_requests_that_have_piled_up_go_to_the_core_together_behind_the_news(driver, autojump_clock):
+async def test_queued_requests_reach_the_core_in_one_batch_after_the_events(driver, autojump_clock):
     async with trio.open_nursery() as nursery:
         nursery.start_soon(driver.run, handlers())
         await trio.sleep(0.1)
@@ -102,7 +102,7 @@ async def test_requests_that_have_piled_up_go_to_the_core_together_behind_the_ne
         nursery.cancel_scope.cancel()
 
 
-async def test_the_links_are_looked_after_at_the_start_and_not_in_every_turn(driver, autojump_clock):
+async def test_links_are_configured_at_startup_and_not_in_every_turn(driver, autojump_clock):
     told = []
     async with trio.open_nursery() as nursery:
         nursery.start_soon(driver.run, handlers(configured=lambda: told.append("configured")))
@@ -113,7 +113,7 @@ async def test_the_links_are_looked_after_at_the_start_and_not_in_every_turn(dri
         nursery.cancel_scope.cancel()
 
 
-async def test_streams_are_held_up_while_more_waits_than_the_core_can_take(autojump_clock):
+async def test_a_full_inbox_blocks_peer_streams(autojump_clock):
     driver = Driver(Recorded(), Random(1), 100, lambda: 7, limits=Limits(max_inbox=2))
     driver.take(Unreachable(2))
     await driver.room()

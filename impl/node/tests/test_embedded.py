@@ -190,7 +190,7 @@ def test_the_stored_formats_do_not_change():
     assert responses == {"a": ["ok", b"\x01", 1, bytes.fromhex("3cff2e64e2f7941d")]}
 
 
-async def test_errors_that_leave_the_node_running(tmp_path):
+async def test_nonfatal_errors_leave_the_node_running(tmp_path):
     async with alone(tmp_path) as node:
         await retried(node.query)
         for _ in range(2):  # the second round gets the stored responses
@@ -347,13 +347,26 @@ assert not loaded, loaded
 @pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="the harness tests other systems only on Linux")
 @pytest.mark.parametrize(
-    ("option", "verdict"),
-    [("", "valid"), ("stale-reads", "invalid"), pytest.param("no-request-ids", "invalid", marks=pytest.mark.slow)],
+    ("option", "duration_s", "verdict"),
+    [
+        ("", 15, "valid"),
+        ("stale-reads", 4, "invalid"),
+        pytest.param("no-request-ids", 15, "invalid", marks=pytest.mark.slow),
+    ],
 )
-def test_the_example_under_the_harness(option, verdict, tmp_path):
+def test_the_harness_gives_the_example_and_its_broken_variants_the_right_verdict(option, duration_s, verdict, tmp_path):
     command = [sys.executable, "-P", "-m", "impl", "harness", "run"]
     command += ["--system", DOCS / "examples/embedded_counter_system.py"]
-    command += ["--faults", "kill,pause,partition", "--duration", "15", "--seed", "1", "--no-report", "--json"]
+    command += [
+        "--faults",
+        "kill,pause,partition",
+        "--duration",
+        str(duration_s),
+        "--seed",
+        "1",
+        "--no-report",
+        "--json",
+    ]
     command += ["--out", tmp_path, *(["--option", option] if option else [])]
     done = subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
     assert json.loads(done.stdout)["verdict"] == verdict, done.stdout

@@ -11,7 +11,7 @@ from harness.simulation.cluster.file_damage import DirectoryCopy, segments_of
 from harness.simulation.cluster.machines import DATA_DIR
 from impl.node.log_guard import MARK_PERIOD_S
 from impl.node.tests.chatting import chatting
-from impl.node.tests.test_log_repair import alarms, assert_repaired, flip_text
+from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
 from impl.raft.messages import AppendEntries, Entry
 from impl.storage.errors import LogDamaged
 from impl.storage.integrity_file import INTEGRITY_FILE
@@ -32,7 +32,7 @@ async def stop_all(cluster):
 
 
 @pytest.mark.long
-async def test_founder_with_damage_before_the_growth_waits_for_the_added_voters(tmp_path, virtual_clock):
+async def test_initial_member_with_damage_before_the_growth_waits_for_the_added_voters(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         cluster = chat.cluster
         texts = await chat.send_many(chat.leader, "early", 5)
@@ -50,7 +50,9 @@ async def test_founder_with_damage_before_the_growth_waits_for_the_added_voters(
 
 
 @pytest.mark.parametrize("has_led_alone", [pytest.param(False, marks=pytest.mark.long), True])
-async def test_founder_rolled_back_before_the_growth_serves_no_second_history(tmp_path, virtual_clock, has_led_alone):
+async def test_initial_member_rolled_back_before_the_growth_serves_no_second_history(
+    tmp_path, virtual_clock, has_led_alone
+):
     async with chatting(tmp_path, 1) as chat:
         cluster = chat.cluster
         copy = DirectoryCopy(cluster.machines[1], Random(1))
@@ -88,7 +90,7 @@ async def test_node_that_restarts_without_its_state_still_defends_its_committed_
 
 
 @pytest.mark.long
-async def test_founder_with_a_cut_log_and_no_marks_does_not_start_as_the_sole_voter(tmp_path, virtual_clock):
+async def test_initial_member_with_a_cut_log_and_no_marks_does_not_start_as_the_sole_voter(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         disk = chat.cluster.machines[1].disk
         size_bytes = len(disk.read_file(segments_of(disk)[0]).rstrip(b"\0"))

@@ -17,7 +17,7 @@ def rejected_as_disk_full():
     return pytest.RaisesExc(NotDone, check=lambda error: error.reason == "disk-full")
 
 
-async def test_a_log_without_space(tmp_path, virtual_clock):
+async def test_a_node_survives_a_full_disk_under_its_log(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         cluster, node = chat.cluster, chat.leader
         cluster.machines[1].disk.capacity_bytes = 0
@@ -44,7 +44,7 @@ async def test_a_log_without_space(tmp_path, virtual_clock):
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_database_without_space_beside_a_log_that_has_some(tmp_path, virtual_clock):
+async def test_a_node_survives_a_full_disk_under_its_database_alone(tmp_path, virtual_clock):
     """What is applied can be read, what is not is refused."""
     async with chatting(tmp_path, 1) as chat:
         node = chat.leader

@@ -58,7 +58,7 @@ async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autoj
 
 
 @pytest.mark.parametrize("seed", range(5))
-async def test_deadlines_are_kept_and_forgotten_whatever_ends_before(seed, autojump_clock):
+async def test_deadlines_fire_and_are_pruned_however_other_requests_end(seed, autojump_clock):
     limits = Limits(min_watched_deadlines=4)
     random, tokens = Random(seed), Tokens(limits)
     waiting = Futures(tokens)

@@ -239,7 +239,7 @@ async def test_a_batch_reaches_an_idle_disk_before_any_task_has_its_turn():
     assert (posted, persistence.statistics().written_bytes) == ([Persisted(1), Persisted(2)], 40)
 
 
-async def test_a_disk_that_hangs_keeps_neither_the_loop_nor_an_orderly_end_waiting(autojump_clock):
+async def test_a_hung_disk_blocks_neither_the_event_loop_nor_shutdown(autojump_clock):
     wal, _ = Wal.open(SimulatedDisk(), DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     hanging = wal._file = HangingFile(wal._file)
     thread = WorkerThread("log", 5.0)
@@ -261,7 +261,7 @@ async def test_a_disk_that_hangs_keeps_neither_the_loop_nor_an_orderly_end_waiti
     hanging.go_on.set()
 
 
-async def test_a_thread_gives_back_what_a_function_returns_or_raises_and_ends_when_it_is_closed():
+async def test_a_worker_thread_passes_on_results_and_errors_and_ends_when_closed():
     thread = WorkerThread("arithmetic")
     assert await thread(divmod, 7, 2) == (3, 1)
     with pytest.raises(ZeroDivisionError):

@@ -25,14 +25,10 @@ from harness.simulation.disk import PowerLost
 from impl.node.data_directory import open_directory
 from impl.node.log_guard import LogGuard
 from impl.node.tests.chatting import chatting
+from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
 from impl.storage.errors import LogDamaged
 
 SMALL_SEGMENTS = replace(SIMULATED_LIMITS, segment_bytes=1024)
-
-
-def flip_text(disk, text=b"early3"):
-    path = next(path for path in segments_of(disk) if text in disk.read_file(path))
-    disk.flip_bit(path, disk.read_file(path).index(text), 0)
 
 
 DAMAGES = {
@@ -43,20 +39,8 @@ DAMAGES = {
 }
 
 
-def alarms(cluster):
-    return {node_id: [*node.status().alarms] for node_id, node in cluster.nodes.items() if node.status().alarms}
-
-
-async def assert_repaired(chat, texts):
-    await trio.sleep(2)
-    await chat.cluster.settled()
-    assert alarms(chat.cluster) == {}
-    for node in chat.cluster.nodes.values():
-        assert await chat.texts(node) == texts
-
-
 @pytest.mark.parametrize("fault", ["flip", "rollback"])
-async def test_forgetful_node_elects_nobody_until_the_other_copy_returns(tmp_path, virtual_clock, fault):
+async def test_forgetful_node_elects_no_leader_until_the_other_copy_returns(tmp_path, virtual_clock, fault):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
         forgetful, absent = chat.followers
@@ -85,7 +69,7 @@ async def test_forgetful_node_elects_nobody_until_the_other_copy_returns(tmp_pat
 
 
 @pytest.mark.parametrize("seed", [0, 1], ids=["zeroed frames", "deleted segment"])
-async def test_node_with_an_erased_log_end_elects_nobody_until_the_other_copy_returns(tmp_path, virtual_clock, seed):
+async def test_node_with_an_erased_log_end_elects_no_leader_until_the_other_copy_returns(tmp_path, virtual_clock, seed):
     async with chatting(tmp_path, limits=SMALL_SEGMENTS) as chat:
         cluster = chat.cluster
         forgetful, absent = chat.followers

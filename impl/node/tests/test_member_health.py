@@ -163,5 +163,5 @@ async def test_a_full_disk_is_reported(tmp_path, virtual_clock):
         ("voter:healthy joining:healthy leaving:unreachable", True, "unavailable"),
     ],
 )
-def test_the_overall_status(members, changing, status):
+def test_cluster_status_follows_the_roles_and_states_of_its_members(members, changing, status):
     assert cluster_status([member.split(":") for member in members.split()], changing=changing) == status

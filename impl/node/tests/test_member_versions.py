@@ -99,7 +99,7 @@ async def test_node_that_missed_a_change_of_release_learns_it_from_a_peer(tmp_pa
         assert is_upgraded(cluster) == (not after)
 
 
-async def test_members_that_never_connected_hold_nothing_back(tmp_path, virtual_clock):
+async def test_members_that_never_connected_disable_no_feature(tmp_path, virtual_clock):
     cluster = ScriptedCluster(tmp_path, 3)
     cluster.isolate(3)
     async with cluster.running():

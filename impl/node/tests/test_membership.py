@@ -33,7 +33,7 @@ def membership_losses(logged):
     return [words[line["event"]] for line in logged if line["event"] in words]
 
 
-async def test_a_cluster_grows_by_two_that_know_nobody_and_shrinks_by_two_initial_members(tmp_path, virtual_clock):
+async def test_a_cluster_adds_two_nodes_without_peers_and_removes_two_initial_members(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster = chat.cluster
         sent = await chat.send_many(chat.leader, "a", 100)
@@ -177,7 +177,7 @@ async def test_a_change_names_the_term_of_the_one_before(tmp_path, virtual_clock
             )
 
 
-async def test_a_snapshot_between_a_view_and_a_change_is_no_conflict(tmp_path, virtual_clock):
+async def test_a_snapshot_between_a_view_and_a_change_causes_no_conflict(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         leader, members = chat.leader, tuple(map(chat.cluster.member, (1, 2, 3)))
         await chat.cluster.change()
@@ -327,7 +327,7 @@ async def test_a_node_that_joined_and_was_removed_still_knows_it_after_compactio
         assert node.status().membership == "removed"
 
 
-async def test_an_initial_member_that_was_formatted_again_helps_nobody_to_a_majority(tmp_path, virtual_clock):
+async def test_a_reformatted_initial_member_does_not_count_toward_a_majority(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (behind, twice), late = chat.cluster, chat.followers, chat.leader_id
         await cluster.stop(behind)
@@ -383,7 +383,7 @@ CONFIG = NodeConfig(
 )
 
 
-def test_an_initial_member_is_where_the_file_reports_until_it_has_moved():
+def test_an_initial_member_has_its_configured_address_until_it_moves():
     moved = Member(2, peer="10.0.0.9:9101", url="http://10.0.0.9:8101")
     group = Configuration((Member(1), moved, Member(3)), (1, 2, 3))
     assert peer_addresses(group, CONFIG) == {2: ("10.0.0.9", 9101), 3: ("10.0.0.3", 9101)}
@@ -394,7 +394,7 @@ def test_an_initial_member_is_where_the_file_reports_until_it_has_moved():
     }
 
 
-def test_an_operator_may_set_where_to_dial_whatever_the_cluster_says():
+def test_the_dial_option_overrides_the_replicated_address():
     group = Configuration((Member(1), Member(2, peer="10.0.0.9:9101"), Member(3), Member(4)), (1, 2, 3))
     config = CONFIG.model_copy(update={"dial": {2: "127.0.0.1:7002", 4: "127.0.0.1:7004"}})
     assert peer_addresses(group, config) == {2: ("127.0.0.1", 7002), 3: ("10.0.0.3", 9101), 4: ("127.0.0.1", 7004)}

@@ -136,7 +136,7 @@ async def test_an_interrupted_write_without_a_transaction_id_does_not_undo_a_lat
         assert chat.leader.status().last_index == last_index
 
 
-async def test_a_request_that_waits_for_a_leader_goes_on_as_soon_as_there_is_one(tmp_path, virtual_clock):
+async def test_a_request_that_waits_for_a_leader_resumes_after_the_election(tmp_path, virtual_clock):
     """Elections that fail in between, from no leader in one term to none in the next, must not orphan it."""
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
@@ -163,7 +163,7 @@ async def test_a_request_that_waits_for_a_leader_goes_on_as_soon_as_there_is_one
 
 
 @pytest.mark.parametrize("timeout_s", [0.1, 1.0], ids=["while it leads", "after it has stepped down"])
-async def test_a_leader_that_hears_nobody_cannot_know_the_outcome_of_a_write(timeout_s, tmp_path, virtual_clock):
+async def test_a_write_on_an_isolated_leader_has_an_unknown_outcome(timeout_s, tmp_path, virtual_clock):
     """The others hear it, so the write is done. Reads that wait beside it are refused, which says nothing of it."""
     async with chatting(tmp_path) as chat:
         chat.cluster.dropped |= {(other, chat.leader_id) for other in chat.followers}

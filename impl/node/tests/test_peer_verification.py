@@ -64,7 +64,7 @@ def group(index: int, *incarnations_of_3: int) -> tuple[int, Configuration]:
 
 
 @pytest.mark.parametrize("first", [OLD, PRESENT])
-async def test_of_two_incarnations_the_one_with_the_newer_configuration_is_heard(first):
+async def test_of_two_incarnations_the_one_with_the_newer_configuration_is_accepted(first):
     """Node 1 was away while node 3 was replaced: its own configuration still names the old one."""
     presented = {OLD: hello(OLD, 49, expects=1), PRESENT: hello(PRESENT, 52, expects=1)}
     here = group(40, OLD)
@@ -78,7 +78,7 @@ async def test_of_two_incarnations_the_one_with_the_newer_configuration_is_heard
     assert one.statistics().refused == {3: 2}
 
 
-async def test_an_incarnation_that_is_being_added_is_heard_before_that_is_committed():
+async def test_a_new_incarnation_is_accepted_before_its_addition_commits():
     """It knows no configuration yet, and the old one has seen the one that removed it."""
     one = peer_verifier(1)
     await one.admit(hello(OLD, 50, expects=1), *group(50))
@@ -168,7 +168,7 @@ async def test_a_node_knows_the_present_incarnation_by_the_cluster(tmp_path, vir
         await leader.raft.admit(cluster.nodes[3].raft.introduce(1))
 
 
-async def test_a_cluster_that_was_restored_hears_nobody_of_the_one_before(tmp_path, virtual_clock):
+async def test_a_restored_cluster_refuses_the_nodes_of_its_predecessor(tmp_path, virtual_clock):
     """Under the same name, and after any number of changes; the restored group has no node 4."""
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
@@ -204,7 +204,7 @@ async def test_nodes_that_were_removed_while_they_were_cut_off_learn_it(tmp_path
         assert {cluster.nodes[node_id].status().membership for node_id in gone} == {"removed"}
 
 
-async def test_an_old_process_that_comes_back_neither_disturbs_the_present_one_nor_stays_ignorant():
+async def test_a_replaced_process_learns_its_status_and_does_not_disturb_its_successor():
     """Over real connections, where a node id has one stream at a time."""
     ports = dict(zip([(1, 1), (3, PRESENT), (3, OLD)], free_ports(3), strict=True))
     into, received = trio.open_memory_channel[WireMessage](1000)

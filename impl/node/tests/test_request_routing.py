@@ -112,7 +112,7 @@ async def through(follower, leader, kind, timeout_s=0.25):
     return outcomes[0]
 
 
-async def test_a_request_and_its_answer_are_the_same_on_the_other_side(follower, leader, autojump_clock):
+async def test_a_forwarded_request_and_its_response_arrive_unchanged(follower, leader, autojump_clock):
     await trio.sleep(5.0)
     async with trio.open_nursery() as nursery:
         answers = []
@@ -150,7 +150,7 @@ async def test_a_request_and_its_answer_are_the_same_on_the_other_side(follower,
         ),
     ],
 )
-async def test_what_became_of_a_request_is_reported_exactly(
+async def test_each_outcome_of_a_forwarded_request_is_reported_exactly(
     kind, answers, outcome, attempts, follower, leader, autojump_clock
 ):
     """Whether the leader itself is asked or another node. What the next attempt may change is tried again."""
@@ -164,7 +164,7 @@ async def test_what_became_of_a_request_is_reported_exactly(
     assert (counted.repeated, counted.failed) == (attempts - 1, outcome != "WHAT")
 
 
-async def test_what_is_never_ready_is_given_up_in_time(follower, leader, autojump_clock):
+async def test_retries_of_a_refused_request_end_by_its_deadline(follower, leader, autojump_clock):
     leader.answers = [OutcomeUnknown("no answer")] * 100
     assert await through(follower, leader, "asking", 0.09) == (NotDone, "read-timeout", "no answer")
     assert len(leader.done) == 5
@@ -218,14 +218,14 @@ async def test_a_request_that_may_be_in_a_log_is_tried_again_however_many_are_op
     assert leader.requests.statistics().open == 0
 
 
-async def test_a_leader_without_a_connection_is_no_leader(follower, autojump_clock):
+async def test_a_missing_connection_to_the_leader_is_reported_as_no_leader(follower, autojump_clock):
     follower.is_connected = False
     outcome = await ended(follower.requests.run_on_leader(follower.alone, "what", 0.1))
     assert outcome == (NotDone, "no-leader", "node 1 has no connection to the leader, node 2")
     assert len(follower.sent) == 5
 
 
-async def test_only_what_was_sent_to_the_lost_peer_is_sent_again(follower, autojump_clock):
+async def test_a_lost_link_retries_only_the_requests_sent_to_that_peer(follower, autojump_clock):
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follower.requests.run_on_leader, follower.alone, "what", 1.0)
         await trio.testing.wait_all_tasks_blocked()
@@ -240,7 +240,7 @@ async def test_only_what_was_sent_to_the_lost_peer_is_sent_again(follower, autoj
     assert follower.requests._asked == {}
 
 
-async def test_who_waits_for_a_leader_waits_until_there_is_one_and_not_for_long(autojump_clock):
+async def test_the_wait_for_a_leader_ends_with_an_election_or_a_timeout(autojump_clock):
     place = Place(FOLLOWER, NOBODY)
     for deadline, waited_s in ((0.3, 0.3), (10.0, LEADER_WAIT_S)):
         started = trio.current_time()
@@ -258,9 +258,7 @@ async def test_who_waits_for_a_leader_waits_until_there_is_one_and_not_for_long(
 
 
 @pytest.mark.parametrize("shared", [False, True], ids=["alone", "together"])
-async def test_who_is_refused_after_an_attempt_that_may_be_done_does_not_know_its_outcome(
-    leader, shared, autojump_clock
-):
+async def test_a_refusal_after_an_interrupted_attempt_leaves_the_outcome_unknown(leader, shared, autojump_clock):
     """The session has ended since. The state machine refuses the caller before it looks for a stored response."""
     ended = Rejected("session-ended", 0)
     refusal = (Posted(1, 1, 1), ended) if shared else ended

@@ -87,7 +87,7 @@ async def test_a_chunk_is_sent_as_it_was_asked_for(parts, autojump_clock):
     assert parts.transfers.statistics() == SnapshotTransferStatistics(2, 10, 0, 0)
 
 
-async def test_a_snapshot_is_read_through_whenever_a_transfer_of_it_begins(parts, autojump_clock):
+async def test_a_snapshot_is_verified_whenever_a_transfer_begins(parts, autojump_clock):
     async def ask(offset, **fields):
         parts.transfers.send_chunk(chunk(offset, **fields))
         await trio.testing.wait_all_tasks_blocked()
@@ -114,7 +114,7 @@ async def test_a_snapshot_that_is_gone_is_reported_and_the_next_one_asked_for_is
     assert [message.target for message in parts.sent] == [3]
 
 
-async def test_how_long_a_snapshot_counts_as_being_sent(parts, autojump_clock):
+async def test_a_transfer_is_active_until_it_is_idle_or_stalled(parts, autojump_clock):
     """As long as chunks are asked for, and it gets further."""
     sends_until_s = parts.transfers.sends_until_s
     assert sends_until_s() < 0
@@ -133,7 +133,7 @@ async def test_how_long_a_snapshot_counts_as_being_sent(parts, autojump_clock):
     assert sends_until_s() == 37.0 + DEFAULT_LIMITS.transfer_active_s, "another transfer"
 
 
-async def test_what_arrives_is_stored_in_its_order_and_the_core_informed_how_far_it_is(parts, autojump_clock):
+async def test_received_chunks_are_stored_in_order_and_reported_to_the_core(parts, autojump_clock):
     parts.transfers.store_chunk(StoreChunk(HERE, 0, b"012345", 10))
     parts.transfers.store_chunk(StoreChunk(HERE, 6, b"6789", 10))
     await trio.testing.wait_all_tasks_blocked()

@@ -136,9 +136,7 @@ async def test_a_snapshot_holds_what_was_applied_up_to_the_index_that_it_names(t
         assert (header.applied_index, header.applied_term) == (base.index, base.term)
 
 
-async def test_a_snapshot_is_taken_when_so_much_has_been_applied_and_the_log_keeps_what_it_shall(
-    tmp_path, virtual_clock
-):
+async def test_snapshots_and_compaction_follow_the_configured_limits(tmp_path, virtual_clock):
     """Since the last snapshot, also if the node was started in between."""
     async with chatting(tmp_path, 1, snapshot_entries=40, keep_entries=5) as chat:
         cluster, node = chat.cluster, chat.leader
@@ -219,7 +217,7 @@ async def test_a_long_log_is_applied_again_in_chunks_and_reads_wait_for_its_end(
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_node_that_was_away_goes_on_from_a_snapshot_and_keeps_it_through_a_power_cut(tmp_path, virtual_clock):
+async def test_a_lagging_node_installs_a_snapshot_that_survives_a_power_loss(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster, away = chat.cluster, chat.followers[0]
         await cluster.stop(away)
@@ -373,7 +371,7 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
         assert (await download(node, fresh=False))[0] == newest
 
 
-async def test_a_power_cut_between_a_received_snapshot_and_the_log_that_contradicts_it(
+async def test_a_node_recovers_from_a_power_loss_between_a_received_snapshot_and_its_log_reset(
     tmp_path, virtual_clock, monkeypatch
 ):
     """A leader that was cut off has a long tail that nobody else has. The snapshot that it gets ends within that; the
@@ -471,7 +469,7 @@ async def test_backups_take_no_threads_from_the_log_and_the_state_machine(tmp_pa
         nursery.cancel_scope.cancel()
 
 
-async def test_a_survivor_is_backed_up_without_a_leader_to_where_it_knows_all_to_be_committed(tmp_path, virtual_clock):
+async def test_a_backup_without_a_leader_reaches_the_known_commit_index(tmp_path, virtual_clock):
     async with chatting(tmp_path, **SELDOM) as chat:
         committed = chat.leader.status().commit_index
         chat.cluster.isolate(chat.leader_id)
@@ -505,7 +503,7 @@ async def test_a_snapshot_that_vanishes_while_it_is_taken_is_given_up(tmp_path, 
 
 
 @pytest.mark.parametrize("written_since", [0, 20])
-async def test_who_needs_a_damaged_snapshot_gets_another_one_at_once(written_since, tmp_path, virtual_clock):
+async def test_a_damaged_snapshot_is_replaced_as_soon_as_a_member_needs_it(written_since, tmp_path, virtual_clock):
     """Also when nothing was written since, and the new one ends at the same entry."""
     async with chatting(tmp_path, **SELDOM) as chat:
         cluster, leader = chat.cluster, chat.leader
@@ -521,9 +519,7 @@ async def test_who_needs_a_damaged_snapshot_gets_another_one_at_once(written_sin
         assert len(set(cluster.digests().values())) == 1
 
 
-async def test_a_snapshot_is_read_through_for_each_who_needs_it_and_when_a_transfer_starts_over(
-    tmp_path, virtual_clock
-):
+async def test_a_snapshot_is_verified_for_each_member_and_each_restarted_transfer(tmp_path, virtual_clock):
     async with chatting(tmp_path, **SELDOM) as chat:
         cluster, leader = chat.cluster, chat.leader
         away, content = await stop_one_behind_a_snapshot(chat)

@@ -27,7 +27,7 @@ def test_a_node_sleeps_through_the_quiet_ticks_and_counts_them(ticks):
     assert ticks.passed(6.1) == 1
 
 
-def test_what_wakes_it_earlier_finds_the_ticks_that_have_passed(ticks):
+def test_an_early_wakeup_delivers_the_elapsed_ticks(ticks):
     ticks.sleep(8, 0.0)
     assert ticks.passed(3.4) == 3
     assert ticks.sleep(2, 3.5) == 6.0
@@ -37,24 +37,24 @@ def test_no_sleep_is_longer_than_a_third_of_the_election_timeout(ticks):
     assert ticks.sleep(29, 0.0) == 11.0
 
 
-def test_a_pause_is_not_made_up_for(ticks):
+def test_ticks_missed_during_a_pause_are_dropped(ticks):
     ticks.sleep(4, 0.0)
     assert ticks.passed(100.5) == 4 + MAX_CATCH_UP_TICKS
     assert (ticks.passed(101.4), ticks.passed(101.5)) == (0, 1)
 
 
-def test_time_in_which_the_node_was_busy_is_no_planned_sleep(ticks):
+def test_busy_time_does_not_count_as_planned_sleep(ticks):
     """The events that it was busy with may have come in the middle of it: ticks from before them must not count."""
     assert ticks.sleep(8, 20.5) == 1.0
     assert ticks.passed(20.5) == MAX_CATCH_UP_TICKS
 
 
-def test_a_node_that_wakes_up_within_a_tick_keeps_the_beat(ticks):
+def test_a_wakeup_within_a_tick_keeps_the_schedule(ticks):
     ticks.sleep(4, 0.0)
     assert (ticks.passed(5.4), ticks.passed(5.9), ticks.passed(6.1)) == (5, 0, 1)
 
 
-def test_a_node_that_wakes_up_a_tick_late_begins_a_new_beat(ticks):
+def test_a_wakeup_that_is_a_tick_late_restarts_the_schedule(ticks):
     ticks.sleep(4, 0.0)
     assert (ticks.passed(6.5), ticks.passed(7.4), ticks.passed(7.6)) == (6, 0, 1)
 
@@ -63,11 +63,11 @@ def test_a_node_that_was_never_asleep_makes_up_for_two_ticks(ticks):
     assert ticks.passed(50.0) == MAX_CATCH_UP_TICKS
 
 
-def test_a_tick_that_is_due_now_is_slept_through_by_nobody(ticks):
+def test_a_due_tick_prevents_sleep(ticks):
     assert ticks.sleep(8, 1.0) == 1.0
 
 
-async def test_an_event_finds_the_clock_of_the_core_right(autojump_clock):
+async def test_elapsed_ticks_reach_the_core_before_an_event(autojump_clock):
     events = []
 
     class Recorded(Core):

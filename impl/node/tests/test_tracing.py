@@ -64,7 +64,7 @@ def test_a_trace_has_the_limit_that_the_configuration_names():
     assert NodeConfig.model_fields["trace_limit_bytes"].default == DEFAULT_LIMIT_BYTES
 
 
-def test_what_clients_write_is_not_in_it(tmp_path):
+def test_a_trace_omits_client_payloads(tmp_path):
     path = tmp_path / "trace.jsonl"
     trace, core = trace_of(path)
     step(trace, core, 100)
@@ -77,7 +77,7 @@ def test_what_clients_write_is_not_in_it(tmp_path):
     assert len(digest(SECRET)) == 2 * DIGEST_BYTES
 
 
-def test_a_refusal_is_in_it(tmp_path):
+def test_a_trace_records_refusals(tmp_path):
     path = tmp_path / "trace.jsonl"
     trace, core = trace_of(path)
     event = Propose(((7, b"nobody leads"),))
@@ -87,7 +87,7 @@ def test_a_refusal_is_in_it(tmp_path):
     assert step["effects"] == {"refused": [[7, "not-leader"]]}
 
 
-def test_digests_that_are_known_are_bounded(tmp_path):
+def test_the_digest_cache_is_bounded(tmp_path):
     trace, _ = trace_of(tmp_path / "trace.jsonl")
     encoder = trace._encoder
     said = [encoder._digest(b"%d" % number) for number in range(2 * MAX_KNOWN_DIGESTS)]
@@ -95,7 +95,7 @@ def test_digests_that_are_known_are_bounded(tmp_path):
     assert len(encoder._digests) <= MAX_KNOWN_DIGESTS
 
 
-def test_another_life_goes_on_in_the_file(tmp_path):
+def test_a_restarted_node_appends_to_its_trace(tmp_path):
     """Behind a line that a kill has cut short a new one begins."""
     path = tmp_path / "trace.jsonl"
     trace, core = trace_of(path)
@@ -112,7 +112,7 @@ def test_another_life_goes_on_in_the_file(tmp_path):
     assert [(json.loads(line)["life"], json.loads(line)["seq"]) for line in (start, last)] == [("b", 0), ("b", 1)]
 
 
-def test_it_ends_between_two_lines_in_a_file_with_a_torn_one_too(tmp_path):
+def test_a_trace_with_a_torn_line_still_ends_at_a_line_boundary(tmp_path):
     path = tmp_path / "trace.jsonl"
     path.write_bytes(b'{"record": "st')
     trace, core = trace_of(path, limit_bytes=4096)
@@ -125,7 +125,7 @@ def test_it_ends_between_two_lines_in_a_file_with_a_torn_one_too(tmp_path):
     assert [json.loads(line)["seq"] for line in others[:-1]] == list(range(len(others) - 1))
 
 
-def test_it_ends_with_a_mark_at_its_limit(tmp_path):
+def test_a_trace_ends_with_a_marker_at_its_limit(tmp_path):
     path = tmp_path / "trace.jsonl"
     trace, core = trace_of(path, limit_bytes=4096)
     while trace.recording:
@@ -187,7 +187,7 @@ def test_a_disk_that_fails_ends_the_trace_and_not_the_node(tmp_path):
     assert path.read_bytes() == b""
 
 
-def test_a_file_that_cannot_be_opened_is_no_reason_to_stop(tmp_path):
+def test_an_unopenable_trace_file_does_not_stop_the_node(tmp_path):
     (tmp_path / "file").touch()
     trace, core = trace_of(tmp_path / "file" / "trace.jsonl")
     step(trace, core, 5)

@@ -7,6 +7,7 @@ import threading
 import time
 from functools import partial
 from random import Random
+from typing import get_args
 
 import pytest
 import trio
@@ -16,7 +17,7 @@ from harness.simulation.cluster import machines
 from impl.chat import snowflake
 from impl.chat.commands import SCHEMA_VERSION, CreateUser, FindUser, Users
 from impl.chat.node.node import ChatNode
-from impl.node import data_directory
+from impl.node import data_directory, reasons
 from impl.node import node as node_module
 from impl.node.driver import DriverStatistics
 from impl.node.environment import Environment, monotonic_ms
@@ -32,8 +33,10 @@ from impl.node.tests.chatting import OFTEN, chatting
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_time
 from impl.node.writes import WritesStatistics
 from impl.raft import CheckedCore, Core, ProtocolViolation, Settings
+from impl.raft.events import Reason
 from impl.raft.messages import Configuration, InstallSnapshot, Member
 from impl.runtime.formats import FORMAT
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.identity import Identity
 from impl.storage.peer_pins import Pin
 from impl.tests.cleanup import closed_after_test
@@ -53,7 +56,21 @@ async def test_the_core_has_the_options_of_its_node(check_invariants, core, tmp_
         assert node.raft.driver.core.settings == Settings(2, run_id=run_id, incarnation=incarnation, **OPTIONS)
 
 
-async def test_nothing_is_counted_before_it_happens(tmp_path, virtual_clock):
+async def test_every_limit_of_the_core_comes_from_the_limits_of_its_node(tmp_path, virtual_clock):
+    names = [name for name in Settings.__struct_fields__ if hasattr(DEFAULT_LIMITS, name)]
+    changed = {name: getattr(DEFAULT_LIMITS, name) + offset for offset, name in enumerate(names, 1)}
+    async with ScriptedCluster(tmp_path, 1, limits=Limits(**changed)).running() as cluster:
+        settings = cluster.nodes[1].raft.driver.core.settings
+    assert names
+    assert {name: getattr(settings, name) for name in names} == changed
+
+
+def test_every_refusal_of_the_core_has_a_named_reason():
+    named = {value for name, value in vars(reasons).items() if name.isupper()}
+    assert set(get_args(Reason)) <= named
+
+
+async def test_all_counters_start_at_zero(tmp_path, virtual_clock):
     node = ScriptedCluster(tmp_path, 1).unstarted_node(1)
     closed_after_test(node.raft.applier)
     now = node.statistics()
@@ -146,7 +163,7 @@ async def test_the_leader_shows_the_cluster_and_how_far_each_member_is(tmp_path,
         )
 
 
-def test_what_a_member_does_while_the_cluster_changes():
+def test_roles_of_members_reflect_a_change_in_progress():
     members = tuple(map(Member, (1, 2, 3, 4)))
     joint = Configuration(members, voters=(1, 2), outgoing=(2, 3))
     assert [role_in(joint, node_id) for node_id in (1, 2, 3, 4)] == ["joining", "voter", "leaving", "learner"]
@@ -157,7 +174,7 @@ def test_what_a_member_does_while_the_cluster_changes():
     ]
 
 
-async def test_all_that_nodes_of_another_group_send_and_make_names_their_group(tmp_path, virtual_clock, monkeypatch):
+async def test_messages_and_files_carry_the_group_of_their_node(tmp_path, virtual_clock, monkeypatch):
     """Groups have a log each, and share neither ids nor messages."""
     for module in (machines, data_directory):
         monkeypatch.setattr(module, "Identity", partial(Identity, group=3))
@@ -194,7 +211,7 @@ async def test_a_node_that_has_applied_nothing_answers_stale_reads(tmp_path, vir
         assert await waiting.execute(FindUser("ann"), timeout_s=1.0, consistency="stale") == Users((), 0)
 
 
-def test_the_clock_of_leases_goes_on_while_the_machine_is_suspended(monkeypatch):
+def test_the_lease_clock_advances_during_suspend(monkeypatch):
     """Where the system has such a clock."""
     clocks = {time.CLOCK_MONOTONIC: 5_000_000, getattr(time, "CLOCK_BOOTTIME", 7): 7_999_999}
     monkeypatch.setattr(time, "clock_gettime_ns", clocks.get)
@@ -221,7 +238,7 @@ async def test_a_node_works_on_threads_of_its_own_and_leaves_none_behind(tmp_pat
         assert not thread.is_alive()
 
 
-async def test_a_node_that_cannot_be_made_lets_its_directory_go(tmp_path, monkeypatch):
+async def test_a_node_that_fails_to_start_releases_its_directory(tmp_path, monkeypatch):
     class AlwaysSeven(Random):
         def getrandbits(self, _):
             return 7

@@ -153,7 +153,7 @@ def test_the_actor_must_exist(machine):
     assert machine.query(CustomQuery(7, '{"get": "a"}')) == Rejected("unknown-user", 0)
 
 
-def test_a_node_without_a_state_machine_says_so(open_machine):
+def test_a_node_without_a_plugin_reports_that_it_has_none(open_machine):
     machine = open_machine(None)
     with pytest.raises(UnusableEntry, match=r"entry 1 is a command for a state machine.*state_machine"):
         do(machine, 1)
@@ -218,7 +218,7 @@ def test_a_process_that_was_killed_while_it_had_nothing_to_do_is_started_again(o
         ("import nothing", "exited with status 1"),
     ],
 )
-def test_a_process_that_does_not_do_its_part_stops_the_node(own, monkeypatch, text, words):
+def test_a_misbehaving_process_stops_the_node(own, monkeypatch, text, words):
     monkeypatch.setattr(process, "SILENCE_S", 0.1)
     monkeypatch.setattr(process, "START_S", 0.2 if "while" in text and "ready" not in text else 20)
     with pytest.raises(UnusableEntry) as raised:
@@ -243,7 +243,7 @@ def test_a_program_in_an_endless_loop_ends_with_its_node(tmp_path):
     require_end(node, int(node.stdout.readline()))
 
 
-def test_a_program_in_another_language(own):
+def test_a_plugin_in_another_language_works(own):
     shell = """#!/bin/sh
 echo '{"ready": 1}'
 while read -r line; do

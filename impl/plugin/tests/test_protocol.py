@@ -71,7 +71,7 @@ for who, line in {conversation}:
 """
 
 
-def test_the_conversation_in_the_guide_is_the_one_that_takes_place(tmp_path):
+def test_the_exchange_in_the_guide_matches_a_real_one(tmp_path):
     conversation = re.findall(r"^\| (program|node) \| `(.+?)` \|", GUIDE.read_text(), re.MULTILINE)
     said = [json.loads(line) for _, line in conversation]
     assert {kind for line in said for kind in line} >= {"ready", *process._Line.__struct_fields__}
@@ -97,7 +97,7 @@ def test_the_conversation_in_the_guide_is_the_one_that_takes_place(tmp_path):
         machine.close()
 
 
-def test_the_longest_line_of_a_node_is_no_longer_than_the_guide_says():
+def test_the_longest_line_of_a_node_is_within_the_documented_limit():
     escaped = len(r"\u0000")
     row = len('["",],') + escaped * rows.MAX_KEY_BYTES + rows.MAX_VALUE_BYTES
     assert len('{"rows":[]}') + rows.ROWS_PER_SCAN * row < 8_000_000

@@ -63,17 +63,17 @@ THREE_OR_FIVE = pytest.mark.parametrize("nodes", [3, pytest.param(5, marks=pytes
 
 
 @THREE_OR_FIVE
-def test_faults(nodes: int) -> None:
+def test_fault_campaigns_pass(nodes: int) -> None:
     run("faults", nodes, range(CHUNK), *SEEN)
 
 
 @OF_ANY_SIZE
-def test_faults_in_clusters_of_other_sizes(nodes: int, seeds: int) -> None:
+def test_fault_campaigns_pass_in_clusters_of_other_sizes(nodes: int, seeds: int) -> None:
     run("faults", nodes, range(seeds), "proposal acknowledged")
 
 
 @pytest.mark.parametrize("nodes", [3, *(pytest.param(nodes, marks=pytest.mark.long) for nodes in (4, 5))])
-def test_partial_connectivity(nodes: int) -> None:
+def test_partial_connectivity_campaigns_pass(nodes: int) -> None:
     run("partial", nodes, range(6), "read released")
 
 
@@ -99,24 +99,24 @@ SEEN_IN_CHANGING_GROUPS = (
 
 
 @THREE_OR_FIVE
-def test_membership(nodes: int) -> None:
+def test_membership_campaigns_pass(nodes: int) -> None:
     run("membership", nodes, range(CHUNK), *SEEN_IN_CHANGING_GROUPS)
 
 
 @OF_ANY_SIZE
-def test_membership_from_other_sizes(nodes: int, seeds: int) -> None:
+def test_membership_campaigns_pass_from_other_sizes(nodes: int, seeds: int) -> None:
     run("membership", nodes, range(seeds), "change completed")
 
 
 @THREE_OR_FIVE
-def test_leases(nodes: int) -> None:
+def test_lease_campaigns_pass(nodes: int) -> None:
     run("leases", nodes, range(4), "lease read")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", CAMPAIGNS)
 @pytest.mark.parametrize("chunk", range(10))
-def test_many_seeds(chunk: int, kind: str) -> None:
+def test_campaigns_pass_with_many_seeds(chunk: int, kind: str) -> None:
     for nodes in (3, 5):
         run(kind, nodes, range(1000 + chunk * 200, 1000 + (chunk + 1) * 200), *(SEEN if kind == "faults" else ()))
 

@@ -30,7 +30,7 @@ GROUPS = [(ids, voters) for ids in subsets(NODES) for voters in subsets(ids) if 
 """Every group of some of four nodes: its members and its voters."""
 
 
-def test_every_change_between_clusters_of_four_nodes() -> None:
+def test_every_change_between_clusters_of_four_nodes_reaches_its_target() -> None:
     """In two steps for other voters and in one otherwise, it ends as requested, and loses no member on the way."""
     for ids, voters in GROUPS:
         current = Configuration(members(*ids), voters)
@@ -85,7 +85,7 @@ def test_the_old_and_the_new_voters_alone_could_decide_apart() -> None:
         ((Member(1), Member(2, 9), Member(3)), (1, 3), "node 2 votes as incarnation 1"),
     ],
 )
-def test_wishes_that_make_no_sense(wanted: tuple[Member, ...], voters: tuple[int, ...], complaint: str) -> None:
+def test_invalid_changes_are_rejected(wanted: tuple[Member, ...], voters: tuple[int, ...], complaint: str) -> None:
     with pytest.raises(BadChange, match=complaint):
         changed(initial_configuration((1, 2, 3)), wanted, voters)
 

@@ -100,7 +100,7 @@ STEPS: dict[str, dict[str, object]] = {
 }
 
 
-def test_another_life_of_a_member_begins_anew() -> None:
+def test_a_new_incarnation_may_lower_the_match_index() -> None:
     """A node that lost its disk and is a member again has nothing, whatever it had before."""
     anew = dataclasses.replace(BEFORE, match={2: 0, 3: 4}, incarnations={2: 9, 3: 1})
     assert match_monotonic(BEFORE, anew)

@@ -192,7 +192,7 @@ class LogModel(RuleBasedStateMachine):
 
 
 @pytest.mark.long
-def test_the_log_is_a_list_and_a_disk() -> None:
+def test_the_log_matches_a_reference_model() -> None:
     run_state_machine_as_test(
         LogModel, settings=settings(max_examples=60, stateful_step_count=25, deadline=None, derandomize=True)
     )
@@ -247,7 +247,7 @@ def test_a_configuration_that_another_follows_is_committed() -> None:
     ),
 )
 @settings(max_examples=300, deadline=None, derandomize=True)
-def test_windows_in_messages_and_bytes_against_a_recount(window: int, limit: int, acts: list[tuple[str, int]]) -> None:
+def test_in_flight_windows_match_a_recount(window: int, limit: int, acts: list[tuple[str, int]]) -> None:
     progress = Progress(5, window, limit)
     flying: list[tuple[int, int]] = []
     matched = 0

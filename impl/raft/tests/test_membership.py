@@ -57,8 +57,8 @@ def with_learners(*ids: int) -> Core:
 # --- votes and commitment in joint configurations ----------------------------------------------------------------
 
 
-def test_6_a_joint_configuration_of_disjoint_clusters() -> None:
-    """The leader is in the outgoing set only: it counts there, asks all voters, and votes for itself (M9)."""
+def test_6_a_joint_configuration_of_disjoint_clusters_needs_both_majorities() -> None:
+    """A leader that is only in the outgoing set counts there, asks all, and votes for itself (scylladb#10618)."""
     core = pre_candidate(of_group(group((4, 5, 6), (1, 2, 3))))
     asked = candidate(core)
     assert asked.voted_for == 1
@@ -80,7 +80,7 @@ def test_6_check_quorum_takes_both_majorities() -> None:
         assert (core.role == "leader") is stays, peers
 
 
-def test_6_reads_in_a_joint_configuration() -> None:
+def test_6_reads_in_a_joint_configuration_need_both_majorities() -> None:
     core = leader(of_group(group((1, 4, 5), (1, 2, 3))))
     core.step(Read((7,)))
     for peer in (2, 4):
@@ -107,7 +107,7 @@ def test_6_a_configuration_is_in_force_when_it_is_in_the_log() -> None:
     assert recovered.configuration == joint
 
 
-def test_6_a_configuration_replaced_at_its_own_index_is_news() -> None:
+def test_6_a_configuration_replaced_at_its_own_index_is_reported() -> None:
     core = started(entries=[*entries_of(1), configuration_entry(2, 1, group((1, 2)))])
     other = group((1, 2, 3, 4))
     effects = core.step(Receive(AppendEntries(0, 2, 1, 2, 1, 1, (configuration_entry(2, 2, other),), 0, 1)))
@@ -152,7 +152,7 @@ def test_6_a_leader_that_is_demoted_becomes_a_learner() -> None:
     assert not core.is_voter
 
 
-def test_d4_2_2_who_is_out_by_an_uncommitted_configuration_stands_and_does_not_count_itself() -> None:
+def test_d4_2_2_a_node_with_an_uncommitted_removal_stands_without_counting_itself() -> None:
     """If no other member has this configuration, it refuses all candidates with a shorter log, and only it can win."""
     core = started(entries=[*entries_of(1), configuration_entry(2, 1, group((2, 3)))])
     candidate(core)
@@ -168,7 +168,7 @@ def test_d4_2_2_who_is_out_by_an_uncommitted_configuration_stands_and_does_not_c
 # --- which changes are refused -------------------------------------------------------------------------------------
 
 
-def test_d4_1_an_uncommitted_change_of_an_earlier_leader_is_one() -> None:
+def test_d4_1_an_uncommitted_change_of_an_earlier_leader_is_in_progress() -> None:
     core = leader(started(entries=[*entries_of(1), configuration_entry(2, 1, group((1, 2, 3), learners=(4,)))]))
     assert core.log.last_index == 3
     assert refusals(reconfigured(core, (1, 2, 3), (1, 2, 3))) == [(90, "change-in-progress")]
@@ -203,7 +203,7 @@ def test_d4_2_1_a_learner_that_does_not_answer_gets_no_vote() -> None:
     assert refusals(reconfigured(core, (1, 2, 3, 4), (1, 2, 3, 4))) == [(90, "not-caught-up")]
 
 
-def test_6_changes_that_make_no_sense_are_refused() -> None:
+def test_6_invalid_changes_are_refused() -> None:
     core = with_learners(4)
     index = core.configuration_index
     bad: list[tuple[tuple[Member, ...], tuple[int, ...]]] = [
@@ -258,7 +258,7 @@ def test_d4_2_1_reads_are_not_confirmed_by_learners() -> None:
 # --- incarnations --------------------------------------------------------------------------------------------------
 
 
-def test_6_who_is_not_the_incarnation_of_the_configuration_does_not_stand() -> None:
+def test_6_an_unlisted_incarnation_does_not_stand() -> None:
     core = started(1, incarnation=9)
     assert [m for _ in range(100) for m in core.step(Tick(0)).send] == []
     effects = heard(core, append(1, (1, 1)))

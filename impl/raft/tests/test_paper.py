@@ -92,7 +92,7 @@ def test_5_2_a_timeout_begins_anew_with_a_vote_and_when_a_leader_steps_down() ->
     assert ticks_to_stand(deposed) == 10
 
 
-def test_5_2_a_vote_stands_whatever_a_later_answer_says() -> None:
+def test_5_2_a_vote_counts_despite_a_later_refusal() -> None:
     core = candidate(started(1, nodes=5))
     for voter, granted in ((2, True), (2, False), (3, True)):
         assert core.role == "candidate"
@@ -134,7 +134,7 @@ def test_d6_2_an_answer_that_comes_after_its_leader_has_stepped_down_is_ignored(
         ((1, 1), (1, 2, 4, 4), (1, 1, 2, 4, 4)),
     ],
 )
-def test_5_3_only_a_conflict_cuts(prev, terms, after) -> None:
+def test_5_3_only_a_conflict_truncates_the_log(prev, terms, after) -> None:
     core = started(1, 1, 2)
     agreed = answer(heard(core, append(4, prev, terms)))
     assert (agreed.success, agreed.index) == (True, prev[0] + len(terms))
@@ -188,7 +188,7 @@ def test_5_4_1_the_later_last_term_wins_and_then_the_longer_log(own, candidate_l
     assert vote(heard(started(*own), ask(9, candidate_last, pre_vote=pre_vote))).granted is granted
 
 
-def test_what_may_be_lost_is_sent_again() -> None:
+def test_possibly_lost_messages_are_resent() -> None:
     core = committed(leader(started(1)), 2)
     core.step(Propose(((1, b"a"),)))
     assert core.step(Unreachable(2)).send == []
@@ -200,7 +200,7 @@ def test_what_may_be_lost_is_sent_again() -> None:
 # --- what a core is started with -------------------------------------------------------------------------------------
 
 
-def test_d3_8_a_state_that_cannot_be_is_not_started_from() -> None:
+def test_d3_8_an_impossible_recovered_state_is_rejected() -> None:
     settings = Settings(1, (1, 2, 3))
     with pytest.raises(ProtocolViolation, match="applied entry 3 but the log ends at 2"):
         Core(settings, HardState(1), entries_of(1, 1), applied_index=3)
@@ -218,7 +218,7 @@ def test_d3_8_a_state_that_cannot_be_is_not_started_from() -> None:
         ({"heartbeat_ticks": 10}, "less than election_ticks"),
     ],
 )
-def test_settings_report_what_is_wrong(arguments, complaint) -> None:
+def test_invalid_settings_are_rejected(arguments, complaint) -> None:
     with pytest.raises(ValueError, match=complaint):
         Settings(**{"node_id": 1, "voters": (1, 2, 3), **arguments})
 

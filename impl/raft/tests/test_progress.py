@@ -12,7 +12,7 @@ def replicating(match: int = 5, window: int = 3) -> Progress:
     return progress
 
 
-def test_refusal_goes_back_to_probing_and_not_below_match() -> None:
+def test_a_refusal_resumes_probing_above_the_match_index() -> None:
     progress = replicating(5)
     progress.sent(6)
     progress.sent(7)
@@ -22,7 +22,7 @@ def test_refusal_goes_back_to_probing_and_not_below_match() -> None:
     assert (progress.match, progress.next) == (5, 6)
 
 
-def test_refusals_that_are_old_news() -> None:
+def test_stale_refusals_are_ignored() -> None:
     progress = replicating(5)
     progress.sent(6)
     assert not progress.rejected(5, 2), "what is known to match cannot be refused now"

@@ -12,8 +12,8 @@ from harness.simulation.core.world import World
 from impl.raft import Core, Settings
 from impl.raft.events import DiskSpace, Effects, Persisted, Propose, Read, Receive, Tick
 from impl.raft.messages import NOBODY, RequestVoteResponse
+from impl.raft.tests.cluster_machine import SMALL, ClusterMachine, run
 from impl.raft.tests.single_member import append, beat, committed, flushed, heard, leader, pre_candidate, started
-from impl.raft.tests.test_state_machine import SMALL, ClusterMachine, run
 
 
 class QuietCore(Core):
@@ -66,7 +66,7 @@ class Machine(ClusterMachine):
         """No demand for progress: these runs are about single steps."""
 
 
-def test_there_is_no_effect_before_the_tick_that_is_named():
+def test_quiet_ticks_have_no_effects():
     QuietCore.said.clear()
     run(Machine, examples=30, steps=50, shrink=False)
     assert QuietCore.said.keys() == {"follower", "pre-candidate", "candidate", "leader"}
@@ -117,7 +117,7 @@ def lost_snapshot_chunk(world):
 @pytest.mark.parametrize(
     "begin", [transfer_in_vain, hung_disk, full_disk, leader_alone, read_without_answer, lost_snapshot_chunk]
 )
-def test_each_timeout_is_among_the_ticks_that_are_named(begin, phase):
+def test_quiet_ticks_end_before_each_timeout(begin, phase):
     """Node 3 is away, and something begins between two heartbeats that ends by a timeout."""
     group = world()
     group.elect(1)

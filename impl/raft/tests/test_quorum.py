@@ -22,7 +22,7 @@ def test_majority_is_the_least_that_outnumbers_the_rest(size: int) -> None:
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_has_majority_of_every_subset(size: int) -> None:
+def test_has_majority_is_right_for_every_subset(size: int) -> None:
     voters = tuple(range(1, size + 1))
     for count in range(size + 1):
         for agreeing in combinations(voters, count):
@@ -38,7 +38,7 @@ def test_any_two_majorities_share_a_member(size: int) -> None:
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_majority_index_against_the_definition(size: int) -> None:
+def test_majority_index_matches_its_definition(size: int) -> None:
     voters = tuple(range(1, size + 1))
     for reached in product(range(4), repeat=size):
         by_voter = dict(zip(voters, reached, strict=True))
@@ -81,7 +81,7 @@ def joint_of(outgoing: tuple[int, ...], voters: tuple[int, ...]) -> Configuratio
     return Configuration(tuple(Member(node_id) for node_id in combined), voters, outgoing)
 
 
-def test_joint_quorums_of_every_pair_of_clusters_and_every_subset() -> None:
+def test_joint_quorums_match_their_definition() -> None:
     checked = 0
     for outgoing, voters in pairs():
         joint = joint_of(outgoing, voters)
@@ -97,7 +97,7 @@ def test_joint_quorums_of_every_pair_of_clusters_and_every_subset() -> None:
 
 
 @pytest.mark.long
-def test_joint_quorum_index_of_every_pair_of_clusters() -> None:
+def test_joint_quorum_index_matches_its_definition() -> None:
     """The greatest index that a majority of either set has reached, by enumeration. Whether that is n depends only on
     which voters have reached n, so three values are as good as any number."""
     checked = 0

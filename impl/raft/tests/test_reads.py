@@ -90,7 +90,7 @@ def follower(**settings: Any) -> Core:
         ReadIndexResponse(0, 2, 1, 1, 77, 1, True, 1, 5),
     ],
 )
-def test_d6_4_answers_to_other_questions_are_ignored(late: ReadIndexResponse) -> None:
+def test_d6_4_responses_to_other_read_index_requests_are_ignored(late: ReadIndexResponse) -> None:
     """To an earlier process of this node, to an earlier question, from a stranger, from another incarnation."""
     core = follower()
     core.step(Read((7,)))
@@ -114,7 +114,7 @@ def test_d6_4_every_read_of_a_follower_ends() -> None:
     assert core.step(Receive(ReadIndexResponse(0, 2, 1, 3, 77, 3, True, 1))).reads == []
 
 
-def test_d6_4_a_leader_answers_questions_like_reads() -> None:
+def test_d6_4_a_leader_treats_read_index_requests_like_reads() -> None:
     core = committed(leader(started()), 2, 3)
     request = ReadIndex(0, 2, 1, core.term, 5, 6)
     effects = core.step(Receive(request))
@@ -127,7 +127,7 @@ def test_d6_4_a_leader_answers_questions_like_reads() -> None:
     assert gone == ReadIndexResponse(0, 1, 2, 9, 5, 6, False, 0), "it does not lead any more"
 
 
-def test_d6_4_a_request_for_which_there_is_no_space_is_answered_at_once() -> None:
+def test_d6_4_a_request_beyond_the_limit_is_answered_at_once() -> None:
     core = committed(leader(started(max_pending_reads=1)), 2, 3)
     core.step(Read((7,)))
     (reply,) = core.step(Receive(ReadIndex(0, 2, 1, core.term, 5, 6))).send
@@ -135,7 +135,7 @@ def test_d6_4_a_request_for_which_there_is_no_space_is_answered_at_once() -> Non
     assert refusals(core.step(Read((8,)))) == [(8, "overloaded")]
 
 
-def test_d6_4_who_does_not_lead_grants_nothing() -> None:
+def test_d6_4_a_nonleader_grants_no_read_index() -> None:
     core = started(1)
     for term in (0, 1, 9):
         (reply,) = core.step(Receive(ReadIndex(0, 2, 1, term, 5, 6))).send
@@ -145,7 +145,7 @@ def test_d6_4_who_does_not_lead_grants_nothing() -> None:
     assert reply == ReadIndexResponse(0, 1, 2, led.term, 5, 6, False, 0), "another node leads a newer term"
 
 
-def test_questions_bound_and_number_themselves() -> None:
+def test_read_index_requests_are_bounded_and_numbered() -> None:
     questions = ReadIndexRequests(Settings(1, (1,), max_pending_reads=2, election_ticks=3))
     assert questions.begin() is None
     assert list(questions.add([1, 2, 3])) == [3]
@@ -192,7 +192,7 @@ def test_d6_4_1_a_lease_runs_from_the_beginning_of_a_confirmed_round(now_ms: int
 
 
 def test_d6_4_1_the_answer_does_not_prolong_the_lease() -> None:
-    """It counts from when the round began, however late the answer came (C4)."""
+    """It counts from when the round began, however late the answer came (SOFAJRaft#25)."""
     core = committed(leader(started(lease_ms=LEASE_MS)), 2, 3)
     begin_round(core, 1000)
     core.step(Tick(0, 1450))
@@ -201,7 +201,7 @@ def test_d6_4_1_the_answer_does_not_prolong_the_lease() -> None:
     assert core.step(Read((8,), lease=True, now_ms=1500)).reads == []
 
 
-def test_d6_4_1_only_who_asks_for_a_lease_read_gets_one_and_only_where_leases_are() -> None:
+def test_d6_4_1_a_lease_is_used_only_if_requested_and_enabled() -> None:
     core = leased()
     assert core.step(Read((7,), now_ms=1001)).reads == []
     without = leased(committed(leader(started()), 2, 3))
@@ -217,7 +217,7 @@ def test_d6_4_1_no_lease_from_a_minority() -> None:
     assert core.step(Read((8,), lease=True, now_ms=1001)).reads == ready(8, index=1)
 
 
-def test_d6_4_1_a_lease_is_no_longer_than_any_voter_waits() -> None:
+def test_d6_4_1_a_lease_does_not_outlast_the_timeout_of_any_voter() -> None:
     """Options may differ between members, while they are changed node by node: the shortest lease counts."""
     core = leased()
     acknowledge(core, 3, lease_ms=200)
@@ -282,7 +282,7 @@ def test_d6_4_1_a_follower_has_no_lease() -> None:
 
 @pytest.mark.parametrize("restarted", [False, True])
 @pytest.mark.parametrize("term", [5, 6])
-def test_d6_4_1_a_newer_term_does_not_end_the_lease_of_a_leader_that_was_heard(term: int, restarted: bool) -> None:
+def test_d6_4_1_a_newer_term_does_not_end_the_lease_of_a_recent_leader(term: int, restarted: bool) -> None:
     """A late answer tells a newer term, and with that no leader is known any more. The leader that was heard may still
     count on its lease. So may one that was heard just before the member stopped."""
     core = started(1)
@@ -308,7 +308,7 @@ def test_d6_4_1_a_member_that_was_asked_to_stand_may_vote_for_another() -> None:
     assert vote(heard(core, ask(3, (9, 9), source=3))).granted
 
 
-def test_d6_4_1_a_clock_that_goes_back_is_not_followed() -> None:
+def test_d6_4_1_a_backward_clock_jump_is_ignored() -> None:
     core = leased(at=1000)
     core.step(Tick(0, 400))
     assert core.now_ms == 1000
@@ -320,7 +320,7 @@ def test_d6_4_1_a_clock_that_goes_back_is_not_followed() -> None:
     assert not reads.has_lease(1001, 0)
 
 
-def test_d6_4_1_who_was_asked_to_stand_may_do_so_after_a_change_of_the_cluster() -> None:
+def test_d6_4_1_a_transfer_target_may_stand_after_a_membership_change() -> None:
     reads = PendingReads(10)
     reads.forget_lease(for_good=True)
     reads.forget_lease(for_good=False)

@@ -69,7 +69,7 @@ def test_every_message_names_its_group_and_every_answer_the_incarnation_that_giv
 # --- statistics ------------------------------------------------------------------------------------------------------
 
 
-def test_statistics_of_a_leader() -> None:
+def test_statistics_show_the_state_of_a_leader() -> None:
     core = committed(leader(started(1, 1)), 2, 3)
     core.step(Compact(core.base_at(2), 1))
     core.step(Propose(((1, b"abc"), (2, b"de"))))
@@ -100,7 +100,7 @@ def test_statistics_of_a_leader() -> None:
     )
 
 
-def test_statistics_of_a_follower() -> None:
+def test_statistics_show_the_state_of_a_follower() -> None:
     core = started(1, 1, applied=1)
     heard(core, append(5, (1, 1), (5, 5, 5), commit=3))
     core.step(Receive(append(5, (4, 5), (5,), commit=3)))

@@ -81,7 +81,7 @@ def test_7_figure_13_1_a_chunk_of_an_older_term_is_refused() -> None:
     assert answer(effects) == AppendEntriesResponse(0, 1, 2, 6, False, 0, 0, 0, 0)
 
 
-def test_7_figure_13_a_chunk_is_word_of_a_leader() -> None:
+def test_7_figure_13_a_chunk_counts_as_contact_with_the_leader() -> None:
     core = candidate(started(1, term=3))
     heard(core, chunk(7, base(9, 4)))
     assert (core.role, core.term, core.leader_id) == ("follower", 7, 2)
@@ -110,12 +110,12 @@ def test_7_figure_13_5_an_older_snapshot_than_what_is_committed_is_not_needed() 
     reply = snapshot_answer(effects)
     assert (effects.store, reply.done, reply.index) == ([], True, 3)
     core.step(ChunkStored(base(2, 1), 9, complete=True))
-    assert (core.log.base.index, core.commit_index) == (0, 3), "late: nothing goes back (N6)"
+    assert (core.log.base.index, core.commit_index) == (0, 3), "late: nothing goes back (openraft#543)"
 
 
 @pytest.mark.parametrize("terms", [(1,), (1, 1, 1), (1, 1, 3, 3)])
 def test_7_figure_13_7_a_log_without_that_entry_is_dropped_entirely(terms: tuple[int, ...]) -> None:
-    """Also where there is an entry of another term at the end of the snapshot, whatever stands behind it (N7)."""
+    """Also if the entry at the end of the snapshot has another term, whatever follows it (hashicorp/raft#697)."""
     core = started(*terms, term=5)
     heard(core, chunk(5, base(3, 4)))
     core.step(ChunkStored(base(3, 4), 9, complete=True))
@@ -146,7 +146,7 @@ def test_7_figure_13_8_the_state_is_replaced_before_anything_is_applied() -> Non
     assert [entry.index for entry in last.apply] == [10, 11]
 
 
-def test_7_a_configuration_that_was_dropped_at_the_same_index_is_news() -> None:
+def test_7_a_configuration_dropped_at_the_same_index_is_reported() -> None:
     """Two leaders wrote one each at this index; that of the snapshot is the committed one."""
     other = initial_configuration((1, 2, 3, 4))
     core = started(entries=[*entries_of(1), configuration_entry(2, 2, initial_configuration((1, 2)))], term=5)
@@ -262,7 +262,7 @@ def test_7_a_snapshot_from_before_a_crash_that_is_newer_stays_the_newest():
 def test_7_appends_from_before_the_base_fit_behind_it(
     prev: tuple[int, int], terms: tuple[int, ...], index: int, last: int
 ) -> None:
-    """Nothing of what is committed is deleted for want of the entry before (N5), nothing is taken unchecked (N1)."""
+    """No committed entry is deleted (openraft#511), and none is accepted unchecked (willemt/raft#118)."""
     core = started(2, base=base(3, 2), term=5)
     agreed = answer(heard(core, append(5, prev, terms)))
     assert (agreed.success, agreed.index) == (True, index)
@@ -278,7 +278,7 @@ def test_7_an_append_that_contradicts_the_base_stops_the_node() -> None:
 def test_7_nothing_matches_where_the_log_is_gone() -> None:
     core = started(2, base=base(3, 2), term=5)
     assert core.log.term_at(2) is None
-    assert not core.log.matches(2, 0), "an entry that is gone is no entry of term 0 (N2)"
+    assert not core.log.matches(2, 0), "an entry that is gone is no entry of term 0 (RedisLabs/raft#47)"
     refused = answer(heard(core, append(5, (5, 2), (5,))))
     assert (refused.success, refused.hint_index, refused.hint_term) == (False, 4, 2)
 
@@ -324,7 +324,7 @@ def test_7_a_snapshot_carries_the_configuration_in_force_at_its_end() -> None:
         core.base_at(2)
 
 
-def test_7_what_cannot_be_is_not_started_from() -> None:
+def test_7_an_impossible_recovered_snapshot_is_rejected() -> None:
     with pytest.raises(ProtocolViolation, match="the log begins after 9: rebuild the state"):
         Core(Settings(1), HardState(6), (), 5, base(9, 4), base(9, 4))
     for snapshot in (None, base(8, 4)):
@@ -358,7 +358,7 @@ def stored(core: Core, index: int, offset: int, *, done: bool = False, round: in
     return core.step(Receive(InstallSnapshotResponse(0, 3, 1, core.term, index, offset, done, round)))
 
 
-def test_7_who_lacks_what_is_gone_gets_a_snapshot_chunk_by_chunk() -> None:
+def test_7_a_member_that_lacks_compacted_entries_gets_a_snapshot_in_chunks() -> None:
     core, chunk = behind()
     assert (chunk.target, chunk.term, chunk.base, chunk.offset, chunk.limit_bytes) == (3, 1, base(8, 1), 0, 100)
     assert core.statistics().peers[3].state == "snapshot"
@@ -427,7 +427,7 @@ def test_7_a_driver_that_has_nothing_to_send_is_asked_once_more_after_an_answer(
     assert [c.base.index for c in refused(core, 9, 0).chunks] == [9], "the newer one"
 
 
-def test_7_what_another_has_at_the_base_of_another_term_is_no_agreement() -> None:
+def test_7_another_term_at_the_base_does_not_count_as_agreement() -> None:
     """Its word of an older term there is enough: only the snapshot helps, and nothing is asked once more."""
     core, _ = behind()
     assert core.log.agreement_before(8, 0) == 7

@@ -126,7 +126,7 @@ def test_messages_have_digests_and_sizes_in_place_of_their_payloads():
         ),
     ],
 )
-def test_effects_are_there_if_there_are_any(effects, json):
+def test_a_record_omits_empty_effects(effects, json):
     assert step(effects=effects).get("effects") == json
 
 

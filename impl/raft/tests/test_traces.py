@@ -43,7 +43,7 @@ def accepted(trace: Trace) -> bool:
 
 
 @pytest.mark.parametrize("trace", TRACES, ids=name)
-def test_trace(trace: Trace, request: pytest.FixtureRequest) -> None:
+def test_golden_trace_matches_the_core(trace: Trace, request: pytest.FixtureRequest) -> None:
     text = trace.path.read_text(encoding="utf-8")
     if request.config.getoption("regenerate_traces", default=False):
         trace.path.write_text(Runner(trace).text(), encoding="utf-8")
@@ -53,7 +53,7 @@ def test_trace(trace: Trace, request: pytest.FixtureRequest) -> None:
         pytest.fail(f"\n{difference_found}\n\nIf this is as it should be: pytest --regenerate-traces", pytrace=False)
 
 
-def test_index(request: pytest.FixtureRequest) -> None:
+def test_index_of_traces_is_up_to_date(request: pytest.FixtureRequest) -> None:
     assert {trace.path.parent.name for trace in TRACES} == set(THEMES), "every folder has a heading, and the reverse"
     if request.config.getoption("regenerate_traces", default=False):
         PAGE.write_text(page(TRACES), encoding="utf-8")
@@ -63,7 +63,7 @@ def test_index(request: pytest.FixtureRequest) -> None:
 
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda bug: bug.name)
-def test_planted_bug_is_rejected(bug: Bug) -> None:
+def test_injected_bug_is_rejected_by_its_trace(bug: Bug) -> None:
     rejecting = [trace for trace in TRACES if bug.name in trace.rejects]
     assert rejecting, f"no trace names {bug.name} in its header"
     with injected(bug):
@@ -71,11 +71,11 @@ def test_planted_bug_is_rejected(bug: Bug) -> None:
     assert not wrong, f"with {bug.name} planted, at most the text of {wrong} differs: an expectation is missing"
 
 
-def test_named_bugs_are_in_the_gallery() -> None:
+def test_traces_name_exactly_the_injected_bugs() -> None:
     assert {bug for trace in TRACES for bug in trace.rejects} == set(BUGS)
 
 
-def test_a_text_that_differs_is_no_rejection() -> None:
+def test_different_output_alone_does_not_reject_a_bug() -> None:
     """``SMALL`` reads otherwise without pre-votes, but does not expect them, so that it would be regenerated."""
     with injected(BUGS["no-pre-vote"]):
         assert accepted(parse(Path("small.txt"), SMALL))
@@ -205,7 +205,7 @@ def test_expectations_cannot_be_regenerated_away() -> None:
         ("3 log 1", "same logs"),
     ],
 )
-def test_what_is_expected_is_checked(claim: str, other: str) -> None:
+def test_expectations_are_checked(claim: str, other: str) -> None:
     """One claim that is so, and one that is not, about a node that asks, and one whose log is longer."""
     text = SMALL.replace("cluster nodes=3\n", "cluster nodes=3\nrecover 3 log 1\n") + "\npropose 2 x\nread 2 q\n"
     Runner(parse(Path("small.txt"), f"{text}expect {claim}\n----\n")).outputs()

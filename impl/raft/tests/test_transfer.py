@@ -123,7 +123,7 @@ def test_d3_10_a_member_that_has_missed_two_heartbeats_comes_last(missed: int, t
     assert core.statistics().transferring_to == target
 
 
-def test_d3_10_a_new_leader_knows_by_their_votes_who_is_there() -> None:
+def test_d3_10_a_new_leader_counts_its_voters_as_reachable() -> None:
     core = candidate(started())
     core.step(Receive(RequestVoteResponse(0, 3, 1, core.term, core.term, True)))
     beat(core, ticks=9)
@@ -190,19 +190,19 @@ def full() -> Core:
     return core
 
 
-def test_a_full_leader_transfers_leadership_to_who_has_space_again_and_again() -> None:
+def test_a_leader_with_a_full_disk_keeps_trying_to_transfer_leadership() -> None:
     core = full()
     told = [tick for tick in range(65) if sent(beat(core, 2, 3), TimeoutNow)]
     assert told == [0, 30, 60]
     assert core.role == "leader"
 
 
-def test_a_full_leader_changes_no_cluster() -> None:
+def test_a_leader_with_a_full_disk_refuses_membership_changes() -> None:
     core = full()
     assert refusals(reconfigured(core, (1, 2, 3, 4), (1, 2, 3))) == [(90, "disk-full")]
 
 
-def test_a_full_member_does_not_stand() -> None:
+def test_a_member_with_a_full_disk_does_not_stand() -> None:
     core = started(1)
     heard(core, append(1, (1, 1)))
     core.step(DiskSpace(full=True))
@@ -218,7 +218,7 @@ def test_a_full_member_does_not_stand() -> None:
 
 
 def test_back_pressure_in_bytes_opens_with_commitment() -> None:
-    """And one large proposal is taken when nothing else waits; nothing leaks over many rounds (R15)."""
+    """And one large proposal is taken when nothing else waits; nothing leaks over many rounds (etcd/raft@a370b6f)."""
     core = led(max_uncommitted_bytes=10)
     for _ in range(4):
         effects = core.step(Propose(((1, b"123456"), (2, b"1234"), (3, b"1"))))
@@ -261,7 +261,7 @@ def test_windows_bound_what_is_in_flight() -> None:
     assert len(appends(effects, 2)) == 2
     assert large.statistics().peers[2].in_flight_bytes == 120
     large.step(Unreachable(2))
-    assert large.statistics().peers[2].in_flight_bytes == 0, "forgotten with the state (R13)"
+    assert large.statistics().peers[2].in_flight_bytes == 0, "forgotten with the state (etcd/raft#54)"
     huge = led(max_in_flight_bytes=100, max_append_bytes=50)
     assert len(appends(huge.step(Propose(((1, b"x" * 900), (2, b"x")))), 2)) == 1, "alone, but it travels"
     assert len(appends(acknowledge(huge, 2, 2), 2)) == 1

@@ -49,10 +49,7 @@ lines below it are what follows. A message that is sent and arrives within one c
 """
 
 
-CATALOGUE = """\
-Bugs are entries of a catalogue of bugs in Raft implementations: V votes and terms, P pre-vote and leader liveness, R
-replication and commit, D durability, N snapshots, M membership, C reads and clients; O and T are of this project's own
-history."""
+CITATIONS = "Bugs of other implementations are cited as `project#issue` or `project@commit`."
 
 
 def load() -> list[Trace]:
@@ -69,7 +66,7 @@ def page(traces: Sequence[Trace]) -> str:
     lines += [f"Settings of `cluster`: {', '.join(f'`{name}`' for name in SETTINGS)}.", ""]
     lines += ["What can be claimed behind `expect`:", ""]
     lines += [*_table("claim", "when it is so", [(_code(claim.usage), claim.meaning) for claim in CLAIMS.values()]), ""]
-    lines += ["## The traces", "", f"{len(traces)} files. {CATALOGUE}"]
+    lines += ["## The traces", "", f"{len(traces)} files. {CITATIONS}"]
     for theme, heading in THEMES.items():
         rows = [
             (f"[{trace.path.stem}]({theme}/{trace.path.name})", trace.title, *_sources(trace))

@@ -9,7 +9,7 @@ A trace file is plain text, made to be read from top to bottom::
     # A paragraph that says which rule the file shows.
     #
     # from: paper 5.2
-    # bugs: V1
+    # bugs: PySyncObj#84
     # rejects: vote-not-persisted
 
     # A remark on what comes next.
@@ -39,7 +39,7 @@ from pathlib import Path
 SEPARATOR = "----"
 
 FIELDS = ("from", "bugs", "rejects")
-"""Header lines: the source of the rule, entries of the bug catalogue, and planted bugs that fail an expectation."""
+"""Header lines: the source of the rule, bugs of other implementations, and injected bugs that the file rejects."""
 
 
 class TraceError(Exception):

@@ -24,7 +24,7 @@ def write(folder, text):
     return path
 
 
-def test_a_good_file(tmp_path):
+def test_a_valid_file_is_loaded(tmp_path):
     config = load_config(write(tmp_path, GOOD))
     assert config.voters == (1, 2, 3)
     assert config.data_dir == tmp_path / "data"
@@ -37,7 +37,7 @@ def test_certificates_lie_beside_the_file_and_clients_are_informed_of_https(tmp_
     assert (str(config.peer_ca), config.url) == ("/ca.pem", "https://127.0.0.1:8101")
 
 
-def test_variables_of_clients_are_no_options(tmp_path, monkeypatch):
+def test_client_variables_are_not_read_as_options(tmp_path, monkeypatch):
     for variable in (CA_VARIABLE, CERTIFICATE_VARIABLE):
         monkeypatch.setenv(variable, "a.pem")
     assert load_config(write(tmp_path, GOOD)).peer_certificate is None
@@ -48,7 +48,7 @@ def test_a_node_may_listen_everywhere_if_it_reports_where_it_is(tmp_path):
     assert load_config(write(tmp_path, text)).reply_to == "10.0.0.1:9101"
 
 
-def test_the_environment_comes_on_top(tmp_path, monkeypatch):
+def test_the_environment_overrides_the_file(tmp_path, monkeypatch):
     monkeypatch.setenv("TELEGRAFT_HTTP", "127.0.0.1:8999")
     assert load_config(write(tmp_path, GOOD)).http == "127.0.0.1:8999"
 
@@ -72,7 +72,7 @@ def test_the_environment_comes_on_top(tmp_path, monkeypatch):
         ("cluster = ", ["not a TOML file"]),
     ],
 )
-def test_a_mistake_is_named(tmp_path, text, words):
+def test_an_invalid_option_is_named_in_the_error(tmp_path, text, words):
     path = write(tmp_path, text)
     with pytest.raises(ConfigError) as caught:
         load_config(path)

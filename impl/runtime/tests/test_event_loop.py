@@ -201,7 +201,7 @@ async def test_a_timeout_of_trio_ends_in_time(quick, pipe):
     assert trio.current_time() - begin >= 0.01
 
 
-async def test_other_tasks_have_their_turn_between_many_messages_and_nobody_is_left_out(quick, nursery, monkeypatch):
+async def test_no_task_starves_under_many_messages(quick, nursery, monkeypatch):
     monkeypatch.setattr(event_loop, "READ_TURN_S", 0.0)
     steps, served = Steps(), {}
 
@@ -250,7 +250,7 @@ async def test_a_file_that_is_closed_wakes_its_task_and_its_number_serves_the_ne
     assert woken == [("first", False), ("second", True)]
 
 
-async def test_what_arrives_while_nobody_waits_is_seen_by_the_next_wait(either_loop, nursery, pipe):
+async def test_input_without_a_waiter_is_seen_by_the_next_wait(either_loop, nursery, pipe):
     go_on = trio.Event()
     echo = Echo(pipe, go_on.wait)
     nursery.start_soon(echo.run)
@@ -263,7 +263,7 @@ async def test_what_arrives_while_nobody_waits_is_seen_by_the_next_wait(either_l
     assert echo.seen == [b"1", b"2"]
 
 
-async def test_a_bell_rings_once_for_all_that_happened_before_its_task_looked(either_loop, nursery):
+async def test_a_wakeup_merges_notifications_before_its_task_runs(either_loop, nursery):
     wakeup, rounds = Wakeup(), []
 
     async def listen():

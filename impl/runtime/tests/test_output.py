@@ -35,7 +35,7 @@ def test_a_line_that_was_cut_short_is_ended_before_the_next(tmp_path):
     assert path.read_text() == "first\nseco\nfourth\nfifth\n"
 
 
-def test_a_pipe_that_nobody_reads_is_no_error():
+def test_a_pipe_without_a_reader_does_not_raise():
     reader, writer = os.pipe()
     os.close(reader)
     with os.fdopen(writer, "w") as pipe:
@@ -44,26 +44,26 @@ def test_a_pipe_that_nobody_reads_is_no_error():
     assert stream.lost == 1
 
 
-def test_a_closed_stream_is_no_error(tmp_path):
+def test_a_closed_stream_does_not_raise(tmp_path):
     with (tmp_path / "log").open("w") as file:
         stream = Stream("stderr", file)
     stream.write_line("too late")
     assert stream.lost == 1
 
 
-def test_the_standard_streams_are_those_of_the_moment(capsys):
+def test_output_follows_replaced_standard_streams(capsys):
     OUT.write_line("out")
     ERROR.write_line("error")
     assert capsys.readouterr() == ("out\n", "error\n")
 
 
-def test_what_cannot_be_encoded_is_written_in_other_characters(tmp_path):
+def test_unencodable_characters_are_substituted(tmp_path):
     with (tmp_path / "log").open("w") as file:
         Stream("stderr", file).write_line("a lone surrogate \ud800")
     assert (tmp_path / "log").read_text() == "a lone surrogate \\ud800\n"
 
 
-def test_an_answer_that_cannot_be_written_is_no_success_and_no_verdict(monkeypatch, capsys):
+def test_unwritable_output_exits_without_success_or_verdict(monkeypatch, capsys):
     """``doctor`` ends with 1 where it has found damage: not here. What a command has done is said elsewhere."""
     reader, writer = os.pipe()
     os.close(reader)

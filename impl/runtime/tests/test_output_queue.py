@@ -88,7 +88,7 @@ def test_a_full_queue_drops_its_oldest_lines_and_reports_their_number(monkeypatc
     assert (first, report["lines"], last, stream.lost) == (0, 7, [8, 9], 7)
 
 
-def test_a_server_that_crashes_exits_although_nobody_reads_its_output():
+def test_a_crashing_server_exits_although_its_output_is_blocked():
     assert run_with_full_pipe(SERVER, "0.05") == EXIT_CRASHED
 
 
@@ -103,14 +103,14 @@ def test_a_reader_that_returns_gets_the_last_lines_of_a_crash():
 
 
 @pytest.mark.long
-def test_a_plugin_can_print_although_nobody_reads_the_log(tmp_path):
+def test_a_plugin_can_print_although_the_log_is_blocked(tmp_path):
     program = tmp_path / "talkative.py"
     program.write_text("import sys\nprint('x' * 200_000, file=sys.stderr)\nprint('{\"ready\": 1}')\n")
     assert run_with_full_pipe(WITH_PLUGIN, program) == 0
 
 
 @pytest.mark.long
-def test_an_embedded_node_serves_although_nobody_reads_its_default_log(tmp_path):
+def test_an_embedded_node_serves_although_its_default_log_is_blocked(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as unused:
         address = f"127.0.0.1:{unused.getsockname()[1]}"
     assert run_with_full_pipe(EMBEDDED, tmp_path, address) == 0

@@ -28,7 +28,7 @@ async def test_an_exception_is_not_wrapped_in_a_group(error):
         await run_until_stalled(work, trio.sleep_forever, 5)
 
 
-async def test_the_caller_can_cancel_it(autojump_clock):
+async def test_the_caller_can_cancel_watched_work(autojump_clock):
     with trio.move_on_after(2) as scope:
         await run_until_stalled(trio.sleep_forever, trio.sleep_forever, 5)
     assert scope.cancelled_caught

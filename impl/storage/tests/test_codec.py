@@ -32,7 +32,7 @@ entries = st.builds(Entry, st.integers(1, 2**63), st.integers(1, 2**63), st.bina
 hard_states = st.none() | st.builds(HardState, st.integers(0, 2**63), st.integers(0, 2**31))
 
 
-def test_golden_frame() -> None:
+def test_a_frame_matches_its_golden_bytes() -> None:
     """A change of these bytes is a change of the format: raise ``FORMAT_VERSION`` and keep reading the old one."""
     body = encode_record(HardState(7, 2), [Entry(41, 7, b"hello")])
     assert body.hex(" ") == "94 92 07 02 91 94 29 07 c4 05 68 65 6c 6c 6f 00 c0 c2"
@@ -46,7 +46,7 @@ def test_golden_frame() -> None:
 GOLDEN_HEADER = SegmentHeader("town", 1, 0, 1, 300, 0x01020304, HardState(7, 2), Base(12, 3), 42, 7, 4096)
 
 
-def test_golden_segment_header() -> None:
+def test_a_segment_header_matches_its_golden_bytes() -> None:
     header, crc = encode_segment_header(GOLDEN_HEADER)
     assert header.hex(" ", 8) == (
         "54454c4547524654 0200000022000000 51f9842100000000 9ba4746f776e0100 01cd012cce010203 "

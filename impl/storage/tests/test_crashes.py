@@ -21,12 +21,12 @@ from impl.storage.tests.crash_checks import (
 )
 
 
-def test_the_power_is_lost_after_any_operation_and_again_during_the_recovery():
+def test_the_log_survives_power_loss_after_any_operation_and_during_recovery():
     check_recovery(after_power_losses(BASE_SCRIPT, seeds=2))
 
 
 @pytest.mark.long
-def test_what_a_killed_process_had_acknowledged_outlives_a_power_loss_during_the_recovery():
+def test_writes_acknowledged_before_a_kill_survive_power_loss_during_recovery():
     check_recovery(after_kills(BASE_SCRIPT), seeds=3)
 
 
@@ -36,11 +36,11 @@ def test_a_failed_operation_stops_the_log_and_the_next_process_makes_durable_wha
     check_recovery(after_failures(BASE_SCRIPT, operation), seeds=4)
 
 
-def test_a_full_disk_loses_nothing_and_the_log_goes_on_once_there_is_space():
+def test_a_full_disk_loses_nothing_and_the_log_resumes_with_space():
     check_full_disk(BASE_SCRIPT, stride=13)
 
 
-def test_a_full_disk_that_copies_on_write_does_neither(monkeypatch: pytest.MonkeyPatch):
+def test_a_full_copy_on_write_disk_loses_nothing(monkeypatch: pytest.MonkeyPatch):
     """Writing into a segment that was allocated needs room there; for votes the log keeps some in files of its own."""
     monkeypatch.setattr(reserved_space, "reserve_file_count", lambda _: 2)
     monkeypatch.setattr(reserved_space, "FILE_BYTES", 800)
@@ -49,14 +49,14 @@ def test_a_full_disk_that_copies_on_write_does_neither(monkeypatch: pytest.Monke
 
 @pytest.mark.slow
 @pytest.mark.parametrize("script", [SCRIPT, BASE_SCRIPT], ids=["entries", "bases"])
-def test_all_of_it_with_many_survivors(script):
+def test_the_log_survives_all_faults_with_many_crash_images(script):
     check_recovery(after_power_losses(script, seeds=60), seeds=3)
     check_recovery(chain(after_kills(script), *(after_failures(script, one) for one in ("sync", "write"))), seeds=60)
     check_full_disk(script, stride=5)
 
 
 @pytest.mark.long
-def test_the_crashes_reach_what_they_are_for():
+def test_crash_scripts_reach_their_target_situations():
     """Guards against checks that pass because nothing interesting happens."""
     seen = Counter()
     for _, process in after_power_losses(BASE_SCRIPT, seeds=10):
@@ -75,7 +75,7 @@ def test_the_crashes_reach_what_they_are_for():
     assert min(seen.values()) >= 10, seen
 
 
-def test_bases_let_segments_go():
+def test_a_new_base_releases_old_segments():
     process = Process(SimulatedDisk(), BASE_SCRIPT)
     process.open()
     process.run()

@@ -318,7 +318,7 @@ def test_opening_a_damaged_log_names_file_offset_and_advice_and_changes_nothing(
 
 @given(st.lists(st.binary(max_size=200), max_size=4))
 @settings(max_examples=200, deadline=None, derandomize=True)
-def test_rubbish_is_never_a_log(contents: list[bytes]) -> None:
+def test_random_bytes_are_never_read_as_a_log(contents: list[bytes]) -> None:
     """Nothing but a ``StorageError`` comes out, whatever the files hold."""
     files = {segment_name(number * 3 + 1): content for number, content in enumerate(contents)}
     try:

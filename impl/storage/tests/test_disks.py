@@ -39,7 +39,7 @@ def simulated(content: bytes = b"", *, synced: bool = True) -> tuple[SimulatedDi
     return disk, file
 
 
-def test_files_and_names(place: tuple[Disk, Path]) -> None:
+def test_disks_support_file_and_directory_operations(place: tuple[Disk, Path]) -> None:
     disk, root = place
     file = disk.open_file(root / "one", create=True)
     file.write(0, b"hello")
@@ -61,7 +61,7 @@ def test_files_and_names(place: tuple[Disk, Path]) -> None:
     assert disk.list_directory(root) == ["sub"]
 
 
-def test_the_errors_of_names(place: tuple[Disk, Path]) -> None:
+def test_invalid_operations_on_names_raise_errors(place: tuple[Disk, Path]) -> None:
     disk, root = place
     disk.open_file(root / "file", create=True).close()
     with pytest.raises(FileExistsError):
@@ -82,7 +82,7 @@ def test_the_errors_of_names(place: tuple[Disk, Path]) -> None:
         disk.remove(root / "none")
 
 
-def test_locks(place: tuple[Disk, Path]) -> None:
+def test_a_lock_is_exclusive(place: tuple[Disk, Path]) -> None:
     disk, root = place
     lock = disk.lock(root / "lock")
     with pytest.raises(AlreadyLocked):
@@ -91,7 +91,7 @@ def test_locks(place: tuple[Disk, Path]) -> None:
     disk.lock(root / "lock").release()
 
 
-def test_what_was_synced_survives_and_anything_else_may() -> None:
+def test_synced_data_survives_a_crash_and_unsynced_data_may() -> None:
     disk, file = simulated(b"durable ")
     file.write(8, b"abcdefgh" * 200)
     survivors = {disk.crash(Random(seed)).read_file(FILE) for seed in range(300)}
@@ -205,7 +205,7 @@ def test_a_flipped_bit_is_there_before_and_after_a_crash() -> None:
         disk.flip_bit(FILE, 3, 0)
 
 
-def test_the_power_goes_off_between_two_operations() -> None:
+def test_power_can_fail_between_two_operations() -> None:
     disk, file = simulated()
     disk.power_off_after(2)
     file.write(0, b"a")

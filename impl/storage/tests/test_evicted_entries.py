@@ -30,7 +30,7 @@ def facts(log):
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_random_histories(seed):
+def test_evicted_entries_are_read_back_after_random_histories(seed):
     random, disk, whole, small, term = Random(seed), SimulatedDisk(), RaftLog(), RaftLog(), 1
     options = {"segment_bytes": random.choice((1024, 16384)), "max_memory_bytes": 1000, "format_new": True}
     wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, **options)

@@ -126,7 +126,7 @@ def arm(disk, fault, position):
 
 @pytest.mark.parametrize("fault", ["no space", "error", "kill", "error, then kill"])
 @pytest.mark.parametrize("work", [fill_segments, take_snapshot, receive_snapshot, write_small_files])
-def test_what_is_reported_as_stored_after_a_failed_operation_survives_a_power_loss(work, fault):
+def test_data_reported_as_stored_after_a_failed_operation_survives_a_power_loss(work, fault):
     healthy = SimulatedDisk()
     expected = run_until_done(healthy, work).content()
     empty = run_until_done(SimulatedDisk(), lambda _: None)

@@ -183,7 +183,7 @@ def nothing(_disk: SimulatedDisk) -> None:
         (damaged_snapshot, find_the_damage),
     ],
 )
-def test_each_operation_fails_once(
+def test_a_failure_of_any_single_operation_is_handled(
     before: Callable[[SimulatedDisk], None], work: Callable[[SimulatedDisk], None], number: int, open_files: set
 ) -> None:
     for n in range(1, 1000):

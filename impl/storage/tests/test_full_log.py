@@ -161,7 +161,7 @@ def test_the_reserve_is_made_once_and_again_when_it_was_used():
     wal.close()
 
 
-def test_only_the_system_reports_that_there_is_no_space():
+def test_only_an_out_of_space_error_counts_as_a_full_disk():
     assert is_out_of_space(OSError(errno.EDQUOT, "Disk quota exceeded"))
     assert not is_out_of_space(OSError(errno.EIO, "Input/output error"))
     assert not is_out_of_space(ValueError("no room"))

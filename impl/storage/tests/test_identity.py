@@ -34,7 +34,7 @@ DIRECTORY_ID = "0123456789abcdef0123456789abcdef"
 OF_FORMAT_2 = b'{"format":2,"cluster":"town","node_id":1,"group":0,"incarnation":1}\ncrc32c 54ffbc9b\n'
 
 
-def test_golden_identity_file() -> None:
+def test_an_identity_file_matches_its_golden_bytes() -> None:
     assert encode_identity(Identity("town", 1), DIRECTORY_ID) == (
         b'{"format":3,"cluster":"town","node_id":1,"group":0,"incarnation":1,'
         b'"directory_id":"0123456789abcdef0123456789abcdef"}\ncrc32c a3b2e0e9\n'
@@ -47,7 +47,7 @@ names = st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=6
 
 @settings(derandomize=True)
 @given(st.builds(Identity, names, st.integers(1, 2**63), st.integers(0, 2**31), st.integers(1, 2**63 - 1)))
-def test_an_identity_comes_back_as_it_was(identity: Identity) -> None:
+def test_an_identity_round_trips(identity: Identity) -> None:
     assert decode_identity(FILE, encode_identity(identity, DIRECTORY_ID)) == IdentityFile(identity, DIRECTORY_ID)
 
 
@@ -108,7 +108,7 @@ def test_incarnations_are_drawn_anew_and_are_not_those_of_initial_members() -> N
 
 
 @pytest.mark.parametrize(("drawn", "incarnation"), [(min, 2), (max, 2**63 - 1)])
-def test_the_least_and_the_greatest_incarnation_that_are_drawn(monkeypatch, drawn, incarnation):
+def test_drawn_incarnations_stay_within_their_range(monkeypatch, drawn, incarnation):
     monkeypatch.setattr(secrets, "randbelow", lambda end: drawn(0, end - 1))
     assert Identity("town", 1, incarnation=new_incarnation()).incarnation == incarnation
 
@@ -124,7 +124,7 @@ def test_the_least_and_the_greatest_incarnation_that_are_drawn(monkeypatch, draw
         ("x", 1, 0, 2**63),
     ],
 )
-def test_an_identity_that_cannot_be_is_refused(cluster: str, node_id: int, group: int, incarnation: int) -> None:
+def test_an_invalid_identity_is_refused(cluster: str, node_id: int, group: int, incarnation: int) -> None:
     with pytest.raises(ValueError, match=r"cluster name|node id|group|incarnation"):
         Identity(cluster, node_id, group, incarnation)
 

@@ -34,7 +34,7 @@ from impl.storage.tests.crash_checks import (
 from impl.storage.wal import Wal
 
 
-def test_two_cannot_work_in_one_directory(place: tuple[Disk, Path]) -> None:
+def test_a_directory_cannot_be_opened_twice(place: tuple[Disk, Path]) -> None:
     disk, directory = place
     wal, _ = Wal.open(disk, directory, IDENTITY, format_new=True)
     with pytest.raises(DirectoryInUse, match=r"is in use by another process.*Stop that one first") as caught:
@@ -45,7 +45,7 @@ def test_two_cannot_work_in_one_directory(place: tuple[Disk, Path]) -> None:
     Wal.open(disk, directory, IDENTITY, format_new=True)[0].close()
 
 
-def test_a_second_process_is_kept_out_and_the_lock_goes_with_the_first(tmp_path: Path) -> None:
+def test_a_second_process_is_locked_out_until_the_first_exits(tmp_path: Path) -> None:
     holder = subprocess.Popen(
         [
             sys.executable,

@@ -27,7 +27,7 @@ def remember(pins: Pins, met: Pin, *told: Pin) -> None:
     pins.add(pins.new_pins(met, told))
 
 
-def test_golden_file(disk: SimulatedDisk) -> None:
+def test_a_pins_file_matches_its_golden_bytes(disk: SimulatedDisk) -> None:
     remember(Pins(disk, DIRECTORY), Pin(1, 1, "ab"), Pin(2, 77, "cd"))
     assert disk.read_file(DIRECTORY / PINS_FILE) == (b'{"format":1,"pins":[[1,1,"ab"],[2,77,"cd"]]}\ncrc32c 5e5747f6\n')
 
@@ -40,7 +40,7 @@ def test_the_first_directory_is_kept_whatever_is_met_or_reported_later(disk: Sim
     assert pins.directory_of(1, 2) == pins.directory_of(2, 1) == ""
 
 
-def test_what_was_added_survives_a_power_cut(disk: SimulatedDisk) -> None:
+def test_added_pins_survive_a_power_loss(disk: SimulatedDisk) -> None:
     pins = Pins(disk, DIRECTORY)
     remember(pins, Pin(1, 1, "ab"))
     remember(pins, Pin(2, 1, "cd"))
@@ -48,7 +48,7 @@ def test_what_was_added_survives_a_power_cut(disk: SimulatedDisk) -> None:
         assert Pins(disk.crash(Random(seed)), DIRECTORY).all == (Pin(1, 1, "ab"), Pin(2, 1, "cd"))
 
 
-def test_a_full_disk_leaves_what_was_known(disk: SimulatedDisk) -> None:
+def test_a_full_disk_keeps_the_existing_pins(disk: SimulatedDisk) -> None:
     pins = Pins(disk, DIRECTORY)
     remember(pins, Pin(1, 1, "ab"))
     disk.capacity_bytes = 60
@@ -57,7 +57,7 @@ def test_a_full_disk_leaves_what_was_known(disk: SimulatedDisk) -> None:
     assert pins.all == Pins(disk, DIRECTORY).all == (Pin(1, 1, "ab"),)
 
 
-def test_only_who_is_met_pushes_out_an_earlier_incarnation_of_the_same_node(disk: SimulatedDisk) -> None:
+def test_only_a_direct_contact_evicts_an_earlier_incarnation(disk: SimulatedDisk) -> None:
     pins = Pins(disk, DIRECTORY)
     remember(pins, Pin(2, 1, "other"))
     for incarnation in range(1, MAX_PINS_PER_NODE + 1):

@@ -37,7 +37,7 @@ def damaged_disk() -> SimulatedDisk:
     return disk
 
 
-def test_everything_is_kept_and_the_node_has_promised_nothing() -> None:
+def test_quarantine_keeps_all_files_and_leaves_an_empty_log() -> None:
     disk = damaged_disk()
     before = set(disk.list_directory(DIRECTORY))
     with pytest.raises(LogDamaged):
@@ -77,7 +77,7 @@ def test_any_segment_that_can_be_read_reports_whose_directory_it_is() -> None:
     assert set_aside(disk, DIRECTORY, segment_bytes=SEGMENT_BYTES).before == IDENTITY
 
 
-def test_where_there_is_nothing_nothing_is_set_aside() -> None:
+def test_a_directory_without_data_is_not_quarantined() -> None:
     with pytest.raises(NotFormatted):
         set_aside(SimulatedDisk(), DIRECTORY)
     disk = SimulatedDisk()
@@ -87,7 +87,7 @@ def test_where_there_is_nothing_nothing_is_set_aside() -> None:
 
 
 @pytest.mark.long
-def test_cut_short_anywhere_the_old_log_is_never_used_and_it_can_be_done_again() -> None:
+def test_interrupted_quarantine_never_uses_the_old_log_and_can_be_repeated() -> None:
     for n in range(100):
         disk = damaged_disk()
         disk.power_off_after(n)

@@ -14,7 +14,7 @@ import pytest
 from impl.storage.disk import AlreadyLocked, RealDisk
 
 
-def test_a_file_that_cannot_be_read_ahead_is_met_by_who_reads_it(tmp_path: Path) -> None:
+def test_a_read_ahead_error_is_raised_by_the_read(tmp_path: Path) -> None:
     disk, path = RealDisk(), tmp_path / "log"
     disk.read_ahead(path)
     with pytest.raises(FileNotFoundError):
@@ -25,7 +25,7 @@ def test_a_file_that_cannot_be_read_ahead_is_met_by_who_reads_it(tmp_path: Path)
         disk.read_file(path)
 
 
-def test_what_was_read_ahead_is_given_once(tmp_path: Path) -> None:
+def test_read_ahead_data_is_returned_once(tmp_path: Path) -> None:
     disk, path = RealDisk(), tmp_path / "log"
     path.write_bytes(b"before")
     disk.read_ahead(path)
@@ -50,7 +50,7 @@ def test_a_lock_needs_no_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     lock.release()
 
 
-def test_a_write_goes_on_where_the_system_took_a_part(tmp_path, monkeypatch):
+def test_a_partial_write_is_continued(tmp_path, monkeypatch):
     system = os.pwrite
     monkeypatch.setattr(os, "pwrite", lambda descriptor, data, offset: system(descriptor, data[:3], offset))
     file = RealDisk().open_file(tmp_path / "file", create=True)
@@ -67,7 +67,7 @@ def test_a_lock_that_fails_is_let_go(tmp_path, monkeypatch):
     RealDisk().lock(tmp_path / "lock").release()
 
 
-def test_a_lock_names_its_holder_and_nobody_else(tmp_path):
+def test_a_lock_names_only_its_holder(tmp_path):
     (tmp_path / "lock").write_text("pid 123456789012")
     lock = RealDisk().lock(tmp_path / "lock")
     with pytest.raises(AlreadyLocked) as refused:

@@ -30,7 +30,7 @@ def end_after(*records: tuple[HardState | None, list[tuple[int, int]]]) -> LogEn
         (None, [(1, 1)]),
     ],
 )
-def test_what_may_follow(hard_state: HardState | None, entries: list[tuple[int, int]]) -> None:
+def test_valid_records_may_follow_the_log(hard_state: HardState | None, entries: list[tuple[int, int]]) -> None:
     end_after((HardState(5, 2), [(1, 1), (2, 1), (3, 3)]), (hard_state, entries))
 
 
@@ -49,7 +49,9 @@ def test_what_may_follow(hard_state: HardState | None, entries: list[tuple[int, 
         (None, [(1, 0)], "entry 1 is of term 0"),
     ],
 )
-def test_what_may_not_follow(hard_state: HardState | None, entries: list[tuple[int, int]], problem: str) -> None:
+def test_invalid_records_may_not_follow_the_log(
+    hard_state: HardState | None, entries: list[tuple[int, int]], problem: str
+) -> None:
     end = end_after((HardState(5, 2), [(1, 1), (2, 1), (3, 3)]))
     with pytest.raises(Discontinuity, match=problem):
         end.check(hard_state, [Entry(index, term, b"") for index, term in entries])
@@ -137,7 +139,7 @@ def test_a_log_that_begins_after_a_base_is_that_of_a_plain_list(steps: list[tupl
         (Base(9, 5), True, [(10, 4)], "entry 10 is of term 4, the one before it of term 5"),
     ],
 )
-def test_a_base_and_entries_in_one_record(
+def test_one_record_may_hold_a_base_and_entries(
     base: Base, drops: bool, entries: list[tuple[int, int]], problem: str
 ) -> None:
     end = end_after((None, [(1, 1), (2, 1), (3, 3), (4, 5)]))

@@ -91,7 +91,7 @@ def test_a_snapshot_that_rots_during_a_transfer_is_set_aside_when_the_next_one_b
     assert {opened(disk.crash(Random(seed))).newest() for seed in range(20)} == {None}
 
 
-def test_what_was_received_and_then_removed_is_received_again() -> None:
+def test_a_removed_snapshot_can_be_received_again() -> None:
     store = opened(new_disk())
     for number in (1, 2):
         assert store.received(BASE) == 0
@@ -152,7 +152,7 @@ def test_a_file_under_the_name_of_another_snapshot_is_not_used() -> None:
         payload_of(opened(disk), NEWER)
 
 
-def test_files_of_others_stay() -> None:
+def test_unrelated_files_are_kept() -> None:
     store = opened(disk := new_disk())
     placed(disk, "notes.txt", b"")
     write(store)

@@ -45,7 +45,7 @@ def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 5 * BLOCK_BYTES, 1000])
-def test_what_was_written_comes_back_and_every_chunk_of_the_file_is_served(size: int) -> None:
+def test_a_snapshot_round_trips_and_serves_every_chunk(size: int) -> None:
     payload = Random(size).randbytes(size)
     store = opened(disk := new_disk())
     assert store.newest() is None
@@ -61,7 +61,7 @@ def test_what_was_written_comes_back_and_every_chunk_of_the_file_is_served(size:
                 assert seen.read(BASE, offset, limit) == (whole[offset : offset + limit], len(whole))
 
 
-def test_on_a_real_disk(tmp_path: Path) -> None:
+def test_snapshots_work_on_a_real_disk(tmp_path: Path) -> None:
     store = SnapshotStore(RealDisk(), tmp_path / "snapshots", IDENTITY)
     payload = Random(1).randbytes(300_000)
     writer = store.create(BASE)
@@ -91,7 +91,7 @@ def test_a_snapshot_that_is_given_up_leaves_nothing() -> None:
         store.read(BASE, 0, 10)
 
 
-def test_older_ones_and_stale_receptions_are_removed() -> None:
+def test_older_snapshots_and_stale_parts_are_removed() -> None:
     store = opened(disk := new_disk())
     write(store)
     store.store(Base(15, 2), 0, WHOLE[:50], 1000)
@@ -144,7 +144,7 @@ def interrupted(
             return
 
 
-def test_power_lost_while_a_snapshot_is_written() -> None:
+def test_writing_a_snapshot_is_atomic_under_power_loss() -> None:
     """The newest is the old one or the new one, whole, and the new one once ``finish`` has returned."""
 
     for story, disk, done in interrupted(
@@ -159,7 +159,7 @@ def test_power_lost_while_a_snapshot_is_written() -> None:
         assert payload_of(opened(disk), NEWER) == PAYLOAD[::-1], story
 
 
-def test_power_lost_while_a_snapshot_is_received() -> None:
+def test_receiving_a_snapshot_survives_a_power_loss() -> None:
     """What is complete is whole; else reception goes on behind what is whole, and ends well."""
     resumed = 0
 
@@ -299,7 +299,7 @@ def test_a_base_that_is_not_that_of_the_header_is_refused() -> None:
 # Receiving
 
 
-def test_chunks_that_do_not_go_on_change_nothing_and_are_informed_where_to() -> None:
+def test_a_chunk_at_the_wrong_offset_only_reports_the_expected_one() -> None:
     store = opened(new_disk())
     assert store.store(BASE, 30, WHOLE[30:60], len(WHOLE)) == ReceiveProgress(0, complete=False)
     assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceiveProgress(30, complete=False)
@@ -334,7 +334,7 @@ def test_a_chunk_that_is_too_large_is_refused() -> None:
         opened(new_disk()).store(BASE, 0, bytes(MAX_CHUNK_BYTES + 1), MAX_CHUNK_BYTES + 1)
 
 
-def test_no_damage_makes_it_read_more_than_a_block_at_once(monkeypatch):
+def test_damage_never_causes_a_read_of_more_than_one_block(monkeypatch):
     disk = new_disk()
     begin = blocks_begin()
     path = placed(disk, NAME, WHOLE[:begin] + (2**31).to_bytes(4, "big") + WHOLE[begin + 4 :])

@@ -46,7 +46,7 @@ def test_a_new_directory_is_empty_and_stays_so(place: tuple[Disk, Path]) -> None
         wal.close()
 
 
-def test_what_was_written_comes_back(place: tuple[Disk, Path]) -> None:
+def test_reopening_recovers_all_entries(place: tuple[Disk, Path]) -> None:
     written = write(*place)
     wal, recovered = Wal.open(*place, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     assert (state_of(recovered), recovered.torn_bytes) == (STATES[-1], 0)
@@ -85,7 +85,7 @@ def test_a_second_append_syncs_the_first() -> None:
     assert recovered.entries[:1] == [entry(1, 1)]
 
 
-def test_a_caller_that_breaks_the_rules_is_informed_and_the_log_goes_on(place: tuple[Disk, Path]) -> None:
+def test_an_invalid_append_raises_and_leaves_the_log_usable(place: tuple[Disk, Path]) -> None:
     wal, _ = Wal.open(*place, IDENTITY, format_new=True)
     wal.append(HardState(3, 1), [entry(1, 3)])
     before = wal.statistics()
@@ -210,7 +210,7 @@ def test_a_base_that_breaks_the_rules_is_refused() -> None:
     wal.append(None, [entry(4, 4)], base(3, 4))
 
 
-def test_segments_go_when_the_base_is_durable_and_not_before() -> None:
+def test_segments_are_removed_only_after_the_base_is_durable() -> None:
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     for index in range(1, 20):
@@ -229,7 +229,7 @@ def test_segments_go_when_the_base_is_durable_and_not_before() -> None:
     assert after.allocated_bytes == after.segments * SEGMENT_BYTES
 
 
-def test_a_file_with_entries_from_before_the_base_ends_and_goes_with_the_last_entry() -> None:
+def test_a_segment_with_entries_before_the_base_is_closed_and_removed_with_its_last_entry() -> None:
     disk, segments = SimulatedDisk(), []
     wal, _ = Wal.open(disk, Path("/d"), IDENTITY, format_new=True)
 
@@ -320,7 +320,7 @@ def test_a_record_of_the_greatest_size_is_written(monkeypatch):
     assert wal.statistics().last_index == 1
 
 
-def test_a_segment_goes_with_its_last_entry_even_if_that_was_replaced():
+def test_a_segment_is_removed_with_its_last_entry_even_if_that_was_replaced():
     """Only votes are in the segments between."""
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)

@@ -37,7 +37,7 @@ EXAMPLES: list[WireMessage | Hello] = [
 
 
 @pytest.mark.parametrize("message", EXAMPLES, ids=lambda message: type(message).__name__)
-def test_round_trip(message: WireMessage | Hello) -> None:
+def test_messages_round_trip(message: WireMessage | Hello) -> None:
     assert FrameReader().feed(encode(message)) == [message]
 
 
@@ -52,7 +52,7 @@ def test_pieces_of_any_size_give_the_same_messages(cuts: list[int]) -> None:
     assert received == EXAMPLES
 
 
-def test_the_bytes_of_a_vote_request_are_these() -> None:
+def test_a_vote_request_matches_its_golden_bytes() -> None:
     """Other releases read these bytes: a change here needs a new WIRE_VERSION."""
     assert encode(EXAMPLES[1]).hex() == "0000000a136f26f49901000102070506c3c2"
 
@@ -78,7 +78,7 @@ def test_an_enormous_length_is_refused_before_anything_is_allocated() -> None:
     [b"\x92\x63\x01", b"\x9b\x01\x00\x01\x02\x07\x05\x06\xc3\xc2\xc3" + b"\x91" * 4_000_000 + b"\x00"],
     ids=["unknown tag", "nested too deeply"],
 )
-def test_what_is_no_message_is_refused(body: bytes) -> None:
+def test_a_frame_without_a_valid_message_is_refused(body: bytes) -> None:
     """Since Python 3.14 the nesting is limited by the size of the stack, which holds 100,000 levels."""
     import google_crc32c
 

@@ -61,7 +61,7 @@ async def test_peers_talk_over_tls(tmp_path):
                 assert await two.received.receive() == reply(number)
 
 
-async def test_a_node_of_another_ca_is_refused_and_both_logs_say_why(tmp_path):
+async def test_a_node_of_another_ca_is_refused_and_both_sides_log_the_cause(tmp_path):
     with structlog.testing.capture_logs() as said:
         async with pair(security(tmp_path, 1), security(tmp_path, 2, ca="theirs")) as (one, two):
             await lines(
@@ -74,7 +74,7 @@ async def test_a_node_of_another_ca_is_refused_and_both_logs_say_why(tmp_path):
             assert two.received.statistics().current_buffer_used == 0
 
 
-async def test_a_node_that_says_it_is_another_is_refused(tmp_path):
+async def test_a_node_that_claims_another_id_is_refused(tmp_path):
     """Node 3 has a certificate of its own, and introduces itself as node 1."""
     liar = security(tmp_path, 3)
     with structlog.testing.capture_logs() as said:
@@ -107,7 +107,7 @@ async def test_a_bad_certificate_costs_no_link_while_both_are_allowed(tmp_path):
     assert any("certificate was rejected" in line.get("reason", "") for line in said)
 
 
-async def test_a_peer_in_plaintext_is_refused_and_both_logs_say_why(tmp_path):
+async def test_a_plaintext_peer_is_refused_and_both_sides_log_the_cause(tmp_path):
     with structlog.testing.capture_logs() as said:
         async with pair(None, security(tmp_path, 2)) as (one, two):
             one.network.send(reply(1))

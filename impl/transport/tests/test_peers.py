@@ -41,7 +41,7 @@ async def test_unknown_nodes_are_turned_away(first: WireMessage | Hello, why: st
         assert two.received.statistics().current_buffer_used == 0, why
 
 
-async def test_an_unknown_node_is_heard_and_answered_for_as_long_as_its_stream_lasts() -> None:
+async def test_an_unknown_node_is_served_while_its_stream_lasts() -> None:
     ports = {1: free_port(), 2: free_port()}
     one, two = End(1, ports[1], {2: ports[2]}), End(2, ports[2], {})  # 2 has never heard of 1
     async with trio.open_nursery() as nursery:
@@ -61,7 +61,7 @@ async def test_an_unknown_node_is_heard_and_answered_for_as_long_as_its_stream_l
         nursery.cancel_scope.cancel()
 
 
-async def test_a_configured_address_goes_before_what_an_unknown_node_says() -> None:
+async def test_a_configured_address_overrides_an_announced_one() -> None:
     ports = {1: free_port(), 2: free_port(), 3: free_port()}
     two = End(2, ports[2], {}, known={1: ("127.0.0.1", ports[3])})
     one = End(1, ports[1], {2: ports[2]})
@@ -93,7 +93,7 @@ async def test_unknown_nodes_beyond_the_bound_push_out_the_earliest(monkeypatch:
         nursery.cancel_scope.cancel()
 
 
-async def test_peers_come_go_and_move() -> None:
+async def test_links_follow_added_removed_and_moved_peers() -> None:
     ports = {number: free_port() for number in (1, 2, 3)}
     one, two, moved = End(1, ports[1], {2: ports[2]}), End(2, ports[2], {1: ports[1]}), End(2, ports[3], {1: ports[1]})
     async with trio.open_nursery() as nursery:
@@ -151,7 +151,7 @@ async def test_a_removed_peer_is_notified_on_the_stream_that_it_keeps() -> None:
         assert one.network.statistics().links[2].connections == 1
 
 
-async def test_who_has_left_the_peers_and_still_speaks_is_answered(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_former_peer_that_still_sends_is_answered(monkeypatch: pytest.MonkeyPatch) -> None:
     """As a leader is that was removed and added again, by a member that has not caught up with its return."""
     monkeypatch.setattr(tcp, "LINGER_S", 0.0)
     async with pair() as (one, two):

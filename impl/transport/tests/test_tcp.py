@@ -47,7 +47,7 @@ async def test_messages_that_are_sent_together_leave_in_one_piece_and_keep_their
                 assert [await two.received.receive() for _ in expected] == expected
 
 
-async def test_what_is_sent_together_on_a_quiet_link_costs_one_write_and_no_turn(
+async def test_a_batch_on_an_idle_link_costs_one_write_and_no_turn(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with pair() as (one, two):
@@ -250,7 +250,7 @@ async def test_a_socket_that_takes_no_options_does_not_end_the_node(monkeypatch:
 
 
 @pytest.mark.parametrize("kind", [BadFrame, trio.BrokenResourceError, trio.ClosedResourceError, RuntimeError])
-async def test_what_deliver_raises_ends_the_node(kind: type[Exception]) -> None:
+async def test_an_exception_in_deliver_ends_the_node(kind: type[Exception]) -> None:
     async def deliver(message: WireMessage) -> None:
         raise kind("the consumer's own")
 
@@ -264,7 +264,7 @@ async def test_what_deliver_raises_ends_the_node(kind: type[Exception]) -> None:
                 await trio.sleep_forever()
 
 
-async def test_what_a_peer_puts_on_a_stream_ends_the_stream_alone() -> None:
+async def test_invalid_input_from_a_peer_ends_only_its_stream() -> None:
     port = free_port()
     two = End(2, port, {1: free_port()})
     async with running(two):

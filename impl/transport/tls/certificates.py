@@ -125,7 +125,8 @@ def _reject_encrypted_key() -> str:
 
 def handshake(contexts: PeerContexts, name: str) -> set[str]:
     """Test a node's certificate in an in-memory handshake, and return its DNS names. Raises ``ssl.SSLError``."""
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    to_server = ssl.MemoryBIO()
+    to_client = ssl.MemoryBIO()
     server = contexts.accepting.wrap_bio(to_server, to_client, server_side=True)
     client = contexts.dialing.wrap_bio(to_client, to_server, server_hostname=name)
     for side in (client, server, client, server):  # hello, hello and certificate, certificate, verification

@@ -16,7 +16,8 @@ class Codec:
     """The TLS state of one connection. Methods raise ``ssl.SSLError``; ``to_send`` then returns an alert."""
 
     def __init__(self, context: ssl.SSLContext) -> None:
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self.is_ready = False
         """Whether the handshake is over."""

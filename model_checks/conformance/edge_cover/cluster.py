@@ -133,13 +133,13 @@ class Trial:
 
     def result(self) -> TrialResult:
         return TrialResult(
-            self.node,
-            self.server,
-            tuple(self.path),
-            self.sent,
-            tuple(self.refusals),
-            self.crashed,
-            self.has_received,
+            node=self.node,
+            server=self.server,
+            path=tuple(self.path),
+            sent=self.sent,
+            refusals=tuple(self.refusals),
+            crashed=self.crashed,
+            has_received=self.has_received,
         )
 
     def do(self, event: Event) -> bool:
@@ -172,7 +172,9 @@ class Trial:
         if effects.persist is not None:
             for entry in effects.persist.entries:
                 self.setup.entries[entry.index, refinement_mapping.entry(entry)] = entry
+
         self.refusals += [one.reason for one in effects.refused]
+
         for message in effects.send:
             self._send(message)
         for chunk in effects.chunks:
@@ -180,7 +182,15 @@ class Trial:
                 self.path.append(Action("SendSnapshot", self.id, (chunk.target,)))
                 self._send(
                     InstallSnapshot(
-                        0, self.id, chunk.target, chunk.term, chunk.base, 0, SNAPSHOT, len(SNAPSHOT), chunk.round
+                        0,
+                        self.id,
+                        chunk.target,
+                        chunk.term,
+                        base=chunk.base,
+                        offset=0,
+                        data=SNAPSHOT,
+                        total_bytes=len(SNAPSHOT),
+                        round=chunk.round,
                     )
                 )
         for stored in effects.store:
@@ -194,7 +204,9 @@ class Trial:
     def restart(self, image: int, commit_index: int, *, stored: bool) -> None:
         """Crash the node and restart it from a disk image. If ``stored``, the incoming snapshot survived the crash."""
         self.crashed = True
-        setup, server, node = self.setup, self.server, self.node
+        setup = self.setup
+        server = self.server
+        node = self.node
         kept = server.disk[image]
         entries = [
             setup.entries[index, entry] for index, entry in enumerate(kept.log[kept.base_index :], kept.base_index + 1)

@@ -79,9 +79,11 @@ def attempts(features: Features, state: State, cluster: Cluster, action: Action)
 
     A sequence that causes other actions is not an error, because those cover transitions too.
     """
-    i, node = action.server, cluster.nodes[action.server - 1]
+    i = action.server
+    node = cluster.nodes[action.server - 1]
     server = state.servers[i - 1]
     arguments: tuple[Any, ...] = action.arguments
+
     match action.name, arguments:
         case "Timeout", ():
             yield "time passes", wait
@@ -115,7 +117,8 @@ def attempts(features: Features, state: State, cluster: Cluster, action: Action)
         case "Compact", (index, base_index):
             yield f"a snapshot at {index}, base {base_index}", lambda trial: compact(trial, index, base_index)
         case ("Install" | "Acknowledge") as name, () if node.incoming is not None:
-            base, complete = node.incoming, name == "Install"
+            base = node.incoming
+            complete = name == "Install"
             size = len(SNAPSHOT) if complete else 1
             yield f"{size} bytes of the snapshot", lambda trial: trial.do(ChunkStored(base, size, complete))
         case "Restart", (image, commit_index):
@@ -246,7 +249,8 @@ class _Run:
                 messages = {sent: cluster.messages[sent] for sent in self.graph.state(t).messages}
                 self.enqueue(t, Cluster(cluster.nodes, messages, cluster.unsent))
                 continue
-            edge, reason = (s, action.name, t), ""
+            edge = (s, action.name, t)
+            reason = ""
             if action.name in SENDS and edge not in self.cover.covered:
                 self.send_late(s, cluster, action, t)
             for attempt in attempts(self.graph.constants.features, state, cluster, action):
@@ -296,7 +300,8 @@ class _Run:
     def result(self, state: State, cluster: Cluster, action: Action, attempt: Attempt) -> TrialResult:
         """Return the result of running an event sequence on one node; cached, since other nodes cannot affect it."""
         name, execute = attempt
-        i, node = action.server, cluster.nodes[action.server - 1]
+        i = action.server
+        node = cluster.nodes[action.server - 1]
         message = cluster.messages[action.arguments[0]] if action.name in ("Receive", "Disregard") else None  # type: ignore[index]
         key = (i, id(node), state.history.committed, name, message)
         if key not in self.results:
@@ -308,8 +313,8 @@ class _Run:
             self.results[key] = replace(trial.result(), node=self.nodes.setdefault(signature, after))
         return self.results[key]
 
-    def follow(self, s: StateId, cluster: Cluster, i: Id, result: TrialResult) -> None:
-        """Mark the transitions in ``result`` as covered, and queue a cluster for each state that they may end in."""
+    def _cover_path(self, s: StateId, result: TrialResult) -> list[StateId]:
+        """Mark the transitions in ``result`` as covered, and return the states that they may end in."""
         reached = {s: None}
         for action in result.path:
             if action.name == "AppendEntries":
@@ -321,13 +326,20 @@ class _Run:
                     self.cover.covered.add((r, action.name, t))
                     following[t] = None
             reached = following
+        return list(reached)
+
+    def follow(self, s: StateId, cluster: Cluster, i: Id, result: TrialResult) -> None:
+        """Cover the transitions in ``result``, and queue a cluster for each state that they may end in."""
+        reached = self._cover_path(s, result)
         nodes = _with(cluster.nodes, i, result.node)
         servers = _with(self.graph.state(s).servers, i, result.server)
-        unsent = {
-            sent: message
-            for sent, message in (*cluster.unsent.items(), *result.sent.items())
-            if isinstance(message, AppendEntries | InstallSnapshot) and not (result.crashed and message.source == i)
-        }
+
+        unsent = {}
+        for sent, message in (*cluster.unsent.items(), *result.sent.items()):
+            is_lost = result.crashed and message.source == i
+            if isinstance(message, AppendEntries | InstallSnapshot) and not is_lost:
+                unsent[sent] = message
+
         for t in reached:
             state = self.graph.state(t)
             if state.servers != servers:

@@ -68,7 +68,8 @@ def other_append_is_due(edge: MissedEdge) -> bool:
     progress = edge.core.progress.get(j)
     if progress is None or progress.snapshot is not None:
         return True
-    base_index, last_index = edge.server.base_index, len(edge.server.log)
+    base_index = edge.server.base_index
+    last_index = len(edge.server.log)
     starts = {progress.next - 1, progress.match} if progress.replicating else {progress.next - 1}
     sends = progress.replicating or not progress.probe_pending
     due = {

@@ -108,7 +108,15 @@ def cover_model(model: Model, core_class: type[Core] = Core) -> Report:
                 if (s, action) in reached.unintended:
                     row.unexplained[happened] += 1
     rows = tuple(row for row in by_action.values() if row.edges)
-    return Report(model, len(graph.keys), len(reached.clusters), graph.cut, reached.steps, rows, reached.failure)
+    return Report(
+        model=model,
+        states=len(graph.keys),
+        reached_states=len(reached.clusters),
+        cut=graph.cut,
+        steps=reached.steps,
+        rows=rows,
+        failure=reached.failure,
+    )
 
 
 def verdict(reports: Sequence[Report]) -> str:
@@ -140,34 +148,35 @@ def to_json(reports: Sequence[Report]) -> dict[str, Any]:
     """Return the object that ``--json`` prints."""
     return {
         "verdict": verdict(reports),
-        "models": [
-            {
-                "model": report.model.name,
-                "verdict": report.verdict,
-                "states": report.states,
-                "stood": report.reached_states,
-                "cut": report.cut,
-                "edges": report.edges,
-                "in_reach": report.in_reach,
-                "covered": report.covered,
-                "core_steps": report.steps,
-                "actions": {
-                    row.action: {
-                        "edges": row.edges,
-                        "in_reach": row.in_reach,
-                        "covered": row.covered,
-                        "instead": dict(sorted(row.instead.items())),
-                        "unexplained": dict(sorted(row.unexplained.items())),
-                    }
-                    for row in report.rows
-                },
-                "untaken": list(report.untaken),
-                "below": {action: {"covered": now, "floor": floor} for action, now, floor in report.below},
-                "failure": None if report.failure is None else _failure_json(report.failure),
-            }
-            for report in reports
-        ],
+        "models": [_model_json(report) for report in reports],
         "never_taken": never_taken(reports),
+    }
+
+
+def _model_json(report: Report) -> dict[str, Any]:
+    return {
+        "model": report.model.name,
+        "verdict": report.verdict,
+        "states": report.states,
+        "stood": report.reached_states,
+        "cut": report.cut,
+        "edges": report.edges,
+        "in_reach": report.in_reach,
+        "covered": report.covered,
+        "core_steps": report.steps,
+        "actions": {
+            row.action: {
+                "edges": row.edges,
+                "in_reach": row.in_reach,
+                "covered": row.covered,
+                "instead": dict(sorted(row.instead.items())),
+                "unexplained": dict(sorted(row.unexplained.items())),
+            }
+            for row in report.rows
+        },
+        "untaken": list(report.untaken),
+        "below": {action: {"covered": now, "floor": floor} for action, now, floor in report.below},
+        "failure": None if report.failure is None else _failure_json(report.failure),
     }
 
 
@@ -190,17 +199,22 @@ def report_lines(report: Report) -> list[str]:
         f"of {report.in_reach:,} in reach {percent(report.covered, report.in_reach)}; {report.steps:,} trials",
         f"  {'action':15}{'edges':>8}{'in reach':>10}{'covered':>9}",
     ]
+
     for row in report.rows:
         exempt = dict(model.never).get(row.action)
-        note = "" if row.covered else f"  never taken: {exempt}" if exempt else "  NEVER TAKEN"
+        note = ""
+        if not row.covered:
+            note = f"  never taken: {exempt}" if exempt else "  NEVER TAKEN"
         lines.append(f"  {row.action:15}{row.edges:8,}{row.in_reach:10,}{row.covered:9,}{note}")
         for instead, count in sorted(row.instead.items()):
-            reason, unexplained = BY_DESIGN.get((row.action, instead)), row.unexplained[instead]
+            reason = BY_DESIGN.get((row.action, instead))
+            unexplained = row.unexplained[instead]
             if reason is not None and count > unexplained:
                 lines.append(f"      {count - unexplained:,}: {instead}: {reason.text}")
             if unexplained:
                 note = "" if reason is None else f"; this reason does not apply here: {reason.text}"
                 lines.append(f"      {unexplained:,}: {instead}: {UNEXPLAINED}{note}")
+
     lines += [f"  only {now:,} edges are covered, but {floor:,} are required" for _, now, floor in report.below]
     if report.failure is not None:
         lines += ["  A step of the core is not an edge. After:"]
@@ -214,7 +228,8 @@ def report_lines(report: Report) -> list[str]:
 
 def summary_lines(reports: Sequence[Report]) -> list[str]:
     """Return the summary of all models as lines of text."""
-    edges, covered = sum(report.edges for report in reports), sum(report.covered for report in reports)
+    edges = sum(report.edges for report in reports)
+    covered = sum(report.covered for report in reports)
     in_reach = sum(report.in_reach for report in reports)
     lines = [
         f"{verdict(reports)}: {covered:,} of {edges:,} edges covered ({percent(covered, edges)}; "

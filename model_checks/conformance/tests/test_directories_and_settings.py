@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.chat.store import database, snapshots
-from model_checks.conformance.tests import test_user_views
-from model_checks.conformance.tests.test_user_views import QUICK
+from model_checks.conformance.tests import user_programs
+from model_checks.conformance.tests.user_programs import QUICK
 from spec import chat as spec
 from spec.chat import account_types as accounts
 from spec.chat import directory, sessions, user_views
@@ -19,7 +19,7 @@ ALL = spec.Page(0, 99)
 NAMES = ("an", "ann-b", "anna", "b", "bo\U0010ffff")
 
 
-class Program(test_user_views.Program):
+class Program(user_programs.Program):
     """Ann, Bob and Cid, and Ann's two chats, the first of which the others have joined."""
 
     def __init__(self) -> None:
@@ -67,7 +67,7 @@ WHAT += ["text", "text", "react", "edit", "delete", "join", "leave", "replica"]
 small = st.integers(0, 3)
 
 
-def test_random_programs():
+def test_random_programs_match_the_specification():
     @QUICK
     @given(st.lists(st.tuples(st.sampled_from(WHAT), small, st.integers(0, 2), small), min_size=15, max_size=40))
     def run(steps):

@@ -22,8 +22,8 @@ from harness.simulation.core.seed_search import first_found, seeds_from
 from harness.simulation.core.world import World
 from impl.raft.core import Core
 from impl.raft.observation import hidden_state, observed
-from impl.raft.tests.test_state_machine import ClusterMachine
-from impl.raft.tests.test_state_machine import run as run_machine
+from impl.raft.tests.cluster_machine import ClusterMachine
+from impl.raft.tests.cluster_machine import run as run_machine
 from model_checks.conformance.lockstep import NotRefined
 from model_checks.mutants import core, injected
 from spec.raft.server_actions import RULES
@@ -59,7 +59,7 @@ def missing(found: Counter[str], *besides: set[str]) -> set[str]:
 
 
 @pytest.mark.long
-def test_campaigns() -> None:
+def test_campaigns_refine_the_specification() -> None:
     found = taken("membership", 3, [1])
     for kind, nodes in zip(LOCKSTEP_CAMPAIGNS, (2, 3, 5, 3), strict=True):
         found += taken(kind, nodes, [0])
@@ -93,7 +93,7 @@ def crashed_with_a_snapshot(own_entries=0):
     return world
 
 
-def test_a_crash_after_storing_a_snapshot() -> None:
+def test_a_crash_after_storing_a_snapshot_refines_the_specification() -> None:
     world = crashed_with_a_snapshot()
     world.restart(3)
     assert world.lockstep.taken["Store"] == 1
@@ -142,7 +142,7 @@ def test_a_round_begins_under_the_configuration_that_is_in_force_by_then(nodes: 
     assert first_found(seeds_from(seed), lambda seed: taken("membership", nodes, [seed])["BeginRound"] or None)
 
 
-def test_a_learner_that_leaves_with_a_voter_hears_of_it() -> None:
+def test_a_learner_removed_with_a_voter_is_notified() -> None:
     """The change is two entries, the joint configuration and the final one: it is sent both."""
     world = LockstepWorld(3, election_ticks=3, heartbeat_ticks=1)
     world.elect(1)
@@ -159,7 +159,7 @@ def test_a_learner_that_leaves_with_a_voter_hears_of_it() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", LOCKSTEP_CAMPAIGNS)
 @pytest.mark.parametrize("nodes", [1, 2, 3, 4, 5, 7])
-def test_more_campaigns(kind: str, nodes: int) -> None:
+def test_more_campaigns_refine_the_specification(kind: str, nodes: int) -> None:
     found = taken(kind, nodes, range(100, 140))
     assert found["ClientRequest"] > 0
 
@@ -184,14 +184,14 @@ def machine(**attributes: Any) -> type[LockstepMachine]:
 
 
 @pytest.mark.long
-def test_cluster() -> None:
+def test_random_schedules_refine_the_specification() -> None:
     cluster = machine()
     run_machine(cluster, examples=8, steps=40)
     assert {"Timeout", "Receive", "Fsync", "AppendEntries", "ClientRequest", "Restart"} <= set(cluster.taken)
 
 
 @pytest.mark.slow
-def test_cluster_longer() -> None:
+def test_longer_random_schedules_refine_the_specification() -> None:
     cluster = machine()
     run_machine(cluster, examples=600, steps=80)
     assert missing(cluster.taken, CRASH_BEFORE_REPORT) == set()
@@ -249,7 +249,7 @@ def objection(name: str, seed: int) -> str | None:
 
 
 @pytest.mark.parametrize("name", SEEN)
-def test_lockstep_is_the_first_to_see(name: str) -> None:
+def test_lockstep_detects_a_bug_before_the_other_checks(name: str) -> None:
     kind, known = SEEN[name]
     replay = first_found(seeds_from(known, MAX_SEEDS), lambda seed: objection(name, seed))
     command = "replay: .venv/bin/python -m harness.campaign.raft_core.lockstep"
@@ -277,7 +277,7 @@ def test_a_longer_log_of_an_earlier_term_wins_no_vote(bug: AbstractContextManage
 
 
 @pytest.mark.parametrize("name", ONLY_SEEN)
-def test_only_lockstep_detects(name: str) -> None:
+def test_lockstep_detects_a_bug_that_other_checks_miss(name: str) -> None:
     """The same run without the specification ends well."""
     kind, known = SEEN[name]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from model_checks.conformance.tests.test_steps import Crowd
+from model_checks.conformance.tests.crowd import Crowd
 from spec import chat as spec
 from spec.chat.account_types import Done, ForgetTexts
 

@@ -17,7 +17,7 @@ def entry(chance: random.Random) -> Entry:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_as_a_tuple(seed: int) -> None:
+def test_a_shared_log_behaves_like_a_tuple(seed: int) -> None:
     """Random logs are cut and go on; each is compared with all the others."""
     chance = random.Random(seed)
     begin: LongLog = empty_log()
@@ -42,7 +42,7 @@ def test_as_a_tuple(seed: int) -> None:
             assert hash(log) == hash(other) or plain != other_plain
 
 
-def test_beyond_the_end() -> None:
+def test_an_index_beyond_a_shared_log_is_rejected() -> None:
     log = empty_log()
     log += (Entry(1, "a"),)
     longer = log

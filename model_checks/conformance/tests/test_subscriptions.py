@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 import trio
-from hypothesis import HealthCheck, Phase, given, settings
+from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from impl.chat.commands import CatchUp, Cursor, QueryInSession
@@ -43,7 +43,6 @@ steps = st.one_of(
 QUICK = settings(
     max_examples=40, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
 )
-HUNT = settings(QUICK, max_examples=300, phases=[Phase.generate], report_multiple_bugs=False, print_blob=False)
 
 SMALL_LIMITS = Limits(queue_events=3, read_events=2, skip_events=6, recent_bytes=5 * feed_module.EVENT_BYTES)
 """Subscribers fall behind, and messages are forgotten, all the time."""
@@ -60,15 +59,17 @@ class World:
             self.write(chat.CreateChat(self.users[0], f"c{number}", "tea")).chat_id for number in range(CHATS)
         ]
         self.sessions = {}
+        self.logins = 0
         for user in self.users:
             self.write(account_types.SetPassword(user, "", "hash"))
             self.sessions[user] = self.log_in(user)
         self.listeners = []
+        self.read_up_to = {}  # by subscriber; kept here, because a bug may move the subscriber's own position
         self.count = 0
 
     def log_in(self, user):
-        self.count = getattr(self, "count", 0) + 1
-        return self.write(account_types.LogIn(user, "hash", f"secret{self.count}", "")).session_id
+        self.logins += 1  # each session needs a secret of its own
+        return self.write(account_types.LogIn(user, "hash", f"secret{self.logins}", "")).session_id
 
     async def ask(self, query, session_id, _as_of_now):
         return self.lockstep.machine.query(QueryInSession(session_id, query) if session_id else query)
@@ -108,6 +109,7 @@ class World:
                 self.listeners.remove(subscriber)
                 subscriber.close()
                 self.listen(subscriber.user_id, subscriber.position, subscriber.only_chat)
+                self.read_up_to[self.listeners[-1]] = self.read_up_to[subscriber]
                 subscriber = self.listeners[-1]
             await self.read(subscriber)
 
@@ -124,15 +126,21 @@ class World:
         list(self.subscriptions.dispatch())
         state = self.lockstep.state.chat
         position = min(subscriber.position, state.last_id)
-        wanted = events_after(state, subscriber.user_id, position, subscriber.only_chat or None)
+        read_up_to = self.read_up_to.get(subscriber, position)
+        wanted = events_after(state, subscriber.user_id, read_up_to, subscriber.only_chat or None)
         session_lives = subscriber.session_id in (0, self.sessions[subscriber.user_id])
         is_member = subscriber.only_chat == 0 or subscriber.user_id in chat.chat_of(state, subscriber.only_chat).members
-        reason = "" if session_lives and (is_member or wanted) else "not-a-member" if session_lives else "session-ended"
+        reason = ""
+        if not session_lives:
+            reason = "session-ended"
+        elif not is_member and not wanted and not subscriber.is_live:  # a live one does not ask the state machine
+            reason = "not-a-member"
         try:
             found = await subscriber.read()
         except Ended as ended:
             found = ended
         assert getattr(found, "reason", "") == reason
+        self.read_up_to[subscriber] = subscriber.position
         if reason:
             self.listeners.remove(subscriber)
             subscriber.close()
@@ -160,17 +168,11 @@ async def run(program):
         )
 
 
-def check(examples):
-    @examples
-    @given(st.lists(steps, max_size=40))
-    def listening(program):
-        trio.run(run, program)
-
-    listening()
-
-
-def test_subscribers_read_what_the_specification_says():
-    check(QUICK)
+@QUICK
+@example([("listen", 0, 0), ("leave", 0, 0), ("read", 0, None), ("read", 0, None), ("return", 0, None)])
+@given(st.lists(steps, max_size=40))
+def test_subscribers_read_the_specified_events(program):
+    trio.run(run, program)
 
 
 # --- changes between the steps of a catch-up -------------------------------------------------------------------------
@@ -267,7 +269,7 @@ class OutrunWorld(BusyWorld):
         return self.lockstep.machine.query(query)
 
 
-async def test_a_subscriber_that_cannot_scan_as_fast_as_others_write_gets_responses_and_does_not_lag_ever_more():
+async def test_an_outpaced_subscriber_gets_responses_with_bounded_lag():
     world = OutrunWorld(Random(0))
     world.lockstep.machine.set_limits(replace(SMALL_LIMITS, catch_up_rows=1, catch_up_chats=1))
     await world.step("join", 1, 1)
@@ -323,18 +325,24 @@ def _lives_on_after_the_session(patch):
     patch.setattr(account_rules, "check_caller", lambda *_: None)
 
 
-@pytest.mark.long
+READ = ("read", 0, None)
+SEND = ("send", 0, 0)
+REMOVE = ("remove", 1, 0)
+LIVE_MEMBER = [("join", 1, 0), ("listen", 1, None), READ]
+
+
 @pytest.mark.parametrize(
-    "inject",
+    ("inject", "ending"),
     [
-        _keeps_what_was_missed_by_a_former_member,
-        _shows_a_chat_after_the_removal,
-        _loses_what_was_in_the_queue_at_a_return,
-        _doubles_after_a_snapshot,
-        _lives_on_after_the_session,
+        (_keeps_what_was_missed_by_a_former_member, [SEND, REMOVE, READ]),
+        (_shows_a_chat_after_the_removal, [REMOVE, SEND, READ]),
+        (_loses_what_was_in_the_queue_at_a_return, [SEND, ("tell", 0, None), ("return", 0, None)]),
+        (_doubles_after_a_snapshot, [SEND, READ, ("replace", 0, None), READ]),
+        (_lives_on_after_the_session, [("log out", 1, None), READ]),
     ],
 )
-def test_an_injected_bug_is_found(inject, monkeypatch):
+async def test_a_program_fails_only_with_its_injected_bug(inject, ending, monkeypatch):
+    await run(LIVE_MEMBER + ending)
     inject(monkeypatch)
     with pytest.raises(AssertionError):
-        check(HUNT)
+        await run(LIVE_MEMBER + ending)

@@ -14,7 +14,7 @@ from spec.chat import mentions, search
 
 @texts.SEEDED
 @given(texts.unicode)
-def test_words(text):
+def test_words_match_the_specification(text):
     assert (rules.words_in(text), rules.terms_in(text)) == (search.words_in(text), search.terms_in(text))
 
 
@@ -28,5 +28,5 @@ def test_every_character_is_treated_alike():
 
 @texts.SEEDED
 @given(texts.markdown)
-def test_mentions(text):
+def test_mentions_match_the_specification(text):
     assert tuple(rules.names_in(text)) == mentions.names_in(text)

@@ -12,7 +12,7 @@ from impl.chat import commands
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import unread as impl_unread
 from impl.chat.tests.logs import entries_of
-from model_checks.conformance.tests.test_user_views import QUICK, Program
+from model_checks.conformance.tests.user_programs import QUICK, Program
 from spec import chat as spec
 from spec.chat import unread, user_views
 from spec.chat.account_types import ForgetTexts

@@ -111,10 +111,14 @@ class TraceFile:
                             raise InvalidTraceFile(torn) from None
                         torn = f"{self.path}:{number}: invalid JSON: {error}"
                         continue
-                    if torn and not isinstance(record, RecordedStart):
-                        raise InvalidTraceFile(f"{torn}; it is not followed by a restart of the node")
-                    self.torn_lines += bool(torn)
-                    torn = ""
+
+                    # Only a kill tears a line, so a restart or the end of the file must follow it.
+                    if torn:
+                        if not isinstance(record, RecordedStart):
+                            raise InvalidTraceFile(f"{torn}; it is not followed by a restart of the node")
+                        self.torn_lines += 1
+                        torn = ""
+
                     try:
                         body = _decode(record)
                     except (msgspec.ValidationError, KeyError, TypeError, ValueError, AttributeError) as error:
@@ -123,7 +127,8 @@ class TraceFile:
                     yield Line(self.path, number, record.node, record.life, record.seq, body)
         except OSError as error:
             raise InvalidTraceFile(f"{self.path}: cannot be read: {error.strerror}") from None
-        self.torn_lines += bool(torn)
+        if torn:
+            self.torn_lines += 1
 
 
 _DECODER = msgspec.json.Decoder(Record)
@@ -176,7 +181,8 @@ def _message(raw: Any) -> Message:
     name = raw["type"]
     if name not in MESSAGES:
         raise ValueError(f"unknown message {name!r}")
-    kind, fields = MESSAGES[name], {**raw, "group": 0, "backlog": 0, "prev_log_checksum": None}
+    kind = MESSAGES[name]
+    fields = {**raw, "group": 0, "backlog": 0, "prev_log_checksum": None}
     if name == "AppendEntries":
         fields["entries"] = msgspec.to_builtins(_entries(raw["entries"]))
     elif name == "InstallSnapshot":
@@ -251,7 +257,8 @@ class NodeTrace:
         self.problem = ""  # why the next record is out of sequence
         self.lost_disk = False  # the node restarted with a different data directory
         self._lines = iter(file)
-        self._life, self._seq = "", -1
+        self._life = ""
+        self._seq = -1
         self.next: Line | None = None
         self.advance()
 
@@ -271,7 +278,8 @@ class NodeTrace:
             self.problem = f"the start of process {line.life} is missing"
         elif line.seq != self._seq + 1:
             self.problem = f"record {line.seq} follows record {self._seq}: records are missing, or not in order"
-        self._life, self._seq = line.life, line.seq
+        self._life = line.life
+        self._seq = line.seq
 
     def rest(self) -> Iterator[Line]:
         """Yield all remaining records, consuming the file."""
@@ -294,6 +302,7 @@ class Scan:
 def find_trace_files(paths: Sequence[Path]) -> list[Path]:
     """Return the trace files at these paths, searching folders and their ``traces/``. Raises ``InvalidTraceFile``."""
     files: list[Path] = []
+
     for path in paths:
         if path.is_dir():
             is_run = (path / REPLAY_FILE).is_file()
@@ -325,18 +334,17 @@ def scan_files(paths: Sequence[Path]) -> Scan:
     """Read all files once to find the nodes and the initial members. Raises ``InvalidTraceFile``."""
     nodes: list[NodeTrace] = []
     initial_members: set[tuple[NodeId, ...]] = set()
-    max_node_id, lives, torn_lines = 0, 0, 0
+    max_node_id = 0
+    lives = 0
+    torn_lines = 0
     clusters: dict[str, str] = {}
     without_voters: dict[NodeId, str] = {}  # where a node on its first disk lists no initial members
     for path in paths:
-        file, count, node = TraceFile(path), 0, 0
+        file = TraceFile(path)
+        count = 0
+        node = 0
         for line in file:
-            if node not in (0, line.node):
-                raise InvalidTraceFile(f"{line.where}: a record of node {line.node} in the trace of node {node}")
-            if not node and not isinstance(line.body, StartRecord):
-                raise InvalidTraceFile(
-                    f"{line.where}: the first record is not the start of a node: the beginning is missing"
-                )
+            _check_owner(line, node)
             node = line.node
             max_node_id = max(max_node_id, node, *_members_in(line.body))
             if isinstance(line.body, StartRecord):
@@ -347,12 +355,33 @@ def scan_files(paths: Sequence[Path]) -> Scan:
                 elif line.body.initial_configuration is not None and line.body.start.incarnation == FIRST_INCARNATION:
                     # Only a later incarnation may start without a configuration.
                     without_voters.setdefault(node, line.where)
-            count += not isinstance(line.body, RecordedEnd)
+            if not isinstance(line.body, RecordedEnd):
+                count += 1
+
         torn_lines += file.torn_lines
         if any(other.node == node for other in nodes):
             raise InvalidTraceFile(f"{path}: there is another trace of node {node}")
         if count:
             nodes.append(NodeTrace(file, node, count))
+
+    _check_one_cluster(clusters, initial_members)
+    for node in sorted(set().union(*initial_members) & set(without_voters)):
+        raise InvalidTraceFile(f"{without_voters[node]}: group.voters is empty, but node {node} is an initial member")
+    if max_node_id > MAX_SERVERS:
+        raise InvalidTraceFile(f"node id {max_node_id}: ids up to {MAX_SERVERS} can be checked")
+    nodes.sort(key=lambda one: one.node)
+    return Scan(nodes, initial_members.pop() if initial_members else (), max_node_id, lives, torn_lines)
+
+
+def _check_owner(line: Line, node: NodeId) -> None:
+    """Check that a line continues the trace of ``node``, or begins a trace if ``node`` is 0."""
+    if node not in (0, line.node):
+        raise InvalidTraceFile(f"{line.where}: a record of node {line.node} in the trace of node {node}")
+    if not node and not isinstance(line.body, StartRecord):
+        raise InvalidTraceFile(f"{line.where}: the first record is not the start of a node: the beginning is missing")
+
+
+def _check_one_cluster(clusters: dict[str, str], initial_members: set[tuple[NodeId, ...]]) -> None:
     if len(clusters) > 1:
         raise InvalidTraceFile(
             f"traces of several clusters: {', '.join(f'{name} ({at})' for name, at in clusters.items())}"
@@ -361,12 +390,6 @@ def scan_files(paths: Sequence[Path]) -> Scan:
         raise InvalidTraceFile(
             f"the traces disagree on the initial members: {', '.join(map(str, sorted(initial_members)))}"
         )
-    for node in sorted(set().union(*initial_members) & set(without_voters)):
-        raise InvalidTraceFile(f"{without_voters[node]}: group.voters is empty, but node {node} is an initial member")
-    if max_node_id > MAX_SERVERS:
-        raise InvalidTraceFile(f"node id {max_node_id}: ids up to {MAX_SERVERS} can be checked")
-    nodes.sort(key=lambda one: one.node)
-    return Scan(nodes, initial_members.pop() if initial_members else (), max_node_id, lives, torn_lines)
 
 
 def _members_in(body: StartRecord | StepRecord | RecordedEnd) -> list[NodeId]:

@@ -57,7 +57,9 @@ def refusals(lockstep: Lockstep, node: NodeId, body: StepRecord) -> list[Refusal
 
 def candidates(lockstep: Lockstep, node: NodeId, body: StepRecord) -> Iterator[Action | None]:
     """Yield the specification actions that a recorded step's event could correspond to, then None for no action."""
-    event, server = body.event, lockstep.server(node)
+    event = body.event
+    server = lockstep.server(node)
+
     match event:
         case events.Receive(message):
             sent = lockstep.to_spec_message(message)
@@ -136,7 +138,8 @@ def diagnose_waits(stops: list[Stop], traces: list[NodeTrace], awaited_by_node: 
         if stop.node not in awaited_by_node:
             continue
         message = awaited_by_node[stop.node]
-        source, sender = message.source, by_node.get(message.source)
+        source = message.source
+        sender = by_node.get(message.source)
         at = later.get((source, identity(message)))
         if at is not None:
             stop.kind = StopKind.WAITS
@@ -275,7 +278,8 @@ class Search:
         return self.explained > before
 
     def _take(self, trace: NodeTrace, line: Line) -> None:
-        body, node = line.body, trace.node
+        body = line.body
+        node = trace.node
         if isinstance(body, StartRecord):
             incarnation = self.incarnations.setdefault(node, body.start.incarnation)
             if incarnation != body.start.incarnation:
@@ -319,27 +323,30 @@ class Search:
         traces = self.scan.nodes
         history = self.lockstep.state.history
         frontier = [] if unknown else self._frontier()
+
         verdict: Verdict = "unknown"
         why = unknown
         if frontier:
             verdict, why = verdict_of(frontier)
         elif not unknown:
-            verdict, why = "valid", "every record is a step of the specification"
+            verdict = "valid"
+            why = "every record is a step of the specification"
+
         return Result(
-            verdict,
-            why,
-            self.records,
-            self.explained,
-            tuple(trace.node for trace in traces),
-            self.scan.lives,
-            self.scan.torn_lines,
-            len(history.elections),
-            len(history.committed),
-            self.lockstep.global_checks,
-            0.0,
-            dict(sorted(self.lockstep.taken.items())),
-            {trace.node: trace.ended for trace in traces if trace.ended},
-            frontier,
+            verdict=verdict,
+            why=why,
+            records=self.records,
+            explained=self.explained,
+            nodes=tuple(trace.node for trace in traces),
+            lives=self.scan.lives,
+            torn_lines=self.scan.torn_lines,
+            leaders=len(history.elections),
+            committed=len(history.committed),
+            judged=self.lockstep.global_checks,
+            seconds=0.0,
+            actions=dict(sorted(self.lockstep.taken.items())),
+            ended={trace.node: trace.ended for trace in traces if trace.ended},
+            frontier=frontier,
         )
 
     def _frontier(self) -> list[Stop]:
@@ -352,11 +359,14 @@ class Search:
         for stop, trace in zip(stops, traces, strict=True):
             line = trace.next
             if line is not None:
-                stop.where, stop.record = line.where, describe_record(line)
+                stop.where = line.where
+                stop.record = describe_record(line)
             if trace.problem:
-                stop.kind, stop.problem = StopKind.BLIND if trace.lost_disk else StopKind.WRONG, trace.problem
+                stop.kind = StopKind.BLIND if trace.lost_disk else StopKind.WRONG
+                stop.problem = trace.problem
             elif trace.failure is not None:
-                stop.kind, stop.problem = StopKind.WRONG, trace.failure.problem
+                stop.kind = StopKind.WRONG
+                stop.problem = trace.failure.problem
                 if line is not None and isinstance(line.body, StepRecord):
                     stop.refusals = refusals(self.lockstep, trace.node, line.body)
             elif line is not None and isinstance(line.body, StepRecord):

@@ -97,7 +97,7 @@ def test_a_spurious_counterexample_is_not_reported(name: str) -> None:
         ("ends_its_process", "killed by signal 9"),
     ],
 )
-def test_what_could_not_be_explored_is_unknown(name: str, reason: str) -> None:
+def test_an_unexplored_contract_is_unknown(name: str, reason: str) -> None:
     reported = explore_in_worker(specimen(name), 5.0)
     assert reported.outcome == "unknown"
     assert reason in reported.reason
@@ -202,7 +202,7 @@ def test_all_contracts_are_confirmed_and_all_injected_bugs_refuted() -> None:
     assert {finding.explored.outcome for finding in findings} == {"confirmed"}
 
 
-def test_there_are_contracts_with_names_of_their_own_and_bugs() -> None:
+def test_contracts_have_unique_names_and_injected_bugs() -> None:
     assert len(CONTRACTS) == len({one.name for one in CONTRACTS}) >= 15
     for contract in CONTRACTS:
         assert contract.bugs, contract.name

@@ -27,7 +27,7 @@ def test_the_first_guard_that_fails_is_reported() -> None:
     assert explain_action(SUBJECT, path.states[1], given).reason == "the request is for this server"
 
 
-def test_it_is_what_step_says_in_every_state_of_a_path() -> None:
+def test_explanations_agree_with_step_in_every_state_of_a_path() -> None:
     path = paths.doubled()
     subject = SUBJECT._replace(constants=paths.LOSSY)
     known = actions_near_start(subject)
@@ -45,13 +45,13 @@ def test_it_is_what_step_says_in_every_state_of_a_path() -> None:
     assert kinds == {Enablement.ENABLED, Enablement.DISABLED}
 
 
-def test_a_step_beyond_a_bound_says_so() -> None:
+def test_a_step_beyond_a_bound_is_reported() -> None:
     subject = SUBJECT._replace(constants=Constants(max_uses=0))
     start = next(lock.initial(subject.constants))
     assert explain_action(subject, start, Use(1)).text() == "Use(1) is enabled; it leads outside the bound max_uses"
 
 
-def test_parameters_that_make_no_sense() -> None:
+def test_invalid_parameters_are_explained() -> None:
     start = next(lock.initial(paths.BUGGY))
     assert explain_action(SUBJECT, start, Ask(9, 1)).text().endswith("the guard that failed: there is a server 9")
     explanation = explain_action(SUBJECT, start, Ask("x", 1))  # type: ignore[arg-type]
@@ -61,7 +61,7 @@ def test_parameters_that_make_no_sense() -> None:
     )
 
 
-def test_an_action_that_step_takes_and_actions_do_not_list() -> None:
+def test_an_enabled_but_unlisted_action_is_explained() -> None:
     class Contradicting:
         def __getattr__(self, name: str) -> Any:
             return getattr(lock, name)

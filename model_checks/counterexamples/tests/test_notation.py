@@ -92,7 +92,7 @@ HERE = Vocabulary(type("Anything", (), {"__module__": __name__})())
 
 
 @given(VALUES)
-def test_what_is_written_is_read_back(value: Any) -> None:
+def test_values_round_trip_through_text(value: Any) -> None:
     text = text_of(value)
     assert HERE.value(text) == value
     assert text_of(HERE.value(text)) == text
@@ -161,7 +161,7 @@ def test_texts_are_the_same_in_every_process() -> None:
         (General("two words", 1), "two words", {"server": 1}, "'two words'(1)"),
     ],
 )
-def test_actions_in_every_form(action: Any, name: str, parameters: dict[str, Any], text: str) -> None:
+def test_every_form_of_action_is_parsed(action: Any, name: str, parameters: dict[str, Any], text: str) -> None:
     assert (action_name(action), action_parameters(action), action_text(action)) == (name, parameters, text)
     vocabulary = Vocabulary(lock, [action])
     assert vocabulary.action(text) == action, "and read back"

@@ -19,8 +19,8 @@ from model_checks.counterexamples.path_file import dumps
 from model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, LABEL_COLUMNS, Diagram
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import hostile, lock
+from model_checks.counterexamples.tests.golden_traces import TRACES, golden_trace
 from model_checks.counterexamples.tests.html_parser import Document, check_harmless
-from model_checks.counterexamples.tests.test_text import TRACES, golden_trace
 from model_checks.explorer.result import Path
 
 

@@ -12,8 +12,8 @@ import pytest
 from model_checks.counterexamples.path_file import PathFileError, dumps, loads, read, write
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import lock, paths
+from model_checks.counterexamples.tests.golden_traces import staying
 from model_checks.counterexamples.tests.lock import Constants
-from model_checks.counterexamples.tests.test_text import staying
 from model_checks.explorer.result import Path
 from spec.language import Disabled
 
@@ -47,7 +47,7 @@ def refused(record: dict[str, Any] | str) -> PathFileError:
 
 
 @pytest.mark.parametrize("name", PATHS)
-def test_what_is_written_is_read_back(name: str, tmp_path: File) -> None:
+def test_a_path_round_trips_through_its_file(name: str, tmp_path: File) -> None:
     constants, path = PATHS[name]
     file = tmp_path / "path.json"
     write(file, SUBJECT._replace(constants=constants), path())
@@ -55,7 +55,7 @@ def test_what_is_written_is_read_back(name: str, tmp_path: File) -> None:
     assert (subject.constants, again) == (constants, path())
 
 
-def test_the_file_reads_well_and_says_what_it_shows() -> None:
+def test_a_path_file_is_readable_and_names_its_violation() -> None:
     lines = dumps(SUBJECT._replace(constants=paths.BUGGY), paths.two_holders()).splitlines()
     assert lines[2] == '  "profile": "lock",'
     assert lines[4].startswith('  "constants": {"servers": 2, "max_uses": 2, "lossy": false,')

@@ -26,7 +26,7 @@ def outcomes(constants: Constants, path: Path) -> dict[str, tuple[Outcome, int |
     return {status.checked.name: (status.outcome, status.since) for status in statuses}
 
 
-def test_invariants_of_states_and_pairs() -> None:
+def test_invariants_of_states_and_pairs_are_evaluated() -> None:
     found = outcomes(BUGGY, two_holders())
     assert found["MutualExclusion"] == (Outcome.VIOLATED, 5)
     assert found["OneToken"] == (Outcome.VIOLATED, 2)
@@ -35,7 +35,7 @@ def test_invariants_of_states_and_pairs() -> None:
     assert found["Server2Holds"] == (Outcome.REACHED, 5)
 
 
-def test_invariants_of_steps_and_of_steps_of_one_server() -> None:
+def test_step_invariants_are_evaluated() -> None:
     found = outcomes(FORGETFUL, overwritten())
     assert found["LogOnlyGrows"] == (Outcome.VIOLATED, 3)
     assert found["OneWritesAtATime"] == (Outcome.HOLDS, None)
@@ -46,7 +46,7 @@ def test_invariants_of_steps_and_of_steps_of_one_server() -> None:
     assert outcomes(FORGETFUL, Path((first, both), (lock.Use(1),)))["OneWritesAtATime"] == (Outcome.VIOLATED, 1)
 
 
-def test_invariants_of_one_server() -> None:
+def test_server_invariants_are_evaluated() -> None:
     start = next(lock.initial(Constants()))
     broken = start._replace(servers=(start.servers[0]._replace(role=lock.Role.HOLDING, uses=None), start.servers[1]))
     assert outcomes(Constants(), Path((broken,), ()))["HolderHasToken"] == (Outcome.VIOLATED, 0)

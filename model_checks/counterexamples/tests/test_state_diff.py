@@ -80,7 +80,7 @@ def _applied(value: Any, where: tuple[str | int, ...], change: Change) -> Any:
 
 
 @given(STATES, STATES)
-def test_the_changes_lead_from_one_to_the_other(before: State, after: State) -> None:
+def test_applying_a_difference_gives_the_second_state(before: State, after: State) -> None:
     changes = difference(before, after)
     assert applied(before, changes) == after
     assert bool(changes) == (before != after)
@@ -119,5 +119,5 @@ def test_beginning_and_end_never_overlap(before: tuple[int, ...], after: tuple[i
         (None, (1,), ["None -> (1,)"]),
     ],
 )
-def test_changes_as_text(before: Any, after: Any, explanation: list[str]) -> None:
+def test_changes_are_rendered_as_text(before: Any, after: Any, explanation: list[str]) -> None:
     assert [change.text() for change in difference(before, after)] == explanation

@@ -5,54 +5,22 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from collections.abc import Callable
 from pathlib import Path as File
 
 import pytest
 
-from model_checks.counterexamples.annotated_trace import Trace, build_trace
-from model_checks.counterexamples.tests import lock, paths
-from model_checks.counterexamples.tests.lock import Ask, Constants, Take, Token, Use
+from model_checks.counterexamples.annotated_trace import build_trace
+from model_checks.counterexamples.tests import lock
+from model_checks.counterexamples.tests.golden_traces import TRACES, golden_trace
+from model_checks.counterexamples.tests.lock import Constants, Take, Token, Use
 from model_checks.counterexamples.text import as_text
 from model_checks.explorer.result import Path
 
 FOLDER = File(__file__).parent / "golden"
 
 
-def staying() -> Path:
-    lost = paths.walk(paths.LOSSY, Ask(2, 1), lock.Drop(paths.REQUEST))
-    return Path(lost.states, (*lost.actions, None), 2)
-
-
-TRACES: dict[str, tuple[Constants, Callable[[], Path], tuple[str, ...]]] = {
-    "two_holders": (
-        paths.BUGGY,
-        paths.two_holders,
-        (
-            "Violated: MutualExclusion (Dijkstra 1965), at step 5.",
-            "servers[2].role: Role.WAITING -> Role.HOLDING",
-            "sends     server 1 -> server 2: Token(uses=0)",
-            "receives  server 2 -> server 1: Request",
-        ),
-    ),
-    "never_served": (
-        paths.LOSSY,
-        paths.never_served,
-        ("It is required since step 1, and never happens.", "... and from there back to step 1, forever."),
-    ),
-    "doubled": (paths.LOSSY, paths.doubled, ("doubled   server 2 -> server 1: Request",)),
-    "overwritten": (paths.FORGETFUL, paths.overwritten, ("servers[1].log[1].use: 1 -> 2", "violates LogOnlyGrows")),
-    "staying": (paths.LOSSY, staying, ("... and it stutters here forever",)),
-}
-
-
-def golden_trace(name: str) -> Trace:
-    constants, path, _ = TRACES[name]
-    return build_trace(lock, constants, path(), "lock")
-
-
 @pytest.mark.parametrize("name", TRACES)
-def test_golden(name: str, request: pytest.FixtureRequest) -> None:
+def test_a_trace_matches_its_golden_text(name: str, request: pytest.FixtureRequest) -> None:
     text = as_text(golden_trace(name))
     for point in TRACES[name][2]:
         assert point in text
@@ -70,7 +38,7 @@ def test_every_golden_file_is_a_trace() -> None:
 @pytest.mark.long
 def test_the_same_text_in_every_process() -> None:
     code = (
-        "from model_checks.counterexamples.tests.test_text import golden_trace; "
+        "from model_checks.counterexamples.tests.golden_traces import golden_trace; "
         "from model_checks.counterexamples.text import as_text; "
         "print(as_text(golden_trace('doubled')), end='')"
     )
@@ -96,13 +64,13 @@ def test_only_what_changed_is_reported() -> None:
     assert [arrow.what for arrow in story.steps[1].arrows] == ["receives", "sends"]
 
 
-def test_a_path_of_one_state() -> None:
+def test_a_path_of_one_state_is_rendered() -> None:
     start = next(lock.initial(Constants()))
     story = build_trace(lock, Constants(), Path((start,), ()), "lock")
     assert as_text(story).startswith("No property is violated in these 0 steps.")
 
 
-def test_a_step_that_changes_nothing_says_so() -> None:
+def test_a_step_without_changes_is_marked() -> None:
     start = next(lock.initial(Constants()))
     story = build_trace(lock, Constants(), Path((start, start), (Use(1),)), "lock")
     assert "(nothing changes)" in as_text(story)

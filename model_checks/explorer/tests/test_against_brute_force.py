@@ -60,7 +60,7 @@ def broken_by(edges: Edges, goal: int, premise: int) -> bool:
 
 @settings(max_examples=300, deadline=None, derandomize=True)
 @given(graphs, st.integers(0, STATES - 1), st.integers(0, STATES - 1))
-def test_liveness(edges: Edges, goal: int, premise: int) -> None:
+def test_liveness_verdicts_match_brute_force(edges: Edges, goal: int, premise: int) -> None:
     promise = Eventually(
         "Goal",
         "",
@@ -86,7 +86,7 @@ def test_liveness(edges: Edges, goal: int, premise: int) -> None:
 
 
 @pytest.mark.parametrize("search", ["breadth-first", "depth-first", "bounded memory"])
-def test_what_is_reached(search: str) -> None:
+def test_reached_states_match_brute_force(search: str) -> None:
     @settings(max_examples=150, deadline=None, derandomize=True)
     @given(graphs, st.integers(0, STATES - 1))
     def check(edges: Edges, wrong: int) -> None:

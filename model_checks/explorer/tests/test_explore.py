@@ -49,7 +49,7 @@ RAFT_TLA = {
 """What TLC 2.15 finds in raft.tla without history variables (with one worker, whose depth is exact)."""
 
 
-def test_counts_of_two_phase():
+def test_two_phase_commit_has_the_known_state_counts():
     for grouped in (True, False):
         result = explore(two_phase, two_phase.Constants(3), grouped=grouped)
         assert (*shape(result), result.verdict) == (288, 1146, 11, Verdict.VALID)
@@ -57,14 +57,14 @@ def test_counts_of_two_phase():
     assert shape(explore(two_phase, two_phase.Constants(5))) == TWO_PHASE[5][:3]
 
 
-def test_counts_under_symmetry():
+def test_symmetry_gives_the_known_state_counts():
     for grouped in (True, False):
         assert explore(two_phase, two_phase.Constants(3), symmetry=True, grouped=grouped).distinct == 80
     assert explore(two_phase, two_phase.Constants(5), symmetry=True).distinct == 314
     assert explore(raft_tla, SMALL, symmetry=True).distinct == 6763
 
 
-def test_shapes_of_mappings():
+def test_symmetry_counts_each_shape_of_a_mapping_once():
     for servers, shapes in ((1, 2), (2, 6), (3, 16), (4, 45)):
         for grouped in (True, False):
             assert explore(Pointing(servers), None, grouped=grouped).distinct == (servers + 1) ** servers
@@ -76,7 +76,7 @@ def test_shapes_of_mappings():
     "bounds",
     [pytest.param(bounds, marks=[pytest.mark.slow] * (found[0] > 15_000)) for bounds, found in RAFT_TLA.items()],
 )
-def test_counts_of_raft_tla(bounds):
+def test_raft_tla_has_the_known_state_counts(bounds):
     distinct, generated, orbits, generated_orbits, depth = RAFT_TLA[bounds]
     constants = raft_tla.Constants(*bounds)
     plain = explore(raft_tla, constants)
@@ -313,7 +313,7 @@ def test_stuttering_is_a_behavior():
     assert explore(Walk(must_go, judged=(at_two(fair=True),)), None).verdict is Verdict.VALID
 
 
-def test_seeds_decide():
+def test_the_seed_determines_a_simulation():
     def runs(seed: int) -> Result:
         return explore(raft_tla, SMALL, search="simulation", runs=30, seed=seed)
 
@@ -321,7 +321,7 @@ def test_seeds_decide():
     assert _all_counted(runs(1)) != _all_counted(runs(2))
 
 
-def test_weights_decide():
+def test_weights_steer_a_simulation():
     never = explore(raft_tla, SMALL, search="simulation", runs=50, weights={"Restart": 0.0, "DropMessage": 0.0})
     counts = {each.name: each.generated for each in never.actions}
     assert counts["Restart"] == counts["DropMessage"] == 0

@@ -16,7 +16,7 @@ THREE_SERVERS = raft_tla.Constants(servers=3, values=1, max_term=2, max_log=1, m
 
 
 @pytest.mark.slow
-def test_seven_resource_managers() -> None:
+def test_seven_resource_managers_give_the_known_count() -> None:
     distinct, generated, depth, orbits = TWO_PHASE[7]
     result = explore(two_phase, two_phase.Constants(7))
     assert (*shape(result), result.verdict) == (distinct, generated, depth, Verdict.VALID)
@@ -26,7 +26,7 @@ def test_seven_resource_managers() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("workers", [1, 2])
 @single_threaded
-def test_three_servers(workers: int) -> None:
+def test_three_servers_give_the_known_count(workers: int) -> None:
     result = explore(raft_tla, THREE_SERVERS, workers=workers)
     assert (*shape(result), result.verdict) == (1_931_973, 22_844_275, 53, Verdict.VALID)
     assert result.workers == workers
@@ -35,12 +35,12 @@ def test_three_servers(workers: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("workers", [1, 2])
 @single_threaded
-def test_three_servers_with_symmetry(workers: int) -> None:
+def test_three_servers_with_symmetry_give_the_known_count(workers: int) -> None:
     result = explore(raft_tla, THREE_SERVERS, symmetry=True, workers=workers)
     assert (*shape(result), result.verdict) == (322_580, 3_813_460, 53, Verdict.VALID)
 
 
 @pytest.mark.slow
-def test_three_servers_in_bounded_memory() -> None:
+def test_three_servers_in_bounded_memory_give_the_known_count() -> None:
     result = explore(raft_tla, THREE_SERVERS, symmetry=True, limits=Limits(memory_bytes=8 << 20))
     assert (*shape(result), result.verdict) == (322_580, 3_813_460, 53, Verdict.VALID)

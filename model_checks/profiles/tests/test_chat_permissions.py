@@ -34,7 +34,7 @@ def counterexample(constants, name):
         ("ChatCanBeAdministered", "CloseAccount(1), Join(2)"),
     ],
 )
-def test_the_old_rules_violate(name, shortest):
+def test_the_old_rules_violate_a_property(name, shortest):
     assert counterexample(OLD, name) == shortest
 
 
@@ -83,7 +83,7 @@ BUGS = {
 
 
 @pytest.mark.parametrize("name", BUGS)
-def test_an_injected_bug_violates(name, monkeypatch, request):
+def test_an_injected_bug_violates_a_property(name, monkeypatch, request):
     monkeypatch.setattr(chat, "post", posting(*BUGS[name]))
     permissions.clear_caches()
     request.addfinalizer(permissions.clear_caches)

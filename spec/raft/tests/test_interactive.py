@@ -16,7 +16,7 @@ from spec.raft.interactive import Cluster, new_cluster
 PAGE = Path(__file__).parents[3] / "docs/conformance/specification.md"
 
 
-def test_the_page_that_teaches_raft_is_true() -> None:
+def test_the_examples_of_the_raft_guide_run() -> None:
     text = "\n".join("" if line.startswith("```") else line for line in PAGE.read_text("utf-8").splitlines())
     examples = doctest.DocTestParser().get_doctest(text, {}, PAGE.name, str(PAGE), 0)
     assert len(examples.examples) > 30
@@ -25,11 +25,11 @@ def test_the_page_that_teaches_raft_is_true() -> None:
     assert result.failed == 0, "".join(output)
 
 
-def test_the_beginning_of_the_module_is_true() -> None:
+def test_the_example_in_the_module_docstring_runs() -> None:
     assert doctest.testmod(interactive) == (0, 2)
 
 
-def test_every_method_is_an_action_or_says_why_not() -> None:
+def test_every_method_takes_an_action_or_explains_its_refusal() -> None:
     cluster = Cluster()
     impossible: tuple[tuple[Callable[[], Cluster], str], ...] = (
         (lambda: cluster.receive(2, 1), "no message is in flight from 1 to 2"),
@@ -44,7 +44,7 @@ def test_every_method_is_an_action_or_says_why_not() -> None:
             action()
 
 
-def test_what_a_feature_adds_is_shown() -> None:
+def test_the_state_of_optional_features_is_shown() -> None:
     cluster = new_cluster(Constants(servers=2, features=Features(pre_vote=True)))
     assert repr(cluster.timeout(2)).splitlines() == [
         "1  Follower   term 1  log -",

@@ -34,7 +34,7 @@ def reachable(constants: Constants) -> dict[values.State, tuple[Action, ...]]:
     return found
 
 
-def test_the_beginning_of_the_page_is_true() -> None:
+def test_the_introductory_example_runs() -> None:
     assert doctest.testmod(raft).attempted >= 5
     assert doctest.testmod(raft).failed == 0
 
@@ -93,7 +93,7 @@ def test_symmetry_holds_with_every_feature(without: str) -> None:
         state = chance.choice(inside)
 
 
-def test_what_is_not_enabled_says_why() -> None:
+def test_a_disabled_action_names_its_guard() -> None:
     (state,) = raft.initial(SMALL)
     with pytest.raises(Disabled, match="only a leader takes requests"):
         raft.step(SMALL, state, Action("ClientRequest", 1, (1,)))
@@ -107,7 +107,7 @@ def test_what_is_not_enabled_says_why() -> None:
         raft.step(SMALL, state, Action("Restart", 1, (0, 0)))
 
 
-def test_servers_that_campaign_in_turn() -> None:
+def test_in_turn_restricts_which_server_campaigns() -> None:
     constants = Constants(standing=(1, 2), in_turn=True, max_term=3, max_log=0, max_messages=2)
     states = reachable(constants)
     assert {leader for state in states for leader in state.history.elections} == {(2, 1), (3, 2)}

@@ -74,7 +74,7 @@ AAAA
 """
 
 
-def test_nobody_is_asked_for_the_password_of_a_key(tmp_path):
+def test_an_encrypted_key_never_prompts_for_a_password(tmp_path):
     made = files_of_node(tmp_path, 1)
     made.key.write_text(ENCRYPTED)
     with pytest.raises(CertificateUnusable, match=f"the key in {made.key} is encrypted"):
@@ -106,7 +106,7 @@ def expires_in(**time):
     return datetime.datetime.now(datetime.UTC) + datetime.timedelta(**time)
 
 
-def test_the_end_of_a_certificate_is_read_in_both_of_its_forms(tmp_path):
+def test_certificate_expiry_is_parsed_in_both_time_formats(tmp_path):
     for year in (2049, 2050):  # from then on the year has four digits
         end = datetime.datetime(year, 2, 3, 4, 5, 6, tzinfo=datetime.UTC)
         assert read_chain(files_of_node(tmp_path, 1, expires=end).certificate)[0].end == end

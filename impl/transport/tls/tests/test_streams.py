@@ -27,7 +27,7 @@ def pair(server, client):
     )
 
 
-async def test_it_is_a_stream(tmp_path):
+async def test_tls_stream_meets_the_stream_contract(tmp_path):
     """By trio's own list of what a stream has to do."""
     contexts = for_peers(files_of_node(tmp_path, 1), name(1))
 
@@ -186,7 +186,7 @@ async def test_a_fault_that_is_found_while_something_is_being_sent_breaks_the_st
         nursery.cancel_scope.cancel()
 
 
-async def test_an_alert_that_nobody_takes_holds_nothing_up(tmp_path, autojump_clock):
+async def test_an_unread_alert_does_not_block(tmp_path, autojump_clock):
     """The other side sends what is no TLS, and reads nothing."""
     context = for_clients(files(tmp_path, "localhost"))
     near, far = memory_stream_pair()

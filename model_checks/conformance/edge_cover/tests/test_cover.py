@@ -65,7 +65,7 @@ def test_all_actions_of_a_core_are_taken(reports: list[Report]) -> None:
 
 
 @pytest.mark.long
-def test_the_record_counts_what_the_rows_count(reports: list[Report]) -> None:
+def test_json_report_has_consistent_counts(reports: list[Report]) -> None:
     found = to_json(reports)
     assert found["verdict"] == "valid"
     for model in found["models"]:
@@ -77,7 +77,7 @@ def test_the_record_counts_what_the_rows_count(reports: list[Report]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("model", DEEP, ids=lambda model: model.name)
-def test_larger_models(model: Model) -> None:
+def test_larger_models_are_covered(model: Model) -> None:
     assert cover_model(model).verdict == "valid"
 
 
@@ -207,7 +207,7 @@ def test_a_path_that_leads_elsewhere_is_detected(monkeypatch: pytest.MonkeyPatch
 # --- the command -----------------------------------------------------------------------------------------------------
 
 
-def test_json_and_text_reports() -> None:
+def test_the_command_prints_json_and_text_reports() -> None:
     result = CliRunner().invoke(model_app, ["cover", "--model", "elections-of-3", "--json"])
     assert result.exit_code == 0
     assert result.stdout.count("\n") == 1
@@ -237,7 +237,7 @@ def test_a_violation_is_exit_code_1() -> None:
 
 
 @pytest.mark.long
-def test_the_same_in_any_process() -> None:
+def test_coverage_is_the_same_in_any_process() -> None:
     outputs = {
         subprocess.run(
             [

@@ -67,7 +67,7 @@ def test_a_torn_line_elsewhere_is_reported(world: RecordedWorld, tmp_path: Path)
         (b'"type":"Tick"', b'"type":"Persisted","sequence":"x"', "Expected `int`, got `str`"),
     ],
 )
-def test_nonsense_is_reported_with_file_and_line(
+def test_an_invalid_record_is_reported_with_file_and_line(
     world: RecordedWorld, old: bytes, new: bytes, explanation: str, tmp_path: Path
 ) -> None:
     at = 0
@@ -116,7 +116,7 @@ def test_an_initial_member_without_voters_is_rejected(world: RecordedWorld, tmp_
         validate([tmp_path])
 
 
-def test_the_beginning_must_be_there(world: RecordedWorld, tmp_path: Path) -> None:
+def test_a_trace_without_a_start_record_is_rejected(world: RecordedWorld, tmp_path: Path) -> None:
     corrupted(world, tmp_path, lambda lines: lines.pop(0))
     with pytest.raises(InvalidTraceFile, match="the beginning is missing"):
         validate([tmp_path])
@@ -146,7 +146,7 @@ def test_folders_stand_for_their_traces(world: RecordedWorld, tmp_path: Path) ->
         ("telegraft harness day --seed 7", "a day records no traces"),
     ],
 )
-def test_a_run_without_traces_says_how_to_get_some(command: str, explanation: str, tmp_path: Path) -> None:
+def test_a_run_without_traces_explains_how_to_record_them(command: str, explanation: str, tmp_path: Path) -> None:
     (tmp_path / "replay.txt").write_text(f"{command}\n\nRuns it again\n")
     (tmp_path / "history.jsonl").write_text('{"index":0,"time":1}\n')
     with pytest.raises(InvalidTraceFile, match=explanation):
@@ -155,7 +155,7 @@ def test_a_run_without_traces_says_how_to_get_some(command: str, explanation: st
         validate([tmp_path / "nothing.jsonl"])
 
 
-def test_what_was_written_is_what_is_read(world: RecordedWorld, tmp_path: Path) -> None:
+def test_recorded_steps_round_trip(world: RecordedWorld, tmp_path: Path) -> None:
     """Nothing that a client wrote is in a trace, and everything else comes back as it was."""
     paths = world.write(tmp_path)
     events = [line.body for path in paths for line in TraceFile(path)]

@@ -72,7 +72,7 @@ def step_like(trace: Recorded, wanted: Callable[[Record], Any]) -> Record:
 @pytest.mark.long
 @pytest.mark.parametrize("kind", ["faults", "partial", "membership", "leases"])
 @pytest.mark.parametrize("nodes", [3])
-def test_what_cores_do_is_valid(kind: str, nodes: int, tmp_path: Path) -> None:
+def test_traces_of_real_cores_are_valid(kind: str, nodes: int, tmp_path: Path) -> None:
     for seed in range(1, 10):
         world, _ = recorded(kind, seed, nodes)
         if not world.reached["wipe"]:  # a node that lost its disk cannot be followed
@@ -84,7 +84,7 @@ def test_what_cores_do_is_valid(kind: str, nodes: int, tmp_path: Path) -> None:
     assert result.frontier == []
 
 
-def test_much_of_raft_is_in_the_trace(trace: Recorded) -> None:
+def test_the_sample_trace_covers_many_raft_actions(trace: Recorded) -> None:
     _, result = eventful()
     assert result.verdict == "valid"
     assert result.lives > len(trace)
@@ -92,7 +92,7 @@ def test_much_of_raft_is_in_the_trace(trace: Recorded) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [1])
-def test_the_order_of_the_search_decides_nothing(trace: Recorded, seed: int, tmp_path: Path) -> None:
+def test_the_verdict_does_not_depend_on_the_search_order(trace: Recorded, seed: int, tmp_path: Path) -> None:
     paths = written(trace, tmp_path)
     first, other = validate(paths), validate(list(reversed(paths)), seed=seed)
     assert (first.verdict, first.actions, first.committed) == (other.verdict, other.actions, other.committed)
@@ -122,7 +122,7 @@ def every(few: int, many: int) -> pytest.MarkDecorator:
 
 
 @every(150, 17)
-def test_a_record_that_is_missing_is_missed(trace: Recorded, stride: int, tmp_path: Path) -> None:
+def test_a_missing_record_is_detected(trace: Recorded, stride: int, tmp_path: Path) -> None:
     for node, records in trace.items():
         for at in range(1, len(records) - 1, stride):
             if records[at]["seq"] > 0 and records[at + 1]["seq"] > 0:
@@ -132,7 +132,7 @@ def test_a_record_that_is_missing_is_missed(trace: Recorded, stride: int, tmp_pa
 
 
 @every(27, 9)
-def test_a_dropped_record_is_missed_by_what_it_did(trace: Recorded, stride: int, tmp_path: Path) -> None:
+def test_a_dropped_record_is_detected_by_its_effects(trace: Recorded, stride: int, tmp_path: Path) -> None:
     """Even where the numbers do not tell: whatever was written to the disk or handed out to be applied."""
     tried = 0
     for node, records in trace.items():
@@ -368,7 +368,7 @@ def test_the_index_of_an_entry_that_was_recovered_is_compared(trace: Recorded, t
     assert "do not follow entry" in result.why
 
 
-def test_a_message_that_nobody_sent_is_detected(trace: Recorded, tmp_path: Path) -> None:
+def test_a_message_that_was_never_sent_is_detected(trace: Recorded, tmp_path: Path) -> None:
     node, at = position(trace, lambda record: record["event"].get("message", {}).get("type") == "AppendEntriesResponse")
 
     def spoil(corrupted: Recorded) -> None:
@@ -434,7 +434,7 @@ def test_a_trace_that_ends_early_is_unknown(trace: Recorded, tmp_path: Path) -> 
     assert result.ended == {node: "the disk is full"}
 
 
-def test_a_trace_that_goes_on_after_its_end_is_unknown(trace: Recorded, tmp_path: Path) -> None:
+def test_a_trace_that_continues_after_its_end_is_unknown(trace: Recorded, tmp_path: Path) -> None:
     """All that can be explained is, but a part of that node's life is not known."""
 
     def restarted(seed: int) -> tuple[Recorded, list[int]] | None:
@@ -487,7 +487,7 @@ def test_an_injected_bug_shows_in_a_trace(name: str, tmp_path: Path) -> None:
 # --- what a driver finishes after a crash ----------------------------------------------------------------------------
 
 
-def test_a_log_that_is_made_to_begin_at_a_snapshot(tmp_path: Path) -> None:
+def test_a_log_reset_to_a_snapshot_is_valid(tmp_path: Path) -> None:
     """A node has received a snapshot whole, and is killed before its log begins there: the driver makes up for that
     before it starts the core (``impl.node.data_directory``)."""
     world = RecordedWorld(3)

@@ -1,0 +1,94 @@
+"""An applier with scripted surroundings, for tests."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Sequence
+from functools import partial
+
+from impl.chat.commands import (
+    Query,
+    Reply,
+)
+from impl.chat.node.data_directory import is_disk_full
+from impl.chat.rules.dispatch import is_short
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.logical_state import Progress
+from impl.node.applier import (
+    Applier,
+)
+from impl.node.disk_io import DiskMonitor
+from impl.node.futures import Tokens
+from impl.node.tests.chatting import application
+from impl.node.tests.inline_workers import InlineRunner
+from impl.raft.events import Event
+from impl.raft.messages import Base, Entry
+from impl.tests.cleanup import closed_after_test
+
+
+def sqlite_error(code: int) -> sqlite3.OperationalError:
+    error = sqlite3.OperationalError("database or disk is full")
+    error.sqlite_errorcode = code
+    return error
+
+
+class FullDiskStateMachine(ChatStateMachine):
+    """A state machine whose disk is full for a given number of batches, commits and queries."""
+
+    full_batches = 0
+    full_commits = 0
+    full_queries = 0
+
+    def apply(self, entries: Sequence[Entry], *, commit: bool = True) -> list[Reply | None]:
+        if self.full_batches:
+            self.full_batches -= 1
+            raise sqlite_error(sqlite3.SQLITE_IOERR_SHMSIZE)
+        return super().apply(entries, commit=commit)
+
+    def _save(self, progress: Progress) -> None:
+        if self.full_commits:
+            self.full_commits -= 1
+            raise sqlite_error(sqlite3.SQLITE_FULL)
+        super()._save(progress)
+
+    def query(self, query: Query) -> Reply:
+        if self.full_queries:
+            self.full_queries -= 1
+            raise sqlite_error(sqlite3.SQLITE_FULL)
+        return super().query(query)
+
+
+def in_memory():
+    return closed_after_test(FullDiskStateMachine.open(":memory:"))
+
+
+class Task:
+    """The task, its machine, and what it said."""
+
+    def __init__(self, run_blocking=InlineRunner(), places=in_memory):  # noqa: B008
+        self.posted: list[Event] = []
+        self.replies: list[Reply | None] = []
+        self.room = DiskMonitor(self.posted.append)
+        self.machine = places()
+        self.applier = Applier(
+            self.machine,
+            self._read_snapshot,
+            run_blocking,
+            self.room,
+            Tokens(),
+            lambda _, replies: self.replies.extend(replies),
+            lambda _: None,
+            application(
+                may_block=self.machine.plugin is not None,
+                is_short=is_short,
+                storage_errors=(sqlite3.Error,),
+                is_disk_full=partial(is_disk_full, database=self.machine.path),
+            ),
+            self._read_log,
+        )
+
+    async def _read_log(self, first: int, last: int):
+        raise AssertionError("no entry has been evicted")
+
+    def _read_snapshot(self, base: Base):
+        raise AssertionError("nobody has sent a snapshot")

@@ -1,0 +1,26 @@
+"""Damages the log of a simulated node, and checks its repair."""
+
+from __future__ import annotations
+
+import trio
+
+from harness.simulation.cluster.file_damage import (
+    segments_of,
+)
+
+
+def flip_text(disk, text=b"early3"):
+    path = next(path for path in segments_of(disk) if text in disk.read_file(path))
+    disk.flip_bit(path, disk.read_file(path).index(text), 0)
+
+
+def alarms(cluster):
+    return {node_id: [*node.status().alarms] for node_id, node in cluster.nodes.items() if node.status().alarms}
+
+
+async def assert_repaired(chat, texts):
+    await trio.sleep(2)
+    await chat.cluster.settled()
+    assert alarms(chat.cluster) == {}
+    for node in chat.cluster.nodes.values():
+        assert await chat.texts(node) == texts
