@@ -13,8 +13,8 @@ from impl.chat.search_index import SearchQuery, words_in
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.header_formats import ID_MAX
 from impl.node.service import NotDone
+from impl.node.tests.applier_task import Task
 from impl.node.tests.chatting import chatting
-from impl.node.tests.test_applier import Task
 
 
 async def backup(chat, timeout_s):
