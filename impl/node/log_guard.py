@@ -282,7 +282,7 @@ class LogGuard:
         if awaited:
             remedy = f"It waits for every other voter to run this release and answer; missing: {awaited}"
         else:
-            remedy = "It waits for a leader with a complete log to repair it (docs/operations/log_repair.md)"
+            remedy = "It waits for a leader with a complete log to repair it (docs/log_repair.md)"
         self._alarms.activate(FENCED, f"the node may have forgotten votes or entries: {self._fenced}. {remedy}")
 
     @property

@@ -248,7 +248,7 @@ class Snapshotter:
                 self._comparisons.alarms.activate(
                     SNAPSHOT_LOST,
                     "its snapshot is damaged or missing, and too few voters are up to date to confirm another: start "
-                    "the missing voters, or see 'When a majority is lost' in docs/operations/recovery.md",
+                    "the missing voters, or see 'When a majority is lost' in docs/recovery.md",
                 )
             if self._counters.failed == failed_before:  # the peers may just not have been ready
                 pause_s = ASK_S
