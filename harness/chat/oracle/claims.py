@@ -27,6 +27,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from harness.chat.oracle.commands import (
+    BY_A_MEMBER,
     BY_TYPE,
     CREATIONS,
     DIRECTORY,
@@ -80,36 +81,57 @@ class Claimed(NamedTuple):
 
 def memberships_of(message: spec.Message) -> tuple[Membership, ...]:
     """Return what a message proves about who was a member just before and just after it was appended."""
-    before, after = MEMBERSHIP.get(message.kind, (True, None))
+    before, after = MEMBERSHIP.get(message.kind, BY_A_MEMBER)
     users = (message.author,) if message.kind == "decline" else spec.affected_members(message)
-    facts = [(user, message.seq + n, member) for user in users for n, member in ((-1, before), (0, after))]
+
+    facts = []
+    for user in users:
+        if before is not None:
+            facts.append(Membership(user, message.seq - 1, before))
+        if after is not None:
+            facts.append(Membership(user, message.seq, after))
     if message.author not in users:
-        facts.append((message.author, message.seq - 1, True))
-    return tuple(Membership(user, length, member) for user, length, member in facts if member is not None)
+        facts.append(Membership(message.author, message.seq - 1, True))
+    return tuple(facts)
 
 
 def claims_of(call: Call, repeated: bool) -> dict[int, Claim]:
     """Return what an operation's reply proves about each log, leaving out the chats that a chat list omits."""
-    command, reply = call.command, call.reply
-    assert reply is not None
-    flaw = _flaw(command, reply, repeated)
-    flawed = None if flaw is None else Claim(flaw=flaw)
-    length = reply.as_of
+    assert call.reply is not None
+    claims = _reported_claims(call, call.reply, repeated)
+    flaw = _flaw(call.command, call.reply, repeated)
+    if flaw is not None:  # an impossible reply proves nothing else
+        return dict.fromkeys(claims, Claim(flaw=flaw))
+    return claims
+
+
+def _reported_claims(call: Call, reply: spec.Reply, repeated: bool) -> dict[int, Claim]:
+    """Return what a reply says about each log, taken at face value."""
+    command = call.command
     if isinstance(reply, spec.Chats) and call.target is Target.OWN_CHATS:
-        claims = {} if length == ANY_SIZE else {DIRECTORY: flawed or _exactly(length)}
+        claims = {}
+        if reply.as_of != ANY_SIZE:
+            claims[DIRECTORY] = _exactly(reply.as_of)
         for item in reply.items:
-            claims[item.chat_id] = flawed or _exactly(item.as_of)
+            claims[item.chat_id] = _exactly(item.as_of)
         return claims
-    entry = acknowledged_entry(command, reply)
-    if entry is not None:
-        log, seq, message_id = entry
-        claim = flawed or Claim(None if repeated else seq - 1, seq, (entry_of(command, seq, message_id),))
-        if not (isinstance(reply, spec.ChatCreated) and call.target is Target.NEW_CHAT):
-            return {log_of(command): claim}
-        return {log: claim, DIRECTORY: flawed or NO_CLAIM} if repeated else {log: claim}  # the directory stores it
-    may_be_stored = repeated and not is_reuse(reply)  # ``transaction-reused`` is never stored
-    entries = reply.items if isinstance(reply, spec.Messages) else ()
-    return {log_of(command): flawed or Claim(None if may_be_stored else length, length, entries)}
+
+    acknowledged = acknowledged_entry(command, reply)
+    if acknowledged is None or call.is_query:
+        may_be_stored = repeated and not is_reuse(reply)  # ``transaction-reused`` is never stored
+        most = None if may_be_stored else reply.as_of
+        entries = reply.items if isinstance(reply, spec.Messages) else ()
+        return {log_of(command): Claim(most, reply.as_of, entries)}
+
+    log, seq, message_id = acknowledged
+    most = None if repeated else seq - 1
+    claim = Claim(most, seq, (entry_of(command, seq, message_id),))
+    creates_chat = isinstance(reply, spec.ChatCreated) and call.target is Target.NEW_CHAT
+    if not creates_chat:
+        return {log_of(command): claim}
+    if repeated:
+        return {log: claim, DIRECTORY: NO_CLAIM}  # the directory stores the response
+    return {log: claim}
 
 
 @functools.lru_cache(maxsize=1 << 14)
@@ -120,15 +142,20 @@ def _exactly(length: int) -> Claim:
 
 def memberships_in(call: Call, claim: Claim) -> tuple[tuple[Membership, ...], frozenset[int] | None]:
     """Return the memberships that a reply proves, and the chat's full member set if the reply lists it (else None)."""
-    reply, length = call.reply, claim.least
+    reply = call.reply
+    length = claim.least
     if length == 0:  # the reply is flawed or missing, or does not show this chat
         return (), None
-    actor = getattr(call.command, "actor", 0)
     if isinstance(reply, spec.Members):
         return tuple(Membership(user, length, True) for user in reply.user_ids), frozenset(reply.user_ids)
+
+    actor = getattr(call.command, "actor", 0)
     if isinstance(reply, (spec.Messages, spec.Chats, spec.Unchanged)) and not isinstance(call.command, spec.Decline):
-        return (Membership(actor, length, not isinstance(call.command, spec.Leave)),), None
-    return ((Membership(actor, length, False),) if is_rejected(reply, "not-a-member") else ()), None
+        is_member = not isinstance(call.command, spec.Leave)  # only a non-member's leave changes nothing
+        return (Membership(actor, length, is_member),), None
+    if is_rejected(reply, "not-a-member"):
+        return (Membership(actor, length, False),), None
+    return (), None
 
 
 def _flaw(command: spec.Command, reply: spec.Reply, repeated: bool) -> Flaw | None:
@@ -138,25 +165,32 @@ def _flaw(command: spec.Command, reply: spec.Reply, repeated: bool) -> Flaw | No
         return _rejection_flaw(command, reply, repeated)
     if not isinstance(reply, info.replies):
         return Flaw("impossible-reply", f"{info.name} cannot return a reply of type {reply_record(reply)['type']}")
-    if isinstance(reply, spec.Chats):
-        ids = [item.chat_id for item in reply.items]
-        if ids != sorted(set(ids)) or min([item.as_of for item in reply.items], default=1) < 1:
-            return Flaw("impossible-reply", "the chat list is unsorted, has duplicates or shows an empty chat")
-    elif isinstance(reply, spec.Messages):
-        assert isinstance(command, spec.ReadMessages)
-        return _page_flaw(command, reply)
-    elif isinstance(reply, spec.Posted):
-        if reply.seq < 2 or reply.as_of != reply.seq:
+
+    match reply:
+        case spec.Chats():
+            return _chat_list_flaw(reply)
+        case spec.Messages():
+            assert isinstance(command, spec.ReadMessages)
+            return _page_flaw(command, reply)
+        case spec.Posted() if reply.seq < 2 or reply.as_of != reply.seq:
             rule = "a new message is always the last one, and message 1 is the creation"
             return Flaw("impossible-reply", f"message {reply.seq} was acknowledged as of {reply.as_of}: {rule}")
-    elif isinstance(reply, spec.ChatCreated) and reply.as_of != 1:
-        return Flaw("impossible-reply", f"a new chat has 1 message, not {reply.as_of}")
-    elif isinstance(reply, spec.Unchanged | spec.UserCreated | spec.Members) and reply.as_of < 1:
-        return Flaw("impossible-reply", "this reply is impossible as of 0, when the log is empty")
-    elif isinstance(reply, spec.Members):
-        assert isinstance(command, spec.ListMembers)
-        if list(reply.user_ids) != sorted(set(reply.user_ids)) or command.actor not in reply.user_ids:
-            return Flaw("impossible-reply", "the member list is unsorted, has duplicates or omits the caller")
+        case spec.ChatCreated() if reply.as_of != 1:
+            return Flaw("impossible-reply", f"a new chat has 1 message, not {reply.as_of}")
+        case spec.Unchanged() | spec.UserCreated() | spec.Members() if reply.as_of < 1:
+            return Flaw("impossible-reply", "this reply is impossible as of 0, when the log is empty")
+        case spec.Members():
+            assert isinstance(command, spec.ListMembers)
+            if list(reply.user_ids) != sorted(set(reply.user_ids)) or command.actor not in reply.user_ids:
+                return Flaw("impossible-reply", "the member list is unsorted, has duplicates or omits the caller")
+    return None
+
+
+def _chat_list_flaw(reply: spec.Chats) -> Flaw | None:
+    ids = [item.chat_id for item in reply.items]
+    shortest = min([item.as_of for item in reply.items], default=1)
+    if ids != sorted(set(ids)) or shortest < 1:
+        return Flaw("impossible-reply", "the chat list is unsorted, has duplicates or shows an empty chat")
     return None
 
 
@@ -166,25 +200,40 @@ def _rejection_flaw(command: spec.Command, reply: spec.Rejected, repeated: bool)
         return Flaw("wrong-rejection", f"{info.name} is never rejected with {reply.reason}")
     if is_reuse(reply) and not repeated:
         return Flaw("wrong-rejection", "it was rejected with transaction-reused, but no other operation used that id")
-    if (reply.reason == "unknown-chat" and reply.as_of > 0) or (
-        reply.reason in ("not-a-member", "username-taken") and reply.as_of < 1
-    ):
+
+    is_empty = reply.as_of < 1
+    must_be_empty = reply.reason == "unknown-chat"
+    must_have_entries = reply.reason in ("not-a-member", "username-taken")
+    if (must_be_empty and not is_empty) or (must_have_entries and is_empty):
         return Flaw("wrong-rejection", f"{reply.reason} cannot be decided as of {reply.as_of}")
     return None
 
 
 def _page_flaw(command: spec.ReadMessages, reply: spec.Messages) -> Flaw | None:
-    seqs = [m.seq for m in reply.items]
-    first = command.after + 1
-    wanted = min(command.limit, max(reply.as_of - command.after, 0))
-    if reply.as_of < 1 or len(seqs) > wanted:
+    seqs = [message.seq for message in reply.items]
+    available = max(reply.as_of - command.after, 0)
+    count = min(command.limit, available)
+    if reply.as_of < 1 or len(seqs) > count:
         page = f"{len(seqs)} messages after {command.after}, limit {command.limit}, as of {reply.as_of}"
         return Flaw("impossible-reply", f"{page}: too many")
-    if seqs != list(range(first, first + wanted)):
-        missing = next(s for s in range(first, first + wanted) if s not in seqs) if len(seqs) < wanted else 0
-        what = f"message {missing} is missing" if missing else f"the order is {seqs}"
-        return Flaw("gap", f"asked for {command.limit} messages after {command.after}, as of {reply.as_of}: {what}")
-    for message in reply.items:
+
+    first = command.after + 1
+    expected = range(first, first + count)
+    if len(seqs) < count:
+        missing = next(seq for seq in expected if seq not in seqs)
+        return _gap(command, reply, f"message {missing} is missing")
+    if seqs != list(expected):
+        return _gap(command, reply, f"the order is {seqs}")
+    return _message_flaw(reply.items)
+
+
+def _gap(command: spec.ReadMessages, reply: spec.Messages, problem: str) -> Flaw:
+    return Flaw("gap", f"asked for {command.limit} messages after {command.after}, as of {reply.as_of}: {problem}")
+
+
+def _message_flaw(messages: Sequence[spec.Message]) -> Flaw | None:
+    """Return why the first impossible message cannot be in any chat, or None if there is none."""
+    for message in messages:
         if (message.seq == 1) != (message.kind in CREATIONS) or message.kind not in MESSAGE_KINDS:
             return Flaw("impossible-reply", f"message {message.seq} cannot be of kind {message.kind!r}")
         if message.kind in MEMBERSHIP:
@@ -195,24 +244,34 @@ def _page_flaw(command: spec.ReadMessages, reply: spec.Messages) -> Flaw | None:
     return None
 
 
-def first_window_conflict(claimed: Sequence[Claimed]) -> tuple[Claimed, Claimed] | None:
+class Conflict(NamedTuple):
+    """``later`` began after ``earlier`` returned, yet saw a shorter log."""
+
+    earlier: Claimed
+    later: Claimed
+
+
+def first_window_conflict(claimed: Sequence[Claimed]) -> Conflict | None:
     """Return the earliest-ending pair of operations of which the later saw a shorter log, or None if there is none.
 
     Checking pairs is enough. A log only grows, so the write times of its entries form a chain, and bounds on a chain
     are consistent if and only if each pair is.
     """
-    return min(window_conflicts(claimed), key=lambda pair: (pair[1].call.end_ns, pair[1].call.index), default=None)
+    conflicts = window_conflicts(claimed)
+    return min(conflicts, key=lambda conflict: (conflict.later.call.end_ns, conflict.later.call.index), default=None)
 
 
-def window_conflicts(claimed: Sequence[Claimed]) -> Iterator[tuple[Claimed, Claimed]]:
-    """Yield each pair (earlier, later) in which ``later`` began after ``earlier`` returned, yet saw a shorter log."""
-    calls = sorted((c for c in claimed if c.claim.most is not None), key=lambda c: c.call.operation.call)
-    returns = sorted(
-        (c for c in claimed if c.claim.least > 0 and c.call.operation.ret is not None),
-        key=lambda c: c.call.operation.ret or 0,
-    )
-    floors = list(itertools.accumulate((c.claim.least for c in returns), max))
-    for later in calls:
-        first = bisect.bisect_right(floors, later.claim.most or 0)  # the first return that reported a longer log
-        if first < len(returns) and returns[first].call.operation.precedes(later.call.operation):
-            yield returns[first], later
+def window_conflicts(claimed: Sequence[Claimed]) -> Iterator[Conflict]:
+    """Yield a conflict for each operation that saw a shorter log than one that preceded it."""
+    upper_bounds = [bound for bound in claimed if bound.claim.most is not None]
+    upper_bounds.sort(key=lambda bound: bound.call.operation.call)
+
+    lower_bounds = [bound for bound in claimed if bound.claim.least > 0 and bound.call.operation.ret is not None]
+    lower_bounds.sort(key=lambda bound: bound.call.operation.ret or 0)
+    longest_so_far = list(itertools.accumulate((bound.claim.least for bound in lower_bounds), max))
+
+    for later in upper_bounds:
+        # If any reply with a longer log precedes it, the first to return does.
+        first = bisect.bisect_right(longest_so_far, later.claim.most or 0)
+        if first < len(lower_bounds) and lower_bounds[first].call.operation.precedes(later.call.operation):
+            yield Conflict(lower_bounds[first], later)

@@ -56,21 +56,24 @@ IDEMPOTENT = (spec.Posted, spec.Unchanged)
 # fmt: off
 COMMANDS = (
     CommandInfo("create_user", spec.CreateUser, Target.DIRECTORY, (spec.UserCreated,), ("username-taken",),
-                ("user",), "username"),
+                kinds=("user",), text="username"),
     CommandInfo("create_chat", spec.CreateChat, Target.NEW_CHAT, (spec.ChatCreated,), ("unknown-user", REUSED),
-                ("create",), "name"),
+                kinds=("create",), text="name"),
     CommandInfo("open_direct", spec.OpenDirect, Target.NEW_CHAT, (spec.ChatCreated, spec.ChatFound),
-                ("unknown-user", "no-such-user", REUSED), ("direct",), "text"),
-    CommandInfo("join", spec.Join, Target.CHAT, IDEMPOTENT, (*NOT_FOUND, "not-invited", "banned", REUSED), ("join",)),
-    CommandInfo("leave", spec.Leave, Target.CHAT, IDEMPOTENT, (*NOT_FOUND, "not-allowed", REUSED), ("leave",)),
-    CommandInfo("send", spec.Send, Target.CHAT, POSTED, MEMBER_WRITE, ("text",), "text"),
-    CommandInfo("make_private", spec.MakePrivate, Target.CHAT, IDEMPOTENT, PRIVILEGED, ("private",)),
-    CommandInfo("invite", spec.Invite, Target.CHAT, POSTED, (*PRIVILEGED, "banned"), ("invite",), "text"),
-    CommandInfo("decline", spec.Decline, Target.CHAT, IDEMPOTENT, (*NOT_FOUND, REUSED), ("decline",)),
-    CommandInfo("manage", spec.Manage, Target.CHAT, IDEMPOTENT, (*PRIVILEGED, "no-such-member"), spec.MANAGE, "text"),
-    CommandInfo("describe", spec.Describe, Target.CHAT, IDEMPOTENT, PRIVILEGED, spec.DESCRIBE, "text", is_listed=True),
+                ("unknown-user", "no-such-user", REUSED), kinds=("direct",), text="text"),
+    CommandInfo("join", spec.Join, Target.CHAT, IDEMPOTENT, (*NOT_FOUND, "not-invited", "banned", REUSED),
+                kinds=("join",)),
+    CommandInfo("leave", spec.Leave, Target.CHAT, IDEMPOTENT, (*NOT_FOUND, "not-allowed", REUSED), kinds=("leave",)),
+    CommandInfo("send", spec.Send, Target.CHAT, POSTED, MEMBER_WRITE, kinds=("text",), text="text"),
+    CommandInfo("make_private", spec.MakePrivate, Target.CHAT, IDEMPOTENT, PRIVILEGED, kinds=("private",)),
+    CommandInfo("invite", spec.Invite, Target.CHAT, POSTED, (*PRIVILEGED, "banned"), kinds=("invite",), text="text"),
+    CommandInfo("decline", spec.Decline, Target.CHAT, IDEMPOTENT, (*NOT_FOUND, REUSED), kinds=("decline",)),
+    CommandInfo("manage", spec.Manage, Target.CHAT, IDEMPOTENT, (*PRIVILEGED, "no-such-member"),
+                kinds=spec.MANAGE, text="text"),
+    CommandInfo("describe", spec.Describe, Target.CHAT, IDEMPOTENT, PRIVILEGED,
+                kinds=spec.DESCRIBE, text="text", is_listed=True),
     CommandInfo("send_about", spec.SendAbout, Target.CHAT, POSTED, (*PRIVILEGED, "no-such-message", "not-the-author"),
-                spec.ABOUT, "text"),
+                kinds=spec.ABOUT, text="text"),
     CommandInfo("read", spec.ReadMessages, Target.CHAT, (spec.Messages,), MEMBER_READ),
     CommandInfo("list_members", spec.ListMembers, Target.CHAT, (spec.Members,), MEMBER_READ),
     CommandInfo("list_chats", spec.ListChats, Target.OWN_CHATS, (spec.Chats,), ("unknown-user",)),
@@ -79,15 +82,26 @@ COMMANDS = (
 )
 # fmt: on
 
-MEMBERSHIP: Mapping[str, tuple[bool | None, bool | None]] = {
-    "create": (None, True),
-    "direct": (None, True),
-    "join": (False, True),
-    "leave": (True, False),
-    "remove": (True, False),
-    "decline": (False, False),
+
+class Transition(NamedTuple):
+    """Whether a user is a member before and after a message. None means that the message does not say."""
+
+    before: bool | None
+    after: bool | None
+
+
+MEMBERSHIP: Mapping[str, Transition] = {
+    "create": Transition(before=None, after=True),
+    "direct": Transition(before=None, after=True),
+    "join": Transition(before=False, after=True),
+    "leave": Transition(before=True, after=False),
+    "remove": Transition(before=True, after=False),
+    "decline": Transition(before=False, after=False),
 }
-"""By message kind, whether the affected users are members before and after. Other messages are written by members."""
+"""By message kind, the transition of the affected users."""
+
+BY_A_MEMBER = Transition(before=True, after=None)
+"""The transition of the author of any other message."""
 
 NEW_ID: Mapping[type, str] = {spec.UserCreated: "user_id", spec.ChatCreated: "chat_id", spec.Posted: "message_id"}
 """For each reply type that acknowledges an entry, the field with the id of that entry."""
@@ -122,14 +136,17 @@ def entry_of(command: spec.Command, seq: int = 0, message_id: int = 0) -> spec.M
     info = BY_TYPE[type(command)]
     text = getattr(command, info.text) if info.text else ""
     kind = getattr(command, "kind", info.kinds[0])
-    return spec.Message(seq, message_id, kind, getattr(command, "actor", 0), command.txn_id, text)  # type: ignore[union-attr]
+    author = getattr(command, "actor", 0)
+    return spec.Message(seq, message_id, kind, author, command.txn_id, text)  # type: ignore[union-attr]
 
 
 def scope_of_entry(log: int, entry: spec.Message) -> Scope:
     """Return the key that identifies the transaction that wrote an entry, such as (chat, author, transaction id)."""
     if log == DIRECTORY:
         return ("user", entry.text, entry.txn_id)
-    return (spec.NEW_CHATS if entry.kind in CREATIONS else log, entry.author, entry.txn_id)
+    if entry.kind in CREATIONS:
+        return (spec.NEW_CHATS, entry.author, entry.txn_id)
+    return (log, entry.author, entry.txn_id)
 
 
 class Acknowledged(NamedTuple):
@@ -146,7 +163,9 @@ def acknowledged_entry(command: spec.Command, reply: spec.Reply | None) -> Ackno
         return Acknowledged(log_of(command), reply.seq, reply.message_id)
     if isinstance(reply, spec.UserCreated):
         return Acknowledged(DIRECTORY, reply.as_of, reply.user_id)
-    return Acknowledged(reply.chat_id, 1, reply.chat_id) if isinstance(reply, spec.ChatCreated) else None
+    if isinstance(reply, spec.ChatCreated):
+        return Acknowledged(reply.chat_id, 1, reply.chat_id)  # the first message has the id of its chat
+    return None
 
 
 def is_rejected(reply: spec.Reply | None, reason: str) -> bool:
@@ -180,11 +199,14 @@ def is_removal_by_ban(entry: spec.Message) -> bool:
 
 def users_moved_by(command: spec.Command) -> tuple[int, ...]:
     """Return the users whose membership a write may begin or end."""
-    return (command.user_id,) if is_ban(command) else spec.affected_members(entry_of(command))
+    if is_ban(command):
+        return (command.user_id,)
+    return spec.affected_members(entry_of(command))
 
 
-def changes_member(command: spec.Command, to: bool) -> bool:
-    """Return whether a write may add a member to a chat (``to`` is True) or remove one (False)."""
-    kind = "remove" if is_ban(command) else entry_of(command).kind
-    before, after = MEMBERSHIP.get(kind, (None, None))
-    return after is to and before is not to
+def may_add_member(command: spec.Command) -> bool:
+    return MEMBERSHIP.get(entry_of(command).kind, BY_A_MEMBER).after is True
+
+
+def may_remove_member(command: spec.Command) -> bool:
+    return is_ban(command) or MEMBERSHIP.get(entry_of(command).kind) == Transition(before=True, after=False)

@@ -27,9 +27,10 @@ Every contradiction is a violation, but only the search finds some violations th
 
 from __future__ import annotations
 
+import bisect
 import itertools
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
@@ -48,7 +49,7 @@ from harness.chat.oracle.commands import (
     scope_of_entry,
 )
 from harness.chat.oracle.evidence import RETENTION, ObservedLog, content
-from harness.chat.oracle.history_records import Call
+from harness.chat.oracle.history_records import Call, call_order
 from linearizability.limits import interruptible_like
 from spec import chat as spec
 
@@ -79,7 +80,7 @@ Scopes: TypeAlias = Mapping[Scope, Sequence[Call]]
 
 def nogoods(observed: ObservedLog, scopes: Scopes) -> list[Nogood]:
     """Return all nogoods (sets of statements that cannot all be true) of one log, the most informative first."""
-    return [
+    conflicts = [
         *_flaws(observed),
         *_conflicting_entries(observed),
         *_duplicates(observed),
@@ -89,15 +90,18 @@ def nogoods(observed: ObservedLog, scopes: Scopes) -> list[Nogood]:
         *_changed_responses(observed, scopes),
         *_unfillable_holes(observed),
         *_written_before_requested(observed, scopes),
-        *((*_memberships(observed), *_role_violations(observed)) if observed.key != DIRECTORY else ()),
     ]
+    if observed.key != DIRECTORY:
+        conflicts += _memberships(observed)
+        conflicts += _role_violations(observed)
+    return conflicts
 
 
 class _StatementIndex:
     """An index of the facts, derived from replies, that conflict with other such facts. The rest can be ignored."""
 
-    def __init__(self, found: Iterable[Nogood]) -> None:
-        self.statements: set[Statement] = {s for nogood in found for s in nogood.statements}
+    def __init__(self, conflicts: Iterable[Nogood]) -> None:
+        self.statements: set[Statement] = {statement for nogood in conflicts for statement in nogood.statements}
         self.facts: dict[int, list[Membership]] = defaultdict(list)
         self.positions: set[int] = set()
         for statement in self.statements:
@@ -115,10 +119,14 @@ class _StatementIndex:
             if entry.seq in self.positions:
                 made |= {Shows(log, entry), *memberships_of(entry)}
                 if entry.kind in CREATIONS:
-                    made |= {f for f in self.facts[1] if f.member == (f.user in spec.affected_members(entry))}
+                    made |= self._implied_by_members(spec.affected_members(entry), length=1)
         if all_members is not None:
-            made |= {f for f in self.facts[claim.least] if f.member == (f.user in all_members)}
+            made |= self._implied_by_members(all_members, claim.least)
         return frozenset(made & self.statements)
+
+    def _implied_by_members(self, members: Collection[int], length: int) -> set[Membership]:
+        """Return the facts that hold if exactly these users are members at this length."""
+        return {fact for fact in self.facts[length] if fact.member == (fact.user in members)}
 
 
 # --- the rules -------------------------------------------------------------------------------------------------
@@ -126,28 +134,39 @@ class _StatementIndex:
 
 def _nogood(observed: ObservedLog, anomaly: str, reason: str, *parts: spec.Message | Call) -> Nogood:
     """Return a conflict (``Nogood``) stating that the entries and operations in ``parts`` cannot all be correct."""
-    statements = (Occurred(part.index) if isinstance(part, Call) else Shows(observed.key, part) for part in parts)
+    statements: set[Statement] = set()
+    for part in parts:
+        if isinstance(part, Call):
+            statements.add(Occurred(part.index))
+        else:
+            statements.add(Shows(observed.key, part))
     return Nogood(frozenset(statements), anomaly, reason)
 
 
 def _flaws(observed: ObservedLog) -> Iterator[Nogood]:
     for call, claim in observed.claimed:
         if claim.flaw is not None:
-            yield _nogood(observed, *claim.flaw, call)
+            yield _nogood(observed, claim.flaw.anomaly, claim.flaw.reason, call)
 
 
 def _conflicting_entries(observed: ObservedLog) -> Iterator[Nogood]:
     """Yield a conflict for each pair of different entries at one position: a diverged log or a lost write."""
     if not observed.variants:
         return
-    acknowledged = {e for call, claim in observed.claimed if not call.is_query for e in claim.entries}
+
+    acknowledged: set[spec.Message] = set()
+    for call, claim in observed.claimed:
+        if not call.is_query:
+            acknowledged.update(claim.entries)
+
     for position, entries in sorted(observed.variants.items()):
-        for one, other in itertools.combinations(sorted(entries), 2):
-            both = f"{_noun(observed)} {position} was shown with two contents ({_describe(one)} and {_describe(other)})"
-            if one in acknowledged or other in acknowledged:
-                yield _nogood(observed, "lost-write", f"{both}: an acknowledged one was lost or replaced", one, other)
+        for pair in itertools.combinations(sorted(entries), 2):
+            contents = " and ".join(map(_describe, pair))
+            shown = f"{_noun(observed)} {position} was shown with two contents ({contents})"
+            if acknowledged.intersection(pair):
+                yield _nogood(observed, "lost-write", f"{shown}: an acknowledged one was lost or replaced", *pair)
             else:
-                yield _nogood(observed, "diverged", f"{both}: the log diverged", one, other)
+                yield _nogood(observed, "diverged", f"{shown}: the log diverged", *pair)
 
 
 def _duplicates(observed: ObservedLog) -> Iterator[Nogood]:
@@ -157,24 +176,27 @@ def _duplicates(observed: ObservedLog) -> Iterator[Nogood]:
     for entry in _entries(observed):
         if entry.kind not in CREATIONS and not is_removal_by_ban(entry):
             by_transaction[scope_of_entry(observed.key, entry)].append(entry)
+
     for entries in by_transaction.values():
-        for one, other in itertools.combinations(sorted(entries), 2):
-            is_old = observed.responses_expire and abs(other.message_id - one.message_id) > RETENTION
-            if one.seq != other.seq and not is_old:
-                reason = f"transaction {one.txn_id!r} was applied twice, as {noun} {one.seq} and as {noun} {other.seq}"
-                yield _nogood(observed, "duplicate", reason, one, other)
+        for first, second in itertools.combinations(sorted(entries), 2):
+            may_have_expired = observed.responses_expire and abs(second.message_id - first.message_id) > RETENTION
+            if first.seq != second.seq and not may_have_expired:
+                places = f"as {noun} {first.seq} and as {noun} {second.seq}"
+                reason = f"transaction {first.txn_id!r} was applied twice, {places}"
+                yield _nogood(observed, "duplicate", reason, first, second)
 
 
 def _id_order(observed: ObservedLog) -> Iterator[Nogood]:
     """Yield a conflict wherever message ids do not increase by at least one per position."""
     noun = _noun(observed)
     by_position = (sorted(observed.variants.get(seq, [entry])) for seq, entry in sorted(observed.known.items()))
-    for neighbors in itertools.pairwise(by_position):
-        for one, other in itertools.product(*neighbors):
-            if other.message_id - one.message_id < other.seq - one.seq:
-                anomaly = "duplicate-id" if one.message_id == other.message_id else "ids-out-of-order"
-                ids = f"{noun} {one.seq} has id {one.message_id} and {noun} {other.seq} has id {other.message_id}"
-                yield _nogood(observed, anomaly, f"{ids}: ids must increase by at least one per entry", one, other)
+    for earlier_variants, later_variants in itertools.pairwise(by_position):
+        for earlier, later in itertools.product(earlier_variants, later_variants):
+            if later.message_id - earlier.message_id >= later.seq - earlier.seq:
+                continue
+            anomaly = "duplicate-id" if earlier.message_id == later.message_id else "ids-out-of-order"
+            ids = f"{noun} {earlier.seq} has id {earlier.message_id} and {noun} {later.seq} has id {later.message_id}"
+            yield _nogood(observed, anomaly, f"{ids}: ids must increase by at least one per entry", earlier, later)
 
 
 def _phantoms(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
@@ -206,42 +228,62 @@ def _changed_responses(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood
     """Yield a conflict wherever a retry's response differs from the one stored for the original request."""
     if observed.responses_expire:
         return
-    here = {call.index for call, _ in observed.claimed}
-    for calls in scopes.values():
-        if len(calls) < 2:
+
+    in_this_log = {call.index for call, _ in observed.claimed}
+    for uses in scopes.values():
+        if len(uses) < 2:
             continue
-        answered = [c for c in calls if c.reply is not None and c.index in here]
-        for one, other in itertools.combinations([c for c in answered if not is_reuse(c.reply)], 2):
-            if (type(one.reply), one.reply, one.request) != (type(other.reply), other.reply, other.request):
-                twice = type(one.reply) in NEW_ID and type(one.reply) is type(other.reply)
-                reason = "two requests with the same transaction id got different responses"
-                yield _nogood(observed, "duplicate" if twice else "answer-changed", reason, one, other)
+        answered = [use for use in uses if use.reply is not None and use.index in in_this_log]
+        yield from _different_responses(observed, answered)
+
         for call in answered:
-            if is_reuse(call.reply) and all(c.request == call.request for c in calls):
+            if is_reuse(call.reply) and all(use.request == call.request for use in uses):
                 flaw = "all uses of this transaction id are the same request"
                 yield _nogood(observed, "wrong-rejection", f"it was rejected with transaction-reused, but {flaw}", call)
 
 
+def _different_responses(observed: ObservedLog, uses: Sequence[Call]) -> Iterator[Nogood]:
+    """Yield a conflict for each pair of one transaction's answered uses that cannot share a stored response."""
+    accepted = [use for use in uses if not is_reuse(use.reply)]
+    for first, second in itertools.combinations(accepted, 2):
+        is_same_type = type(first.reply) is type(second.reply)
+        if is_same_type and first.reply == second.reply and first.request == second.request:
+            continue
+
+        both_appended = is_same_type and type(first.reply) in NEW_ID
+        anomaly = "duplicate" if both_appended else "answer-changed"
+        reason = "two requests with the same transaction id got different responses"
+        yield _nogood(observed, anomaly, reason, first, second)
+
+
 def _unfillable_holes(observed: ObservedLog) -> Iterator[Nogood]:
     """Yield a conflict if a log grew by more unseen entries than the writes of unknown outcome could have added."""
+    # A ban may have added two entries: a removal, and then itself.
     bans = {position for position, entry in observed.known.items() if entry.kind == "ban"}
-    unexplained = [hole for hole in observed.holes if hole + 1 not in bans]  # a ban may have added a removal too
-    writers = [*observed.fillers, *(call for call in observed.fillers if is_ban(call.command))]
-    for creation in (True, False):
-        started = sorted(
-            c.operation.call for c in writers if observed.key == DIRECTORY or (c.target is Target.NEW_CHAT) == creation
-        )
-        holes = [p for p in unexplained if observed.key == DIRECTORY or (p == 1) == creation]
-        for needed, hole in enumerate(holes, start=1):
-            reached = observed.reached(hole)
-            if reached is None or (len(started) >= needed and started[needed - 1] <= reached[0]):
-                continue
+    holes = [hole for hole in observed.holes if hole + 1 not in bans]
+    writers = observed.fillers + [call for call in observed.fillers if is_ban(call.command)]
+
+    # Only a chat's creation writes its first message, and it writes no other.
+    if observed.key != DIRECTORY and 1 in holes:
+        holes.remove(1)
+        creators = [call for call in writers if call.target is Target.NEW_CHAT]
+        yield from _first_unfillable_hole(observed, [1], creators)
+    appenders = [call for call in writers if call.target is not Target.NEW_CHAT]
+    yield from _first_unfillable_hole(observed, holes, appenders)
+
+
+def _first_unfillable_hole(observed: ObservedLog, holes: Sequence[int], writers: Sequence[Call]) -> Iterator[Nogood]:
+    """Yield a conflict if, for some n, the n-th hole existed before n of the writers had been called."""
+    calls_ns = sorted(writer.operation.call for writer in writers)
+    for needed, hole in enumerate(holes, start=1):
+        reached = observed.reached(hole)
+        if reached is not None and bisect.bisect_right(calls_ns, reached.time_ns) < needed:
             reason = (
                 f"{_noun(observed)} {hole} existed by then, but fewer operations that could have added one had been "
                 "called: one of them was applied twice, or no client requested it"
             )
-            yield _nogood(observed, "phantom-message", reason, reached[1])
-            break
+            yield _nogood(observed, "phantom-message", reason, reached.call)
+            return
 
 
 def _written_before_requested(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
@@ -252,19 +294,26 @@ def _written_before_requested(observed: ObservedLog, scopes: Scopes) -> Iterator
     for entry in _entries(observed):
         requests = _requests_for(observed, entry, scopes)
         reached = observed.reached(entry.seq)
-        if not requests or reached is None or min(c.operation.call for c in requests) <= reached[0]:
+        if not requests or reached is None:
             continue
         if len(requests) == 1 and requests[0].reply is not None:
             continue
-        reason = f"{_noun(observed)} {entry.seq} existed before any client requested it"
-        yield _nogood(observed, "read-from-the-future", reason, entry, reached[1], *requests)
+
+        requested_ns = min(request.operation.call for request in requests)
+        if reached.time_ns < requested_ns:
+            reason = f"{_noun(observed)} {entry.seq} existed before any client requested it"
+            yield _nogood(observed, "read-from-the-future", reason, entry, reached.call, *requests)
 
 
 def _requests_for(observed: ObservedLog, entry: spec.Message, scopes: Scopes) -> list[Call]:
     """Return the operations that may have written a log entry: those with the same transaction and content."""
-    if is_removal_by_ban(entry):
-        own = (call for scope, calls in scopes.items() if scope[:2] == (observed.key, entry.author) for call in calls)
-        return [call for call in own if is_ban(call.command) and call.command.text == entry.text]
+    if is_removal_by_ban(entry):  # it has no transaction id, so any ban of that user by its author fits
+        bans: list[Call] = []
+        for (log, actor, _), calls in scopes.items():
+            if log == observed.key and actor == entry.author:
+                bans += [call for call in calls if is_ban(call.command) and call.command.text == entry.text]
+        return bans
+
     uses = scopes.get(scope_of_entry(observed.key, entry), ())
     return [call for call in uses if content(entry_of(call.command)) == content(entry)]
 
@@ -272,66 +321,93 @@ def _requests_for(observed: ObservedLog, entry: spec.Message, scopes: Scopes) ->
 def _memberships(observed: ObservedLog) -> Iterator[Nogood]:
     """Yield a conflict wherever replies show a user joining or leaving a chat, but no message can have caused it."""
     facts: dict[int, set[Membership]] = defaultdict(set)
-    lists: dict[int, set[frozenset[int]]] = defaultdict(set)
+    member_lists: dict[int, set[frozenset[int]]] = defaultdict(set)
     for call, claim in observed.claimed:
         memberships, all_members = memberships_in(call, claim)
         for fact in memberships:
             facts[fact.user].add(fact)
         if all_members is not None:
-            lists[claim.least].add(all_members)
+            member_lists[claim.least].add(all_members)
+
     creators: tuple[int, ...] = ()
     for entry in _entries(observed):
         for fact in memberships_of(entry):
             facts[fact.user].add(fact)
         if entry.kind in CREATIONS and entry.seq == 1:
             creators = spec.affected_members(entry)
-    for user, about in facts.items():
-        for length, members in lists.items():
-            about |= {Membership(user, length, user in listed) for listed in members}
+
+    # A member list, and the creation of the chat, also show who is not a member.
+    for user, user_facts in facts.items():
+        for length, variants in member_lists.items():
+            user_facts |= {Membership(user, length, user in members) for members in variants}
         if creators and user not in creators:
-            about.add(Membership(user, 1, False))
-        about.discard(Membership(user, 0, False))
-        yield from _unexplained_changes(observed, user, sorted(about, key=lambda f: (f.length, f.member)))
+            user_facts.add(Membership(user, 1, False))
+        user_facts.discard(Membership(user, 0, False))
+        yield from _unexplained_changes(observed, user, sorted(user_facts, key=lambda fact: (fact.length, fact.member)))
 
 
 def _unexplained_changes(observed: ObservedLog, user: int, facts: Sequence[Membership]) -> Iterator[Nogood]:
     for before, after in itertools.pairwise(facts):
         if before.member == after.member:
             continue
-        between = [observed.known.get(p) for p in range(before.length + 1, after.length + 1)]
-        if any(e is None or (e.kind in MEMBERSHIP and user in spec.affected_members(e)) for e in between):
+        between = [observed.known.get(position) for position in range(before.length + 1, after.length + 1)]
+        if any(_may_move(entry, user) for entry in between):
             continue
-        shown = {Shows(observed.key, e) for e in between if e is not None}
-        was, is_ = ("a member", "not a member") if before.member else ("not a member", "a member")
+
+        status = {True: "a member", False: "not a member"}
         later = f"length {after.length}, with no join, leave or removal in between" if between else "the same length"
-        reason = f"user {user} was {was} at length {before.length}, and {is_} at {later}"
+        reason = f"user {user} was {status[before.member]} at length {before.length}"
+        reason += f", and {status[after.member]} at {later}"
+        shown = {Shows(observed.key, entry) for entry in between if entry is not None}
         yield Nogood(frozenset({before, after, *shown}), "wrong-membership", reason)
+
+
+def _may_move(entry: spec.Message | None, user: int) -> bool:
+    """Return whether an entry may change the user's membership. None stands for one that no reply shows."""
+    return entry is None or (entry.kind in MEMBERSHIP and user in spec.affected_members(entry))
 
 
 def _role_violations(observed: ObservedLog) -> Iterator[Nogood]:
     """Yield a conflict for the first entry that its author's role forbids. Requires a fully known log."""
     if observed.holes or observed.variants:
         return
+
+    entries = [observed.known[position] for position in range(1, observed.length + 1)]
     chat = spec.Chat(0, "", (), frozenset())
-    for position in range(1, observed.length + 1):
-        entry = observed.known[position]
-        if entry.kind == "create":
-            chat = chat._replace(owner=entry.author)
-        elif entry.kind == "leave":
-            chat = chat._replace(moderators=chat.moderators - {entry.author})
-        elif entry.kind in spec.MANAGE:
+    for entry in entries:
+        if entry.kind in spec.MANAGE:
             if not entry.text.isdecimal():
                 return  # no client sends this, so ``_phantoms`` reports it
-            user = int(entry.text)
-            rank = spec.rank_of(chat, entry.author)
-            if rank <= spec.rank_of(chat, user) or (entry.kind in spec.ROLES and rank < 2):
-                reason = f"message {position} ({_describe(entry)}) requires a higher role than its author had"
-                yield _nogood(observed, "beyond-rights", reason, *(observed.known[p] for p in range(1, position + 1)))
+            if not _role_allows(chat, entry):
+                reason = f"message {entry.seq} ({_describe(entry)}) requires a higher role than its author had"
+                yield _nogood(observed, "beyond-rights", reason, *entries[: entry.seq])
                 return
-            given = {user} if entry.kind == "moderator" else set()
-            chat = chat._replace(
-                moderators=chat.moderators - {user} | given, owner=user if entry.kind == "owner" else chat.owner
-            )
+        chat = _with_roles_after(chat, entry)
+
+
+def _role_allows(chat: spec.Chat, entry: spec.Message) -> bool:
+    """Return whether the author of an action on a user has the role that it requires."""
+    rank = spec.rank_of(chat, entry.author)
+    if entry.kind in spec.ROLES and rank < spec.OWNER_RANK:
+        return False
+    return rank > spec.rank_of(chat, int(entry.text))
+
+
+def _with_roles_after(chat: spec.Chat, entry: spec.Message) -> spec.Chat:
+    """Return the chat with the owner and the moderators that it has after an entry."""
+    if entry.kind == "create":
+        return chat._replace(owner=entry.author)
+    if entry.kind == "leave":
+        return spec.without_moderator(chat, entry.author)
+    if entry.kind not in spec.MANAGE:
+        return chat
+
+    user = int(entry.text)
+    if entry.kind == "moderator":
+        return chat._replace(moderators=chat.moderators | {user})
+    if entry.kind == "owner":
+        chat = chat._replace(owner=user)
+    return spec.without_moderator(chat, user)
 
 
 def _entries(observed: ObservedLog) -> Iterator[spec.Message]:
@@ -388,76 +464,107 @@ class Contradiction(NamedTuple):
     @property
     def detected_ns(self) -> int:
         """The earliest instant at which a check can detect the contradiction."""
-        return max(_end_ns(a) for a in self.assertions)
+        return max(_end_ns(assertion) for assertion in self.assertions)
 
 
 def contradiction_of(anomaly: str, reason: str, subject: str, *calls: Call) -> Contradiction:
     """Return a contradiction stating that these operations cannot all have their recorded replies."""
     by_index = {call.index: call for call in calls}
     nogood = Nogood(frozenset(map(Occurred, by_index)), anomaly, reason)
-    made = (
-        Assertion(call, Claim(), frozenset({Occurred(index)}), (nogood,), subject) for index, call in by_index.items()
-    )
-    return Contradiction(tuple(made), nogood)
+    assertions = []
+    for index, call in by_index.items():
+        statements = frozenset({Occurred(index)})
+        assertions.append(Assertion(call, Claim(), statements, (nogood,), subject))
+    return Contradiction(tuple(assertions), nogood)
 
 
 def contradiction(assertions: Sequence[Assertion]) -> Contradiction | None:
     """Return a ``Contradiction``, not minimized, if these replies about one log cannot all be correct; else None."""
-    made = frozenset[Statement]().union(*(a.statements for a in assertions))
-    for nogood in assertions[0].nogoods if assertions else ():
+    if not assertions:
+        return None
+
+    made = {statement for assertion in assertions for statement in assertion.statements}
+    for nogood in assertions[0].nogoods:  # all assertions have the same
         if nogood.statements <= made:
             return Contradiction(tuple(assertions), nogood)
-    by_call = {a.call: a for a in assertions}
-    conflict = first_window_conflict([Claimed(a.call, a.claim) for a in assertions])
+
+    conflict = first_window_conflict([Claimed(assertion.call, assertion.claim) for assertion in assertions])
     if conflict is None:
         return None
-    return Contradiction(tuple(assertions), None, tuple(by_call[c.call] for c in conflict))
+    by_call = {assertion.call: assertion for assertion in assertions}
+    pair = (by_call[conflict.earlier.call], by_call[conflict.later.call])
+    return Contradiction(tuple(assertions), None, pair)
 
 
 def irreducible(assertions: Sequence[Assertion]) -> Contradiction | None:
     """Return a minimal subset of these replies that is still contradictory, or None if they are consistent."""
     if contradiction(assertions) is None:
         return None
-    kept = sorted(assertions, key=lambda a: (a.call.operation.call, a.call.index))
+
+    kept = sorted(assertions, key=lambda assertion: call_order(assertion.call))
     for assertion in sorted(assertions, key=_end_ns, reverse=True):  # latest first, to keep the earliest core
-        rest = [a for a in kept if a is not assertion]
+        rest = [other for other in kept if other is not assertion]
         if rest and contradiction(rest) is not None:
             kept = rest
     return contradiction(kept)
 
 
-def find(log: int, claimed: Sequence[Claimed], found: Sequence[Nogood], subject: str) -> Contradiction | None:
+def find(log: int, claimed: Sequence[Claimed], conflicts: Sequence[Nogood], subject: str) -> Contradiction | None:
     """Return the minimal contradiction in one log that can be detected earliest, or None if there is none."""
-    candidates: list[Contradiction] = []
-    if found:
-        wanted = _StatementIndex(found)
-        sources = by_statement(
-            Assertion(call, claim, statements, found, subject)
-            for call, claim in claimed
-            if (statements := wanted.made_by(call, log, claim))
-        )
-        candidates = [Contradiction(covering, nogood) for nogood in found if (covering := cover(nogood, sources))]
+    candidates = _content_contradictions(log, claimed, conflicts, subject)
     conflict = first_window_conflict(claimed)
-    if conflict is not None and not _was_lost(log, conflict[0], candidates):
-        pair = tuple(Assertion(c.call, c.claim, frozenset(), (), subject) for c in conflict)
+    if conflict is not None and not _was_lost(log, conflict.earlier, candidates):
+        pair = tuple(Assertion(call, claim, frozenset(), (), subject) for call, claim in conflict)
         candidates.append(Contradiction(pair, None, pair))
     if not candidates:
         return None
-    first = min(candidates, key=lambda c: (c.detected_ns, c.nogood is None, len(c.assertions)))
-    if first.nogood is None:
-        return first
+
+    best = min(candidates, key=preference)
+    if best.nogood is None:
+        return best
+
     # Keep only this nogood, so that the same operations cannot produce a different reason.
-    alone = (first.nogood,)
-    untimed = [
-        Assertion(a.call, Claim(), a.statements & first.nogood.statements, alone, subject) for a in first.assertions
-    ]
+    untimed = []
+    for assertion in best.assertions:
+        statements = assertion.statements & best.nogood.statements
+        untimed.append(Assertion(assertion.call, Claim(), statements, (best.nogood,), subject))
     return irreducible(untimed)
 
 
-def _was_lost(log: int, write: Claimed, found: Iterable[Contradiction]) -> bool:
+def preference(candidate: Contradiction) -> tuple[int, bool, int]:
+    """Return a key that prefers the earliest contradiction, then one about contents, then the smallest."""
+    return candidate.detected_ns, candidate.nogood is None, len(candidate.assertions)
+
+
+def _content_contradictions(
+    log: int, claimed: Sequence[Claimed], conflicts: Sequence[Nogood], subject: str
+) -> list[Contradiction]:
+    """Return a contradiction for each nogood whose statements the replies all make."""
+    if not conflicts:
+        return []
+
+    index = _StatementIndex(conflicts)
+    assertions = []
+    for call, claim in claimed:
+        statements = index.made_by(call, log, claim)
+        if statements:
+            assertions.append(Assertion(call, claim, statements, conflicts, subject))
+
+    sources = by_statement(assertions)
+    candidates = [Contradiction(cover(nogood, sources), nogood) for nogood in conflicts]
+    return [candidate for candidate in candidates if candidate.assertions]
+
+
+def _was_lost(log: int, write: Claimed, candidates: Iterable[Contradiction]) -> bool:
     """Return whether another entry later replaced a write's entry, so that a read missing it shows a lost write."""
-    lost = {s for c in found if c.nogood is not None and c.nogood.anomaly == "lost-write" for s in c.nogood.statements}
-    return not write.call.is_query and any(Shows(log, entry) in lost for entry in write.claim.entries)
+    if write.call.is_query:
+        return False
+
+    lost: set[Statement] = set()
+    for candidate in candidates:
+        if candidate.nogood is not None and candidate.nogood.anomaly == "lost-write":
+            lost |= candidate.nogood.statements
+    return any(Shows(log, entry) in lost for entry in write.claim.entries)
 
 
 def by_statement(assertions: Iterable[Assertion]) -> dict[Statement, list[Assertion]]:
@@ -473,12 +580,20 @@ def cover(nogood: Nogood, sources: dict[Statement, list[Assertion]]) -> tuple[As
     """Return a few early replies that together imply all the conflicting facts in ``nogood``; empty if none do."""
     if not nogood.statements <= sources.keys():
         return ()
-    detected_ns = max(min(map(_end_ns, sources[statement])) for statement in nogood.statements)
-    chosen: list[Assertion] = []
+
+    first_made_ns = [min(map(_end_ns, sources[statement])) for statement in nogood.statements]
+    detected_ns = max(first_made_ns)
     missing = set(nogood.statements)
-    while missing:  # greedy set cover among the assertions that had returned by then
-        candidates = (a for s in missing for a in sources[s] if _end_ns(a) <= detected_ns)
-        best = min(candidates, key=lambda a: (-len(a.statements & missing), _end_ns(a), a.call.index))
+
+    def most_useful_first(assertion: Assertion) -> tuple[int, int, int]:
+        return -len(assertion.statements & missing), _end_ns(assertion), assertion.call.index
+
+    # Greedy set cover, among the assertions that had returned by the time that all statements were made.
+    chosen: list[Assertion] = []
+    while missing:
+        useful = [assertion for statement in missing for assertion in sources[statement]]
+        in_time = [assertion for assertion in useful if _end_ns(assertion) <= detected_ns]
+        best = min(in_time, key=most_useful_first)
         chosen.append(best)
         missing -= best.statements
     return tuple(chosen)

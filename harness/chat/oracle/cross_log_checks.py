@@ -34,9 +34,10 @@ from harness.chat.oracle.contradictions import (
     by_statement,
     cover,
     irreducible,
+    preference,
 )
 from harness.chat.oracle.evidence import Evidence, ObservedLog
-from harness.chat.oracle.history_records import Call
+from harness.chat.oracle.history_records import Call, call_order
 from spec import chat as spec
 
 SUBJECT = "the service"
@@ -70,8 +71,11 @@ class _Window(NamedTuple):
 
     @property
     def claimed(self) -> Claimed:
+        """The window as a claim about the length of one log that has all known entries."""
         most = None if self.high is None else self.high.rank - 1
-        return Claimed(self.call, Claim(most, 0 if self.low is None or self.uses else self.low.rank))
+        if self.low is None or self.uses:
+            return Claimed(self.call, Claim(most, 0))
+        return Claimed(self.call, Claim(most, self.low.rank))
 
 
 class _Ranks:
@@ -83,21 +87,28 @@ class _Ranks:
         entries += [(key, _unobserved(key)) for key, log in logs.items() if key != DIRECTORY and log.is_hole(1)]
         # Each user whose creation no reply shows gets a log with one entry.
         entries += [(_user_log(user), _unobserved(user)) for user in logs[DIRECTORY].unplaced]
-        entries.sort(key=lambda pair: (pair[1].message_id, pair[0], pair[1].seq))
-        self.bounds = [Bound(rank, key, entry) for rank, (key, entry) in enumerate(entries, start=1)]
+
+        by_id = sorted((entry.message_id, key, entry) for key, entry in entries)
+        self.bounds = [Bound(rank, key, entry) for rank, (_, key, entry) in enumerate(by_id, start=1)]
         self._of_log: dict[int, list[Bound]] = defaultdict(list)
         for bound in sorted(self.bounds, key=_POSITION):
             self._of_log[bound.log].append(bound)
 
     def reached(self, log: int, length: int) -> Bound | None:
         """Return the last known entry of ``log`` at a position up to ``length``, or None."""
-        at = bisect.bisect_right(self._of_log[log], length, key=_POSITION)
-        return self._of_log[log][at - 1] if at > 0 else None
+        bounds = self._of_log[log]
+        count = bisect.bisect_right(bounds, length, key=_POSITION)
+        if count == 0:
+            return None
+        return bounds[count - 1]
 
     def not_reached(self, log: int, length: int) -> Bound | None:
         """Return the first known entry of ``log`` at a position beyond ``length``, or None."""
-        at = bisect.bisect_right(self._of_log[log], length, key=_POSITION)
-        return self._of_log[log][at] if at < len(self._of_log[log]) else None
+        bounds = self._of_log[log]
+        count = bisect.bisect_right(bounds, length, key=_POSITION)
+        if count == len(bounds):
+            return None
+        return bounds[count]
 
 
 def _unobserved(new_id: int) -> spec.Message:
@@ -113,22 +124,28 @@ def _user_log(user: int) -> int:
 def find_cross_log_contradiction(evidence: Evidence) -> Contradiction | None:
     """Return a minimal contradiction that spans several logs, or None. Each log must be consistent by itself."""
     ranks = _Ranks(evidence.logs)
-    twice = _duplicate_id(ranks)
-    if twice is not None:
-        return _contradiction_for(twice, evidence)
+    duplicate = _duplicate_id(ranks)
+    if duplicate is not None:  # ranks mean nothing unless ids are unique
+        return _contradiction_for(duplicate, evidence)
+
     windows = [_window(evidence, ranks, call) for call in evidence.calls]
     windows += _first_uses(evidence, ranks)
-    empty = next((_empty_window(w) for w in windows if w.is_empty), None)
-    found = (_contradiction_for(nogood, evidence) for nogood in (empty, _order_violation(windows)) if nogood)
-    return min(filter(None, found), key=lambda c: (c.detected_ns, len(c.assertions)), default=None)
+    windows += _unobserved_creations(evidence, ranks)
+
+    empty = next((_empty_window(window) for window in windows if window.is_empty), None)
+    out_of_order = _order_violation(windows)
+    candidates = [_contradiction_for(nogood, evidence) for nogood in (empty, out_of_order) if nogood]
+    return min(filter(None, candidates), key=preference, default=None)
 
 
 def _duplicate_id(ranks: _Ranks) -> Nogood | None:
-    for (_, one_log, one), (_, other_log, other) in itertools.pairwise(ranks.bounds):
-        if one.message_id == other.message_id:
-            places = f"at {one.seq} in {log_name(one_log)} and at {other.seq} in {log_name(other_log)}"
-            reason = f"id {one.message_id} was assigned twice: {places}"
-            return Nogood(frozenset({Shows(one_log, one), Shows(other_log, other)}), "duplicate-id", reason)
+    for first, second in itertools.pairwise(ranks.bounds):
+        if first.entry.message_id == second.entry.message_id:
+            places = (
+                f"at {first.entry.seq} in {log_name(first.log)} and at {second.entry.seq} in {log_name(second.log)}"
+            )
+            reason = f"id {first.entry.message_id} was assigned twice: {places}"
+            return Nogood(_statements(first, second), "duplicate-id", reason)
     return None
 
 
@@ -141,57 +158,78 @@ def _window(evidence: Evidence, ranks: _Ranks, call: Call) -> _Window:
             lows.append(ranks.reached(log, claim.least))
         if claim.most is not None:
             highs.append(ranks.not_reached(log, claim.most))
+
     if call in evidence.bound and call not in evidence.repeated:
         log, position = evidence.bound[call]
         highs.append(ranks.not_reached(log, position - 1))
+
     if call in evidence.actors:
         user, exists = evidence.actors[call]
-        (lows if exists else highs).append(_existence(evidence, ranks, user))
+        if exists:
+            lows.append(_existence(evidence, ranks, user))
+        else:
+            highs.append(_existence(evidence, ranks, user))
+
     if call.target is Target.NEW_CHAT and is_reuse(call.reply) and not evidence.responses_expire:
         # The first use came earlier and created this chat. Two chats would be a separate contradiction.
-        made = evidence.written.get(call.scope, [])
-        if len(made) == 1:
-            lows.append(ranks.reached(made[0][0], 1))
+        created = evidence.written.get(call.scope, [])
+        if len(created) == 1:
+            lows.append(ranks.reached(created[0].log, 1))
     return _intersection(call, lows, highs)
 
 
 def _first_uses(evidence: Evidence, ranks: _Ranks) -> Iterator[_Window]:
-    """Yield bounds on when each reused transaction id first took effect, and when unseen creations happened.
-
-    The first request with the id saw the log length that its response reports, after the earliest identical call. A
-    creation that no reply shows follows the earliest call that can have caused it.
-    """
-    for same in evidence.scopes.values():
-        if len(same) < 2:
+    """Yield bounds on when each repeated transaction first took effect."""
+    for uses in evidence.scopes.values():
+        if len(uses) < 2:
             continue
-        for use in same:
-            if is_reuse(use.reply):
-                continue
-            lows: list[Bound | None] = []
-            highs: list[Bound | None] = []
-            for log, claim in evidence.claims.get(use, {}).items():
-                if use.is_no_op:
-                    lows.append(ranks.reached(log, claim.least))
-                    highs.append(ranks.not_reached(log, claim.least))
-                elif claim.entries:
-                    highs.append(ranks.not_reached(log, claim.least - 1))
-            if use in evidence.bound:
-                log, position = evidence.bound[use]
-                highs.append(ranks.not_reached(log, position - 1))
-            actor = actor_of(use.command)
-            if use.reply is not None and actor is not None:
-                (highs if is_rejected(use.reply, "unknown-user") else lows).append(_existence(evidence, ranks, actor))
-            uses = tuple(c for c in same if c.command == use.command)
-            yield _intersection(min(uses, key=lambda c: (c.operation.call, c.index)), lows, highs, uses)
+        for use in uses:
+            if not is_reuse(use.reply):
+                yield _first_use(evidence, ranks, use)
+
+
+def _first_use(evidence: Evidence, ranks: _Ranks, use: Call) -> _Window:
+    """Return what one use of a transaction proves about the first, which saw the length that the response reports."""
+    lows: list[Bound | None] = []
+    highs: list[Bound | None] = []
+    for log, claim in evidence.claims.get(use, {}).items():
+        if use.is_no_op:
+            lows.append(ranks.reached(log, claim.least))
+            highs.append(ranks.not_reached(log, claim.least))
+        elif claim.entries:
+            highs.append(ranks.not_reached(log, claim.least - 1))
+    if use in evidence.bound:
+        log, position = evidence.bound[use]
+        highs.append(ranks.not_reached(log, position - 1))
+
+    actor = actor_of(use.command)
+    if use.reply is not None and actor is not None:
+        if is_rejected(use.reply, "unknown-user"):
+            highs.append(_existence(evidence, ranks, actor))
+        else:
+            lows.append(_existence(evidence, ranks, actor))
+
+    # Any identical request may have been the first, so only the earliest call bounds the time.
+    identical = tuple(other for other in evidence.uses(use) if other.command == use.command)
+    return _intersection(min(identical, key=call_order), lows, highs, identical)
+
+
+def _unobserved_creations(evidence: Evidence, ranks: _Ranks) -> Iterator[_Window]:
+    """Yield a bound for each creation that no reply shows: it follows the earliest call that can have caused it."""
     for log, observed in evidence.logs.items():
-        unobserved = [log] if observed.is_hole(1) else []
+        creators = [call for call in observed.fillers if call.target is not Target.CHAT]
+        if not creators:
+            continue
+
+        created_logs = []
         if log == DIRECTORY:
-            unobserved = [_user_log(user) for user in observed.unplaced]
-        sources = [c for c in evidence.logs[log].fillers if c.target is not Target.CHAT]
-        if sources:
-            first = min(sources, key=lambda c: (c.operation.call, c.index))
-            for key in unobserved:
-                yield _intersection(first, [], [ranks.not_reached(key, 0)], (first,))
+            created_logs = [_user_log(user) for user in observed.unplaced]
+        elif observed.is_hole(1):
+            created_logs = [log]
+
+        first = min(creators, key=call_order)
+        for key in created_logs:
+            yield _Window(first, low=None, high=ranks.not_reached(key, 0), uses=(first,))
 
 
 def _existence(evidence: Evidence, ranks: _Ranks, user: int) -> Bound | None:
@@ -204,7 +242,10 @@ def _existence(evidence: Evidence, ranks: _Ranks, user: int) -> Bound | None:
 def _intersection(
     call: Call, lows: Sequence[Bound | None], highs: Sequence[Bound | None], uses: tuple[Call, ...] = ()
 ) -> _Window:
-    return _Window(call, max(filter(None, lows), default=None), min(filter(None, highs), default=None), uses)
+    """Return the window between the tightest of these bounds. None is no bound."""
+    low = max(filter(None, lows), default=None)
+    high = min(filter(None, highs), default=None)
+    return _Window(call, low, high, uses)
 
 
 def _empty_window(window: _Window) -> Nogood:
@@ -213,32 +254,41 @@ def _empty_window(window: _Window) -> Nogood:
     assert high is not None
     anomaly = "wrong-rejection" if isinstance(call.reply, spec.Rejected) else "torn-read"
     reason = f"operation {call.index} must take effect after {_describe(low)} but before the older {_describe(high)}"
-    return Nogood(_statements(low, high, *(uses or [call])), anomaly, reason)
+    calls = uses or (call,)
+    return Nogood(_statements(low, high, *calls), anomaly, reason)
 
 
 def _order_violation(windows: Sequence[_Window]) -> Nogood | None:
-    claimed = [w.claimed for w in windows]
+    """Return the conflict of two windows that contradict the real-time order of their operations, if any."""
+    claimed = [window.claimed for window in windows]
     conflict = first_window_conflict(claimed)
     if conflict is None:
         return None
-    one, other = (next(w for w, c in zip(windows, claimed, strict=True) if c is b) for b in conflict)
-    low, high = one.low, other.high
-    assert low is not None
-    assert high is not None
+
+    # Different windows can make equal claims, so they are looked up by identity.
+    window_of = dict(zip(map(id, claimed), windows, strict=True))
+    earlier = window_of[id(conflict.earlier)]
+    later = window_of[id(conflict.later)]
+    assert earlier.low is not None
+    assert later.high is not None
+
     anomaly = "order-across-chats"
-    if any(is_rejected(call.reply, "unknown-user") for call in (other.call, *other.uses)):
-        anomaly = "wrong-rejection" if other.is_empty else "stale-read"  # stale: correct in an older state
-    elif low.log == high.log:
+    if any(is_rejected(call.reply, "unknown-user") for call in (later.call, *later.uses)):
+        anomaly = "wrong-rejection" if later.is_empty else "stale-read"  # stale: correct in an older state
+    elif earlier.low.log == later.high.log:
         anomaly = "read-from-the-future"
+
     reason = (
-        f"when operation {one.call.index} returned, {_describe(low)} existed; operation {other.call.index} was called "
-        f"later but must take effect before {_describe(high)}, which is not newer"
+        f"when operation {earlier.call.index} returned, {_describe(earlier.low)} existed; "
+        f"operation {later.call.index} was called later but must take effect before {_describe(later.high)}, "
+        "which is not newer"
     )
-    return Nogood(_statements(low, high, one.call, other.call, *other.uses), anomaly, reason)
+    return Nogood(_statements(earlier.low, later.high, earlier.call, later.call, *later.uses), anomaly, reason)
 
 
 def _statements(low: Bound, high: Bound, *calls: Call) -> frozenset[Statement]:
-    return frozenset({Shows(low.log, low.entry), Shows(high.log, high.entry), *(Occurred(c.index) for c in calls)})
+    occurred = [Occurred(call.index) for call in calls]
+    return frozenset({Shows(low.log, low.entry), Shows(high.log, high.entry), *occurred})
 
 
 def _describe(bound: Bound) -> str:
@@ -248,15 +298,24 @@ def _describe(bound: Bound) -> str:
 def _contradiction_for(nogood: Nogood, evidence: Evidence) -> Contradiction | None:
     """Return a minimal set of operations whose replies imply all the conflicting facts in ``nogood``, or None."""
     assertions = []
-    wanted = [s for s in nogood.statements if isinstance(s, Shows)]
     for call in evidence.calls:
-        made: set[Statement] = {s for s in (Occurred(call.index),) if s in nogood.statements}
-        for log, claim in evidence.claims.get(call, {}).items():
-            shown = (*claim.entries, _unobserved(log)) if claim.least else claim.entries
-            made |= {s for s in wanted if s.log == log and s.entry in shown}
-        user, exists = evidence.actors.get(call, (0, False))
-        if exists:
-            made |= {s for s in wanted if s.log == _user_log(user)}
+        made = frozenset(statement for statement in nogood.statements if _implies(evidence, call, statement))
         if made:
-            assertions.append(Assertion(call, Claim(), frozenset(made), (nogood,), SUBJECT))
+            assertions.append(Assertion(call, Claim(), made, (nogood,), SUBJECT))
     return irreducible(cover(nogood, by_statement(assertions)))
+
+
+def _implies(evidence: Evidence, call: Call, statement: Statement) -> bool:
+    """Return whether an operation proves a statement."""
+    if not isinstance(statement, Shows):
+        return statement == Occurred(call.index)
+
+    actor, exists = evidence.actors.get(call, (0, False))
+    if exists and statement.log == _user_log(actor):
+        return True
+
+    claim = evidence.claims.get(call, {}).get(statement.log)
+    if claim is None:
+        return False
+    proves_creation = claim.least > 0 and statement.entry == _unobserved(statement.log)
+    return proves_creation or statement.entry in claim.entries

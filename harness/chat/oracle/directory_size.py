@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from harness.chat.oracle.history_records import DECODE_ERRORS
-from linearizability import UNKNOWN, Operation, Outcome
+from harness.chat.oracle.history_records import DECODE_ERRORS, without_outcome
+from linearizability import UNKNOWN, Operation
 
 OPEN_DIRECTORY = "open_directory"
 """A key in a ``find_user`` request, by which a history declares that other clients create users and close accounts."""
@@ -22,8 +22,10 @@ ANY_SIZE = 2**62
 def without_directory_sizes(operations: Sequence[Operation]) -> Sequence[Operation]:
     """If the directory is open, return the history as if it held only the users whose creation was acknowledged."""
     try:
-        if not any(op.input[0] == "find_user" and op.input[1].get(OPEN_DIRECTORY) for op in operations):
+        lookups = (op.input for op in operations if op.input[0] == "find_user")
+        if not any(request.get(OPEN_DIRECTORY) for _, request in lookups):
             return operations
+
         replies = (op.output for op in operations if op.output is not UNKNOWN)
         user_ids = sorted({reply["user_id"] for reply in replies if reply["type"] == "user_created"}, key=int)
         positions = {user_id: position for position, user_id in enumerate(user_ids, 1)}
@@ -40,6 +42,8 @@ def _rewritten(op: Operation, positions: dict[str, int]) -> Operation:
         return replace(op, output=reply | {"as_of": positions[reply["user_id"]]})
     if reply["type"] == "chats":
         return replace(op, output=reply | {"as_of": ANY_SIZE})
-    if reply["type"] == "rejected" and "chat" not in op.input[1]:  # also because others have closed registration
-        return replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
+
+    _, request = op.input
+    if reply["type"] == "rejected" and "chat" not in request:  # also because others have closed registration
+        return without_outcome(op)
     return op

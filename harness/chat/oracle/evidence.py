@@ -36,7 +36,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from operator import itemgetter
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from harness.chat.oracle.claims import NO_CLAIM, Claim, Claimed, claims_of
 from harness.chat.oracle.commands import (
@@ -47,11 +47,11 @@ from harness.chat.oracle.commands import (
     Scope,
     Target,
     actor_of,
-    changes_member,
     entry_of,
     is_rejected,
     is_reuse,
     log_of,
+    may_add_member,
     scope_of_entry,
     users_moved_by,
 )
@@ -83,6 +83,21 @@ RawClaim: TypeAlias = EntryHeader | tuple[int, int, int, int, tuple[int, ...] | 
 """The appended entry, or ``READ``, the chat, its length, the reading member, and the member list if one was read."""
 
 
+class Milestone(NamedTuple):
+    """The first reply to prove that a log had reached a length."""
+
+    length: int
+    time_ns: int
+    call: Call
+
+
+class Written(NamedTuple):
+    """An entry and the log that has it."""
+
+    log: int
+    entry: spec.Message
+
+
 class ObservedLog:
     """One log, a chat or the user directory, as the replies show it. Compared by identity."""
 
@@ -103,29 +118,39 @@ class ObservedLog:
 
     def entry(self, position: int) -> spec.Message | None:
         """Return the entry at a position, or None if no reply shows it."""
-        found = self.known.get(position)
-        if found is None and 0 < position <= len(self.recorded):
-            recorded = self.recorded[position - 1]
-            if recorded is not None:
-                found = self.known[position] = _message(FIELDS(recorded) if isinstance(recorded, dict) else recorded)
-        return found
+        entry = self.known.get(position)
+        if entry is not None or not 0 < position <= len(self.recorded):
+            return entry
+
+        recorded = self.recorded[position - 1]
+        if recorded is None:
+            return None
+        fields = FIELDS(recorded) if isinstance(recorded, dict) else recorded
+        self.known[position] = _message(fields)
+        return self.known[position]
 
     def is_hole(self, position: int) -> bool:
         return position <= self.length and position not in self.known
 
-    def reached(self, position: int) -> tuple[int, Call] | None:
-        """Return the time and operation of the first reply to prove the log at least ``position`` long, or None."""
-        at = bisect.bisect_left(self._milestones, position, key=lambda m: m[0])
-        return self._milestones[at][1:] if at < len(self._milestones) else None
+    def reached(self, position: int) -> Milestone | None:
+        """Return the first reply to prove the log at least ``position`` long, or None."""
+        index = bisect.bisect_left(self._milestones, position, key=lambda milestone: milestone.length)
+        if index == len(self._milestones):
+            return None
+        return self._milestones[index]
 
     @functools.cached_property
-    def _milestones(self) -> list[tuple[int, int, Call]]:
-        found: list[tuple[int, int, Call]] = []  # length, return time, operation
-        for call, claim in sorted(self.claimed, key=lambda c: -c.claim.least):
-            ret = call.operation.ret
-            if ret is not None and claim.least > 0 and (not found or ret < found[-1][1]):
-                found.append((claim.least, ret, call))
-        return found[::-1]
+    def _milestones(self) -> list[Milestone]:
+        """The replies that returned before all those with a greater length, the shortest first."""
+        milestones: list[Milestone] = []
+        longest_first = sorted(self.claimed, key=lambda claimed: -claimed.claim.least)
+        for call, claim in longest_first:
+            returned_ns = call.operation.ret
+            if returned_ns is None or claim.least <= 0:
+                continue
+            if not milestones or returned_ns < milestones[-1].time_ns:
+                milestones.append(Milestone(claim.least, returned_ns, call))
+        return milestones[::-1]
 
 
 class _Logs(dict[int, ObservedLog]):
@@ -136,7 +161,7 @@ class _Logs(dict[int, ObservedLog]):
 
 def content(entry: spec.Message) -> tuple[str, int, str, str]:
     """Return the fields of an entry that the client chose: kind, author, transaction id and text."""
-    return entry[2:]
+    return entry.kind, entry.author, entry.txn_id, entry.text
 
 
 class Evidence:
@@ -146,21 +171,26 @@ class Evidence:
         """Collect the evidence; with ``raw``, skip decoding where possible. Raise ``HistoryError`` for bad records."""
         self.operations = operations
         self.tick = tick
+
         self.logs = _Logs({DIRECTORY: ObservedLog(DIRECTORY)})
         self.headers: list[EntryHeader] = []  # of all entries shown, roughly in id order
         self.raw: list[RawClaim | None] = []  # by number; None if the operation is decoded
         self.decoded: dict[int, Call] = {}  # by number
         self.scopes: dict[Scope, list[Call]] = {}  # the decoded writes by transaction
         self._decode(_RawScan(self).run() if raw else None)
+
+        # A query without a reply shows nothing and changes nothing.
         calls = [call for call in self.decoded.values() if call.reply is not None or not call.is_query]
         self.calls = interruptible_like(calls, operations)
         self.unanswered = [call for call in calls if call.reply is None]
         self.repeated = {call for uses in self.scopes.values() if len(uses) > 1 for call in uses}
         self.claims: dict[Call, dict[int, Claim]] = {}  # by answered operation and log
         self._add_claims()
-        self.written: dict[Scope, list[tuple[int, spec.Message]]] = {}  # entries of unanswered and repeated writes
+
+        self.written: dict[Scope, list[Written]] = {}  # entries of unanswered and repeated writes
         self.bound: dict[Call, Location] = {}
         self._bind()
+
         # Set by ``collect_evidence`` only:
         self.users: dict[int, int] = {}  # user -> position in the directory
         self.actors: dict[Call, tuple[int, bool]] = {}  # the actor, and whether it existed according to the operation
@@ -168,16 +198,21 @@ class Evidence:
 
     def _decode(self, scan: _RawScan | None) -> None:
         """Decode the operations that the fast first pass skipped, and all writes that share a transaction."""
-        operations, decode = self.operations, Decoder().call
+        operations = self.operations
+        decode = Decoder().call
         numbers = range(len(operations)) if scan is None else scan.skipped
         decoded = {number: decode(operations[number]) for number in ticking(numbers, self.tick)}
+
+        # Only the decoded scopes show whether writes with one id belong to one transaction.
         suspects = [] if scan is None else scan.sharing_a_transaction_id(decoded.values())
         if suspects:
             decoded |= {number: decode(operations[number]) for number in ticking(suspects, self.tick)}
             decoded = dict(sorted(decoded.items()))
+
         for call in ticking(list(decoded.values()), self.tick):
             if isinstance(call.command, spec.Write):
                 self.scopes.setdefault(spec.scope_of(call.command), []).append(call)
+
         for number in suspects:
             if len(self.uses(decoded[number])) > 1:
                 self.raw[number] = None
@@ -189,7 +224,8 @@ class Evidence:
         for call in ticking(self.calls, self.tick):
             if call.reply is None:
                 continue
-            claims = self.claims[call] = claims_of(call, call in self.repeated)
+            claims = claims_of(call, call in self.repeated)
+            self.claims[call] = claims
             for key, claim in claims.items():
                 log = self.logs[key]
                 if claim.least > log.length:
@@ -209,11 +245,16 @@ class Evidence:
 
     def _bind(self) -> None:
         """Find the entries of repeated transactions, and match each write of unknown outcome to the entry it wrote."""
-        txn_ids = {call.scope[2] for call in (*self.unanswered, *self.repeated)}
-        for key, log in sorted(self.logs.items()) if txn_ids else ():
+        scopes = [call.scope for call in (*self.unanswered, *self.repeated)]
+        if not scopes:
+            return
+
+        txn_ids = {txn_id for _, _, txn_id in scopes}
+        for key, log in sorted(self.logs.items()):
             for entry in log.known.values():
                 if entry.txn_id in txn_ids:
-                    self.written.setdefault(scope_of_entry(key, entry), []).append((key, entry))
+                    self.written.setdefault(scope_of_entry(key, entry), []).append(Written(key, entry))
+
         for call in ticking(self.unanswered, self.tick):
             for key, entry in self.written.get(call.scope, ()):
                 if content(entry) == content(entry_of(call.command)):
@@ -224,7 +265,11 @@ class Evidence:
         return self.scopes[call.scope]
 
     def is_bound_to(self, call: Call, log: int) -> bool:
-        return call in self.bound and self.bound[call][0] == log
+        """Return whether a write of unknown outcome matches an entry of this log."""
+        if call not in self.bound:
+            return False
+        bound_log, _ = self.bound[call]
+        return bound_log == log
 
     def may_exist(self, call: Call) -> tuple[bool, ...]:
         """Return the possible answers to "did the caller of this write exist yet?": (True,), (False,) or both."""
@@ -232,11 +277,17 @@ class Evidence:
         directory = self.logs[DIRECTORY]
         if actor is None:
             return (True,)
+
         if actor in self.users:
-            reached = directory.reached(self.users[actor])
-            created = reached is not None and reached[0] < call.operation.call
-            return (True,) if created else (True, False)
-        return (True, False) if directory.fillers or actor in directory.unplaced else (False,)
+            creation = directory.reached(self.users[actor])
+            if creation is not None and creation.time_ns < call.operation.call:
+                return (True,)
+            return (True, False)
+
+        # No reply shows its creation, but a write of unknown outcome may have created it.
+        if directory.fillers or actor in directory.unplaced:
+            return (True, False)
+        return (False,)
 
 
 # --- raw operations ----------------------------------------------------------------------------------------------
@@ -257,8 +308,8 @@ class _Ids(dict[str, int]):
     """Caches parsed user and chat ids."""
 
     def __missing__(self, text: str) -> int:
-        found = self[text] = parse_id(text)
-        return found
+        parsed = self[text] = parse_id(text)
+        return parsed
 
 
 class _RawScan:
@@ -277,62 +328,73 @@ class _RawScan:
 
     def run(self) -> _RawScan:
         """Scan all operations. This is the oracle's hottest loop, so it avoids a function call per operation."""
-        evidence, ids, skipped, txn_ids = self._evidence, self._ids, self.skipped, self._txn_ids
-        logs, claims, headers = evidence.logs, evidence.raw, evidence.headers
+        evidence = self._evidence
+        ids = self._ids
+        txn_ids = self._txn_ids
+        logs = evidence.logs
+        claims = evidence.raw
+        headers = evidence.headers
+
         for op in ticking(evidence.operations, evidence.tick):
-            claim: RawClaim | None = None
+            claim: RawClaim | None = None  # stays None for anything unusual, which is then decoded
             reply = op.output
             try:
                 f, request = op.input
                 if reply is UNKNOWN or op.outcome is not OK:
                     pass
+
                 elif f in RAW_WRITES and reply["type"] == "posted":
-                    kind, field = RAW_WRITES[f]
-                    seq, as_of, message_id = reply["seq"], reply["as_of"], reply["message_id"]
-                    txn_id, text = request["txn_id"], request[field] if field else ""
-                    if (
-                        type(txn_id) is type(text) is str
-                        and type(seq) is type(as_of) is int
-                        and seq == as_of > 0
-                        and message_id.isascii()
-                        and message_id.isdigit()
-                    ):
-                        actor, chat = request["actor"], ids[request["chat"]]
+                    kind, text_field = RAW_WRITES[f]
+                    txn_id = request["txn_id"]
+                    text = request[text_field] if text_field else ""
+                    seq = reply["seq"]
+                    as_of = reply["as_of"]
+                    message_id = reply["message_id"]
+                    has_right_types = type(txn_id) is type(text) is str and type(seq) is type(as_of) is int
+
+                    if has_right_types and seq == as_of > 0 and message_id.isascii() and message_id.isdigit():
+                        actor = request["actor"]
+                        chat = ids[request["chat"]]
                         recorded = logs[chat].recorded
                         header = (int(message_id), chat, seq, ids[actor], kind)
                         message = (seq, message_id, kind, actor, txn_id, text)
-                        if seq == len(recorded) + 1:
+                        if seq == len(recorded) + 1:  # the usual case of ``_add_message``
                             recorded.append(message)
                             headers.append(header)
-                            claim = header
-                        elif self._add_message(recorded, message, header):
-                            claim = header
-                        if claim is not None:
                             txn_ids.append(txn_id)
+                            claim = header
+                        elif self._add_message(recorded, seq, message, header):
+                            txn_ids.append(txn_id)
+                            claim = header
+
                 elif f == "read" and reply["type"] == "messages":
-                    after, limit, as_of, page = request["after"], request["limit"], reply["as_of"], reply["items"]
-                    if (
-                        type(after) is type(limit) is type(as_of) is int
-                        and type(page) is list
-                        and after >= 0 <= limit
-                        and as_of >= 0
-                    ):
-                        reader, chat = ids[request["actor"]], ids[request["chat"]]
+                    after = request["after"]
+                    limit = request["limit"]
+                    as_of = reply["as_of"]
+                    page = reply["items"]
+                    has_right_types = type(after) is type(limit) is type(as_of) is int and type(page) is list
+
+                    if has_right_types and after >= 0 and limit >= 0 and as_of >= 0:
+                        reader = ids[request["actor"]]
+                        chat = ids[request["chat"]]
                         log = logs[chat]
                         available = as_of - after if as_of > after else 0
-                        if len(page) == (available if available < limit else limit) and (
-                            log.recorded[after : after + len(page)] == page or self._add_page(log, after, page)
-                        ):
+                        count = available if available < limit else limit
+                        was_read_before = log.recorded[after : after + count] == page
+                        if len(page) == count and (was_read_before or self._add_page(log, after, page)):
                             claim = (READ, chat, as_of, reader, None)
                             if as_of > log.length:
                                 log.length = as_of
+
                 else:
                     claim = self._membership_claim(f, request, reply)
             except DECODE_ERRORS:
-                pass
+                pass  # the decoder reports the error
+
             if claim is None:
-                skipped.append(len(claims))
+                self.skipped.append(len(claims))
             claims.append(claim)
+
         for log in logs.values():
             log.length = max(log.length, len(log.recorded))
         return self
@@ -342,30 +404,37 @@ class _RawScan:
         txn_ids = self._txn_ids + [call.command.txn_id for call in decoded if isinstance(call.command, spec.Write)]
         if len(set(txn_ids)) == len(txn_ids):
             return []
+
         shared = {txn_id for txn_id, count in Counter(txn_ids).items() if count > 1}
-        raw = self._evidence.raw
-        return [
-            number
-            for number, op in enumerate(self._evidence.operations)
-            if op.input[0] not in QUERIES and op.input[1]["txn_id"] in shared and raw[number] is not None
-        ]
+        numbers = []
+        for number, op in enumerate(self._evidence.operations):
+            f, request = op.input
+            if f not in QUERIES and request["txn_id"] in shared and self._evidence.raw[number] is not None:
+                numbers.append(number)
+        return numbers
 
     def _membership_claim(self, f: str, request: Any, reply: Any) -> RawClaim | None:
         """Return the chat length and membership proved by a member list or a redundant join; otherwise None."""
-        reply_type, as_of = reply["type"], reply["as_of"]
-        members: tuple[int, ...] | None = None
+        reply_type = reply["type"]
+        as_of = reply["as_of"]
         if type(as_of) is not int or as_of < 0:
             return None
+
         if f == "list_members" and reply_type == "members" and type(reply["user_ids"]) is list:
             members = tuple([self._ids[user] for user in reply["user_ids"]])
-        elif not (f == "join" and reply_type == "unchanged" and type(request["txn_id"]) is str):
+        elif f == "join" and reply_type == "unchanged" and type(request["txn_id"]) is str:
+            members = None
+        else:
             return None
-        claim = (READ, self._ids[request["chat"]], as_of, self._ids[request["actor"]], members)
-        log = self._evidence.logs[claim[1]]
+
+        # Parse the ids before recording anything, because a malformed one raises.
+        chat = self._ids[request["chat"]]
+        actor = self._ids[request["actor"]]
+        log = self._evidence.logs[chat]
         log.length = max(log.length, as_of)
-        if members is None:
+        if f == "join":
             self._txn_ids.append(request["txn_id"])
-        return claim
+        return (READ, chat, as_of, actor, members)
 
     def _extend(self, recorded: list[Any], length: int) -> None:
         """Make room for ``length`` messages. Raise ``ValueError`` if the history is too short to contain them."""
@@ -376,13 +445,14 @@ class _RawScan:
             self._capacity -= missing
             recorded += [None] * missing
 
-    def _add_message(self, recorded: list[Any], message: tuple[Any, ...], header: EntryHeader) -> bool:
+    def _add_message(self, recorded: list[Any], seq: int, message: tuple[Any, ...], header: EntryHeader) -> bool:
         """Record an acknowledged message. Return False if its position has another message or acknowledgment."""
-        seq = message[0]
         self._extend(recorded, seq)
         before = recorded[seq - 1]
         if before is not None:
-            return type(before) is dict and FIELDS(before) == message
+            was_read = type(before) is dict
+            return was_read and FIELDS(before) == message
+
         recorded[seq - 1] = message
         self._evidence.headers.append(header)
         return True
@@ -395,17 +465,20 @@ class _RawScan:
             before = recorded[seq - 1]
             if before is item:
                 continue
-            if type(before) is dict:
+            if type(before) is dict:  # an earlier page showed this position
                 if before != item:
                     return False
                 continue
+
             fields = FIELDS(item)
-            if type(fields[0]) is not int or fields[0] != seq:
+            shown_seq = fields[0]
+            if type(shown_seq) is not int or shown_seq != seq:
                 return False
             if before is None:
-                log.known[seq] = message = _message(fields)
+                message = _message(fields)
+                log.known[seq] = message
                 self._evidence.headers.append((message.message_id, log.key, seq, message.author, message.kind))
-            elif before != fields:
+            elif before != fields:  # its writer was told otherwise
                 return False
             recorded[seq - 1] = item
         return True
@@ -417,25 +490,41 @@ class _RawScan:
 def collect_evidence(history: Sequence[Operation]) -> Evidence:
     """Decode all operations and return what their replies show about each log, with constraints to prune the search."""
     operations = [_normalized(op) for op in history if op.outcome is not Outcome.FAIL]
-    evidence = Evidence(interruptible_like(operations, history), getattr(history, "tick", lambda: None), raw=False)
+    tick = getattr(history, "tick", lambda: None)
+    evidence = Evidence(interruptible_like(operations, history), tick, raw=False)
+
+    # A chat that only writes of unknown outcome name gets an empty log.
     named = evidence.logs.keys() | {log_of(call.command) for call in evidence.unanswered}
-    evidence.logs = logs = _Logs({key: evidence.logs[key] for key in sorted(named)})
+    logs = _Logs({key: evidence.logs[key] for key in sorted(named)})
+    evidence.logs = logs
     evidence.users = {entry.message_id: position for position, entry in logs[DIRECTORY].known.items()}
     evidence.responses_expire = _responses_expire(evidence)
+
     for log in logs.values():
         log.claimed = interruptible_like([], history)
         log.responses_expire = evidence.responses_expire
         # More holes than operations cannot be filled, and one corrupt length must not exhaust the memory.
         holes = (position for position in range(1, log.length + 1) if position not in log.known)
         log.holes = list(itertools.islice(holes, len(evidence.calls) + 1))
-    for call in evidence.calls:
-        for key, claim in evidence.claims.get(call, {}).items():
-            logs[key].claimed.append(Claimed(call, claim))
-            if call in evidence.repeated and call.is_no_op and not (is_reuse(call.reply) or evidence.responses_expire):
-                logs[key].decided_at.setdefault(call.reply.as_of, set()).add(call.scope)  # type: ignore[union-attr]
-    _find_actors_and_fillers(evidence)
-    _add_omitted_chats(evidence)
+
+    _group_claims_by_log(evidence)
+    _find_actors(evidence)
+    _find_fillers(evidence)  # needs the actors
+    _add_omitted_chats(evidence)  # needs the fillers
     return evidence
+
+
+def _group_claims_by_log(evidence: Evidence) -> None:
+    """Give each log the claims about it, and the lengths at which repeated transactions were first rejected."""
+    for call in evidence.calls:
+        if call.reply is None:
+            continue
+        is_stored_no_op = call in evidence.repeated and call.is_no_op and not is_reuse(call.reply)
+        for key, claim in evidence.claims[call].items():
+            log = evidence.logs[key]
+            log.claimed.append(Claimed(call, claim))
+            if is_stored_no_op and not evidence.responses_expire:
+                log.decided_at.setdefault(call.reply.as_of, set()).add(call.scope)
 
 
 def _normalized(op: Operation) -> Operation:
@@ -447,67 +536,102 @@ def _normalized(op: Operation) -> Operation:
 
 def _responses_expire(evidence: Evidence) -> bool:
     """Return whether the history spans so much time that the service may have dropped responses stored for retries."""
-    stamps_ms = sorted(header[0] >> spec.TIME_SHIFT for header in evidence.headers)
+    stamps_ms = sorted(entry_id >> spec.TIME_SHIFT for entry_id, *_ in evidence.headers)
     gaps_ms = [later - earlier for earlier, later in itertools.pairwise(stamps_ms)]
     steps_ms = sum(min(gap_ms, spec.LOG_TIME_STEP_MS) for gap_ms in gaps_ms)
+
     # Writes without an entry advance log time too, and their ids are unknown.
-    unseen = max(0, sum(not call.is_query for call in evidence.calls) - len(stamps_ms))
-    return min(sum(gaps_ms), steps_ms + unseen * spec.LOG_TIME_STEP_MS) > spec.RETENTION_MS
+    writes = [call for call in evidence.calls if not call.is_query]
+    unseen = max(0, len(writes) - len(stamps_ms))
+    steps_ms += unseen * spec.LOG_TIME_STEP_MS
+    return min(sum(gaps_ms), steps_ms) > spec.RETENTION_MS
 
 
-def _find_actors_and_fillers(evidence: Evidence) -> None:
-    """Record whether each operation's user existed, and which writes may have added the entries that no reply shows."""
+def _find_actors(evidence: Evidence) -> None:
+    """Record whether each operation's user existed, where the operation proves it."""
     for call in evidence.calls:
         actor = actor_of(call.command)
         is_repeated = call in evidence.repeated
-        is_certain = call.reply is not None or (call in evidence.bound and not is_repeated)
-        exists = not is_rejected(call.reply, "unknown-user")
-        if is_certain and actor is not None and not is_reuse(call.reply) and (exists or not is_repeated):
-            evidence.actors[call] = (actor, exists)
+        was_executed = call.reply is not None or (call in evidence.bound and not is_repeated)
+        if actor is None or not was_executed or is_reuse(call.reply):
+            continue
+        if not is_rejected(call.reply, "unknown-user"):
+            evidence.actors[call] = (actor, True)
+        elif not is_repeated:  # a stored rejection may be older than the user
+            evidence.actors[call] = (actor, False)
+
     acting = {actor for actor, exists in evidence.actors.values() if exists}
     evidence.logs[DIRECTORY].unplaced = frozenset(acting - evidence.users.keys())
-    headless = [key for key, log in evidence.logs.items() if key != DIRECTORY and log.is_hole(1)]
+
+
+def _find_fillers(evidence: Evidence) -> None:
+    """Record which writes may have added the entries that no reply shows."""
+    without_creation = [log for log in evidence.logs.values() if log.key != DIRECTORY and log.is_hole(1)]
     for call in evidence.unanswered:
-        if call not in evidence.bound:
-            for key in headless if call.target is Target.NEW_CHAT else [log_of(call.command)]:
-                evidence.logs[key].fillers.append(call)
+        if call in evidence.bound:
+            continue
+        if call.target is Target.NEW_CHAT:
+            for log in without_creation:
+                log.fillers.append(call)
+        else:
+            evidence.logs[log_of(call.command)].fillers.append(call)
+
+    # A user who cannot exist appends nothing, but the stored rejection matters to a retry.
     for log in evidence.logs.values():
         log.fillers = [call for call in log.fillers if call in evidence.repeated or True in evidence.may_exist(call)]
 
 
 def _add_omitted_chats(evidence: Evidence) -> None:
     """Record what each chat list proves about the chats that it omits (constraints 4 and 6 in the module docstring)."""
-    chats_of: dict[int, list[ObservedLog]] = defaultdict(list)  # user -> chats of which it may ever be a member
-    since: dict[tuple[int, int], int] = {}  # chat and user -> length from which the user is a member for good
-    for key, log in evidence.logs.items():
-        changes: dict[int, list[tuple[int, bool | None]]] = defaultdict(list)
-        for position, entry in log.known.items():
-            if entry.kind in MEMBERSHIP:
-                for user in spec.affected_members(entry):
-                    changes[user].append((position, MEMBERSHIP[entry.kind][1]))
-        users = {user for user, moves in changes.items() if any(is_member for _, is_member in moves)}
-        if not log.holes:
-            since |= {(key, user): changes[user][0][0] for user in users if len(changes[user]) == 1}
-        for call in log.fillers:
-            for user in users_moved_by(call.command):
-                if changes_member(call.command, True):
-                    users.add(user)
-                else:
-                    since.pop((key, user), None)
-        for user in users:
-            chats_of[user].append(log)
+    claims_if_omitted: dict[int, dict[ObservedLog, Claim]] = defaultdict(dict)  # by user
+    for log in evidence.logs.values():
+        for user, claim in _omission_claims(log).items():
+            claims_if_omitted[user][log] = claim
+
     for call in evidence.calls:
         if call.target is not Target.OWN_CHATS or not isinstance(call.reply, spec.Chats):
             continue
-        actor, claims = call.command.actor, evidence.claims[call]  # type: ignore[union-attr]
-        for log in chats_of[actor]:
+        actor = call.command.actor  # type: ignore[union-attr]
+        claims = evidence.claims[call]
+        for log, claim in claims_if_omitted[actor].items():
             if log.key not in claims:
-                log.leavers[actor] = max(call.operation.ret or 0, log.leavers.get(actor, 0))
-                first = since.get((log.key, actor))
-                claim = claims[log.key] = NO_CLAIM if first is None else Claim(most=first - 1)
+                claims[log.key] = claim
                 log.claimed.append(Claimed(call, claim))
+                log.leavers[actor] = max(call.operation.ret or 0, log.leavers.get(actor, 0))
+
     for log in evidence.logs.values():
-        if log.leavers:  # keep those whose list may have been read after the log reached its known length
-            shorter = (call for call, claim in log.claimed if claim.most is not None and claim.most < log.length)
-            earliest_ns = max((call.operation.call for call in shorter), default=0)
-            log.leavers = {actor: ret for actor, ret in log.leavers.items() if ret >= earliest_ns}
+        if log.leavers:
+            _drop_early_leavers(log)
+
+
+def _omission_claims(log: ObservedLog) -> dict[int, Claim]:
+    """Return, for each user who may ever have been a member, what a chat list without this chat would prove."""
+    changes: dict[int, list[spec.Message]] = defaultdict(list)
+    for entry in log.known.values():
+        if entry.kind in MEMBERSHIP:
+            for user in spec.affected_members(entry):
+                changes[user].append(entry)
+
+    claims = {}
+    for user, entries in changes.items():
+        if not any(MEMBERSHIP[entry.kind].after for entry in entries):
+            continue
+        if len(entries) == 1 and not log.holes:  # the user never left, so the list was read before the join
+            claims[user] = Claim(most=entries[0].seq - 1)
+        else:
+            claims[user] = NO_CLAIM
+
+    for call in log.fillers:
+        for user in users_moved_by(call.command):
+            if may_add_member(call.command):
+                claims.setdefault(user, NO_CLAIM)
+            elif user in claims:  # the user may have left after all
+                claims[user] = NO_CLAIM
+    return claims
+
+
+def _drop_early_leavers(log: ObservedLog) -> None:
+    """Keep only the leavers whose chat list may have been read after the log reached its known length."""
+    saw_shorter_log = [call for call, claim in log.claimed if claim.most is not None and claim.most < log.length]
+    earliest_ns = max((call.operation.call for call in saw_shorter_log), default=0)
+    log.leavers = {actor: listed_ns for actor, listed_ns in log.leavers.items() if listed_ns >= earliest_ns}

@@ -51,9 +51,13 @@ MAX_NAMED_OPERATIONS = 8
 
 def anomaly(core: Sequence[Operation]) -> str:
     """Classify a core, the few operations that show a violation, and return its key in ``ANOMALIES``."""
-    found = _contradiction(core)
-    if found is not None:
-        return order_anomaly(*(a.call for a in found.conflict)) if found.nogood is None else found.nogood.anomaly
+    violation = _contradiction(core)
+    if violation is not None:
+        if violation.nogood is not None:
+            return violation.nogood.anomaly
+        earlier, later = violation.conflict
+        return order_anomaly(earlier.call, later.call)
+
     if any(isinstance(op.input, Existence) for op in core):
         return "unknown-actor"
     if core and isinstance(core[-1].output, spec.Rejected):
@@ -65,21 +69,33 @@ def reason(core: Sequence[Operation]) -> str | None:
     """Return a sentence on why the operations ``core`` are a violation; None if there are none or too many to list."""
     if not core:
         return None
-    found = _contradiction(core)
-    if found is None:
-        if len(core) > MAX_NAMED_OPERATIONS:
-            return None
-        decimals = _distinguishing_decimals(*(at for op in core for at in (op.call, op.ret) if at is not None))
-        named = "; ".join(describe(op, decimals) for op in core)
-        log = core[0].input.observed.key if isinstance(core[0].input, Request) else DIRECTORY
-        return f"no order of the operations in {log_name(log)} explains: {named}"
-    subject = found.assertions[0].subject
-    if found.nogood is not None:
-        named = ", ".join(_name(op.input.call) for op in core[:MAX_NAMED_OPERATIONS])
-        more = ", ..." if len(core) > MAX_NAMED_OPERATIONS else ""
-        return f"{found.nogood.anomaly} in {subject}: {found.nogood.reason} ({named}{more})"
-    earlier, later = found.conflict
-    return f"{anomaly(core)} in {subject}: {_describe_conflict(earlier, later)}"
+    violation = _contradiction(core)
+    if violation is None:
+        return _describe_failed_search(core)
+
+    subject = violation.assertions[0].subject
+    if violation.nogood is None:
+        earlier, later = violation.conflict
+        return f"{anomaly(core)} in {subject}: {_describe_conflict(earlier, later)}"
+
+    named = ", ".join(_name(op.input.call) for op in core[:MAX_NAMED_OPERATIONS])
+    if len(core) > MAX_NAMED_OPERATIONS:
+        named += ", ..."
+    return f"{violation.nogood.anomaly} in {subject}: {violation.nogood.reason} ({named})"
+
+
+def _describe_failed_search(core: Sequence[Operation]) -> str | None:
+    if len(core) > MAX_NAMED_OPERATIONS:
+        return None
+
+    calls_ns = [op.call for op in core]
+    returns_ns = [op.ret for op in core if op.ret is not None]
+    decimals = _distinguishing_decimals(*calls_ns, *returns_ns)
+    named = "; ".join(describe(op, decimals) for op in core)
+
+    first = core[0].input
+    log = first.observed.key if isinstance(first, Request) else DIRECTORY
+    return f"no order of the operations in {log_name(log)} explains: {named}"
 
 
 def describe(operation: Operation, decimals: int = 3) -> str:
@@ -88,12 +104,15 @@ def describe(operation: Operation, decimals: int = 3) -> str:
     op = call.operation
     began = _seconds(op.call, decimals)
     ended = "never answered" if op.ret is None else f"answered at {_seconds(op.ret, decimals)}"
+
+    name = _name(call)
     actor = actor_of(call.command)
-    who = f" of user {actor}" if actor is not None else ""
+    if actor is not None:
+        name += f" of user {actor}"
     transaction = getattr(call.command, "txn_id", None)
     if transaction is not None:
-        who += f", transaction {transaction!r}"
-    return f"{_name(call)}{who} (called at {began}, {ended}: {_describe_reply(call.reply)})"
+        name += f", transaction {transaction!r}"
+    return f"{name} (called at {began}, {ended}: {_describe_reply(call.reply)})"
 
 
 def _name(call: Call) -> str:
@@ -108,10 +127,18 @@ def _describe_reply(reply: spec.Reply | None) -> str:
         return f"rejected, {reply.reason}, as of {reply.as_of}"
     if isinstance(reply, spec.Messages) and reply.items:
         return f"messages {reply.items[0].seq} to {reply.items[-1].seq} as of {reply.as_of}"
+
     record = reply_record(reply)
-    kind, as_of = record.pop("type"), record.pop("as_of")
-    parts = [f"{len(value)} {kind}" if isinstance(value, list) else f"{key} {value}" for key, value in record.items()]
-    return f"{', '.join(parts) or 'nothing changed'} as of {as_of}"
+    kind = record.pop("type")
+    as_of = record.pop("as_of")
+    parts = []
+    for key, value in record.items():
+        if isinstance(value, list):
+            parts.append(f"{len(value)} {kind}")
+        else:
+            parts.append(f"{key} {value}")
+    summary = ", ".join(parts) or "nothing changed"
+    return f"{summary} as of {as_of}"
 
 
 def _seconds(time_ns: int, decimals: int) -> str:
@@ -121,12 +148,17 @@ def _seconds(time_ns: int, decimals: int) -> str:
 def _distinguishing_decimals(*times_ns: int) -> int:
     """Return 3, 6 or 9: the fewest decimals of a second at which different times print differently."""
     instants = set(times_ns)
-    return next((n for n in (3, 6) if len({_seconds(at, n) for at in instants}) == len(instants)), 9)
+    for decimals in (3, 6):
+        printed = {_seconds(instant, decimals) for instant in instants}
+        if len(printed) == len(instants):
+            return decimals
+    return 9
 
 
 def _contradiction(core: Sequence[Operation]) -> Contradiction | None:
-    assertions = [op.input for op in core if isinstance(op.input, Assertion)]
-    return contradiction(assertions) if assertions and len(assertions) == len(core) else None
+    if not all(isinstance(op.input, Assertion) for op in core):
+        return None
+    return contradiction([op.input for op in core])
 
 
 def _is_append(call: Call) -> bool:
@@ -135,26 +167,38 @@ def _is_append(call: Call) -> bool:
 
 def order_anomaly(earlier: Call, later: Call) -> str:
     """Return the name of the anomaly in which ``later`` saw a shorter log than ``earlier``, which preceded it."""
+    if _is_append(earlier) and _is_append(later):
+        return "order-inverted"
+    if _is_append(earlier):
+        return "stale-read"
     if _is_append(later):
-        return "order-inverted" if _is_append(earlier) else "read-from-the-future"
-    return "stale-read" if _is_append(earlier) else "time-travel"
+        return "read-from-the-future"
+    return "time-travel"
 
 
 def _describe_conflict(earlier: Assertion, later: Assertion) -> str:
-    first, then = earlier.call.operation, later.call.operation
-    assert first.ret is not None
+    returned_ns = earlier.call.operation.ret
+    began_ns = later.call.operation.call
+    assert returned_ns is not None
     assert later.claim.most is not None
-    noun = "user" if earlier.subject == "the directory" else "message"
-    decimals = _distinguishing_decimals(first.ret, then.call)
-    returned, began = _seconds(first.ret, decimals), _seconds(then.call, decimals)
-    late = f"{(then.call - first.ret) / NS_PER_MS:.{max(3, decimals - 3)}f} ms"
+
+    decimals = _distinguishing_decimals(returned_ns, began_ns)
+    returned = _seconds(returned_ns, decimals)
+    began = _seconds(began_ns, decimals)
+    gap_ms = (began_ns - returned_ns) / NS_PER_MS
+    gap_decimals = max(3, decimals - 3)
+    late = f"{gap_ms:.{gap_decimals}f} ms"
+
+    noun = "user" if earlier.subject == log_name(DIRECTORY) else "message"
     if _is_append(earlier.call):
         known = f"{_name(earlier.call)} ({noun} {earlier.claim.least}) was acknowledged at {returned}"
     else:
         known = f"{_name(earlier.call)} had seen {noun} {earlier.claim.least} when it returned at {returned}"
+
     if _is_append(later.call):
         place = f"which became {noun} {later.claim.least}"
         return f"{known}; {_name(later.call)}, {place}, began only at {began}, {late} later"
+
     if isinstance(later.call.reply, spec.Chats) and later.claim.least == 0:
         saw = "did not list the chat"
     elif isinstance(later.call.reply, spec.Rejected):

@@ -24,7 +24,7 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from harness.chat.oracle.claims import NO_CLAIM
-from harness.chat.oracle.commands import DIRECTORY, MEMBERSHIP, Target, entry_of, is_reuse, log_of
+from harness.chat.oracle.commands import BY_A_MEMBER, DIRECTORY, MEMBERSHIP, Target, entry_of, is_reuse, log_of
 from harness.chat.oracle.evidence import READ, EntryHeader, Evidence, Location, ObservedLog, content
 from harness.chat.oracle.history_records import Call
 from linearizability.log.claims import NO_BOUND
@@ -56,40 +56,51 @@ class GlobalLog:
 
     def build(self) -> bool:
         """Decide which operation wrote each entry, and number the entries. Return False if no choice is plausible."""
-        headers = self._headers() if self._assign_authors() and self._assign_creations() else None
+        if not self._assign_authors() or not self._assign_creations():
+            return False
+        headers = self._headers()
         if headers is None:
             return False
+
         logs = self.evidence.logs
-        self.end = len(headers) + 1
-        self.ranks = ranks = {log: [0] for log in logs}
+        ranks = {log: [0] for log in logs}
         for rank, (_, log, position, _, kind) in enumerate(headers, 1):
             ranks[log].append(rank)
             if kind in MEMBERSHIP:
                 entry = logs[log].entry(position) or self._guessed[log, position]
                 self.moves += [(rank, log, user, kind) for user in spec.affected_members(entry)]
-        for of_log in ranks.values():
-            of_log.append(self.end)
-        self.users = {entry.message_id: ranks[DIRECTORY][p] for p, entry in logs[DIRECTORY].known.items()}
+
+        self.end = len(headers) + 1
+        for ranks_of_log in ranks.values():
+            ranks_of_log.append(self.end)
+        self.ranks = ranks
+        self.users = {entry.message_id: ranks[DIRECTORY][position] for position, entry in logs[DIRECTORY].known.items()}
         return True
 
     def window(self, log: int, length: int) -> tuple[int, int]:
         """Return the lowest and highest length of the global log at which ``log`` had exactly ``length`` entries."""
         ranks = self.ranks[log]
-        until = ranks[length + 1]
-        return ranks[length], NO_BOUND if until == self.end else until - 1
+        next_rank = ranks[length + 1]
+        if next_rank == self.end:
+            return ranks[length], NO_BOUND
+        return ranks[length], next_rank - 1
 
     # --- authors -----------------------------------------------------------------------------------------------
 
     def _assign_authors(self) -> bool:
+        """Choose the writer of each entry that a reply shows. Return False if a transaction has no first use."""
         evidence = self.evidence
         for call, claims in evidence.claims.items():
+            # A write's entry is in its first claim.
             log, claim = next(iter(claims.items()), (DIRECTORY, NO_CLAIM))
             if claim.entries:
                 self.authors[call] = (log, claim.least)
+
         answered: set[Call] = set()  # first uses whose reply a retry received
         for uses in evidence.scopes.values():
             if len(uses) > 1 and not self._choose_first_use(uses, answered):
                 return False
+
         settled = self.retries | answered
         self._fillers = [call for call in evidence.unanswered if call not in self.authors and call not in settled]
         return True
@@ -97,39 +108,52 @@ class GlobalLog:
     def _choose_first_use(self, uses: Sequence[Call], answered: set[Call]) -> bool:
         """Decide which of the requests that share a transaction id took effect first. Return False if none can have."""
         written = self.evidence.written.get(uses[0].scope, ())
-        stored = [call for call in uses if call.reply is not None and not is_reuse(call.reply)]
-        rejected = {call.request for call in uses if call.reply is not None}
-        if written:
-            same = [call for call in uses if content(entry_of(call.command)) == content(written[0][1])]
-        elif stored:
-            same = [call for call in uses if call.request == stored[0].request]
-            answered.add(same[0])
-        else:
-            same = [call for call in uses if call.request not in rejected][:1]
-            self.consumers.update(same if rejected else ())
-        if not same or len(written) > 1:
+        if len(written) > 1:
             return False
+
+        # The entry shows which request came first. Otherwise the stored response does, or else the rejections.
+        got_stored_response = [call for call in uses if call.reply is not None and not is_reuse(call.reply)]
+        if written:
+            candidates = [call for call in uses if content(entry_of(call.command)) == content(written[0].entry)]
+        elif got_stored_response:
+            candidates = [call for call in uses if call.request == got_stored_response[0].request]
+            answered.add(candidates[0])
+        else:
+            rejected = {call.request for call in uses if call.reply is not None}
+            candidates = [call for call in uses if call.request not in rejected]
+            if rejected:
+                self.consumers.update(candidates[:1])
+        if not candidates:
+            return False
+
+        self._set_first_use(candidates[0], uses)
+        return set(got_stored_response) <= set(candidates)
+
+    def _set_first_use(self, first: Call, uses: Sequence[Call]) -> None:
+        """Make one use of a transaction the only author of its entry, if there is any, and the others retries."""
         for call in uses:
             self.authors.pop(call, None)
-        self.retries |= set(uses) - {same[0]}
-        if written:
-            self.authors[same[0]] = (written[0][0], written[0][1].seq)
-        return set(stored) <= set(same)
+        for log, entry in self.evidence.written.get(first.scope, ()):
+            self.authors[first] = (log, entry.seq)
+        self.retries |= set(uses) - {first}
 
     def _assign_creations(self) -> bool:
         """For each chat whose first message no reply shows, choose a ``create_chat`` of unknown outcome as its writer.
         That message has the id of the chat. Return False if there are too few such calls."""
         logs = self.evidence.logs
-        headless = sorted(key for key, log in logs.items() if key != DIRECTORY and log.length and log.entry(1) is None)
-        if not headless:
+        chats = sorted(key for key, log in logs.items() if key != DIRECTORY and log.length)
+        without_creation = [chat for chat in chats if logs[chat].entry(1) is None]
+        if not without_creation:
             return True
+
         names = {item.chat_id: item.name for reply in self._chat_lists() for item in reply.items}
         creators = [call for call in self._fillers if call.target is Target.NEW_CHAT]
-        for chat in headless:
+        for chat in without_creation:
             if not creators:
                 return False
             named = (call for call in creators if names.get(chat) in (None, entry_of(call.command).text))
             creator = next(named, creators[0])  # the chat may have been renamed
+
             creators.remove(creator)
             self._fillers.remove(creator)
             self.evidence.add_entry(logs[chat], entry_of(creator.command, 1, chat))
@@ -150,18 +174,23 @@ class GlobalLog:
             return shown
         if missing > len(self._fillers):
             return None
+
         counts = Counter([log for _, log, _, _, _ in shown])
         incomplete = {key: log for key, log in logs.items() if counts[key] < log.length}
         timing = _Timing(self.evidence, incomplete)
         guesses = self._fill(incomplete, timing)
-        return None if guesses is None else self._insert(shown, guesses, timing)
+        if guesses is None:
+            return None
+        return self._insert(shown, self._assign_slots(shown, guesses, timing))
 
     def _fill(self, incomplete: dict[int, ObservedLog], timing: _Timing) -> list[_Guess] | None:
         """Guess the writer and write time of each entry that no reply shows. Return None if no write fits an entry."""
         candidates: dict[int, list[Call]] = {key: [] for key in incomplete}
         for call in self._fillers:
-            if call.target is not Target.NEW_CHAT:
-                candidates.get(log_of(call.command), []).append(call)
+            key = log_of(call.command)
+            if call.target is not Target.NEW_CHAT and key in candidates:
+                candidates[key].append(call)
+
         guesses: list[_Guess] = []
         for key, log in incomplete.items():
             members: set[int] = set()
@@ -173,49 +202,75 @@ class GlobalLog:
                     filler = _choose_filler(key, candidates[key], members, timing.not_after[key][position])
                     if filler is None:
                         return None
+
                     candidates[key].remove(filler)
                     self.authors[filler] = (key, position)
                     instant = max(instant, filler.operation.call, timing.not_before[key][position])
                     guesses.append(_Guess(key, position, instant))
-                    entry = self._guessed[key, position] = entry_of(filler.command, position, 0)
-                if entry.kind in MEMBERSHIP:
-                    (members.update if MEMBERSHIP[entry.kind][1] else members.difference_update)(
-                        spec.affected_members(entry)
-                    )
+                    entry = entry_of(filler.command, position, 0)
+                    self._guessed[key, position] = entry
+
+                if entry.kind not in MEMBERSHIP:
+                    continue
+                if MEMBERSHIP[entry.kind].after:
+                    members.update(spec.affected_members(entry))
+                else:
+                    members.difference_update(spec.affected_members(entry))
         return guesses
 
-    def _insert(self, shown: Sequence[EntryHeader], guesses: Sequence[_Guess], timing: _Timing) -> list[EntryHeader]:
-        """Return the ordered entries ``shown``, merged with the guessed entries that no reply shows. Each guess is
-        assigned a slot, where slot n is the gap before ``shown[n]``."""
+    def _assign_slots(
+        self, shown: Sequence[EntryHeader], guesses: Sequence[_Guess], timing: _Timing
+    ) -> dict[int, list[_Guess]]:
+        """Return the guesses in each *slot*. Slot n is the gap before ``shown[n]``."""
         locations = [(log, position) for _, log, position, _, _ in shown]
-        index = {location: n for n, location in enumerate(locations)}
-        at_slot: dict[int, list[_Guess]] = defaultdict(list)
-        slot_of: dict[Location, int] = {}
+        index = {location: number for number, location in enumerate(locations)}
         floors = self._floors(index, {guess.log for guess in guesses})
-        end_of: dict[Location, int] = {}  # the slot of the next shown entry of the same log
+
+        # A guess must precede the next shown entry of its log.
+        last_slots: dict[Location, int] = {}
         for log, position, _ in sorted(guesses, reverse=True):
-            after = (log, position + 1)
-            end_of[log, position] = index.get(after, end_of.get(after, len(shown)))
+            successor = (log, position + 1)
+            if successor in index:
+                last_slots[log, position] = index[successor]
+            else:
+                last_slots[log, position] = last_slots.get(successor, len(shown))
+
+        in_slot: dict[int, list[_Guess]] = defaultdict(list)
+        slot_of: dict[Location, int] = {}
         for guess in sorted(guesses):
             self.evidence.tick()
             log, position, instant = guess
-            before = (log, position - 1)
-            slot = max(slot_of.get(before, index.get(before, -1) + 1), floors[log][position])
-            end = end_of[log, position]
-            for n in range(end - 1, slot - 1, -1):
-                if timing.acknowledged.get(locations[n], NO_BOUND) < instant:
-                    slot = n + 1
+            last_slot = last_slots[log, position]
+
+            # It follows its predecessor, whether that is guessed or shown,
+            predecessor = (log, position - 1)
+            after_shown_predecessor = index.get(predecessor, -1) + 1
+            slot = slot_of.get(predecessor, after_shown_predecessor)
+            slot = max(slot, floors[log][position])
+
+            # and every entry that was acknowledged before it can have been written.
+            for number in reversed(range(slot, last_slot)):
+                if timing.acknowledged.get(locations[number], NO_BOUND) < instant:
+                    slot = number + 1
                     break
-            while slot < end and shown[slot][0] - (shown[slot - 1][0] if slot else 0) <= len(at_slot.get(slot, ())) + 1:
-                slot += 1  # no unused id is left in this slot
+
+            while slot < last_slot and _unused_ids(shown, slot) <= len(in_slot[slot]):
+                slot += 1
             slot_of[log, position] = slot
-            at_slot[slot].append(guess)
+            in_slot[slot].append(guess)
+        return in_slot
+
+    def _insert(self, shown: Sequence[EntryHeader], in_slot: dict[int, list[_Guess]]) -> list[EntryHeader]:
+        """Return the ordered entries ``shown``, merged with the guessed entries in the slots between them."""
         headers: list[EntryHeader] = []
-        for n in range(len(shown) + 1):
-            for log, position, _ in sorted(at_slot.get(n, ()), key=lambda guess: (guess.instant, guess[:2])):
+        copied = 0
+        for slot, guesses in sorted(in_slot.items()):
+            headers += shown[copied:slot]
+            copied = slot
+            for log, position, _ in sorted(guesses, key=lambda guess: (guess.instant, guess.log, guess.position)):
                 entry = self._guessed[log, position]
                 headers.append((0, log, position, entry.author, entry.kind))
-            headers += shown[n : n + 1]
+        headers += shown[copied:]
         return headers
 
     def _floors(self, index: dict[Location, int], logs: set[int]) -> dict[int, list[int]]:
@@ -225,11 +280,11 @@ class GlobalLog:
         for reply in self._chat_lists():
             if not any(item.chat_id in floors for item in reply.items):
                 continue
-            seen = max(index.get((item.chat_id, item.as_of), -1) + 1 for item in reply.items)
+            after_listed = max(index.get((item.chat_id, item.as_of), -1) + 1 for item in reply.items)
             for item in reply.items:
                 floor = floors.get(item.chat_id)
                 if floor is not None:
-                    floor[item.as_of + 1] = max(floor[item.as_of + 1], seen)
+                    floor[item.as_of + 1] = max(floor[item.as_of + 1], after_listed)
         return {log: list(accumulate(floor, max)) for log, floor in floors.items()}
 
 
@@ -240,28 +295,44 @@ class _Timing:
         self.not_before = {key: [-NO_BOUND] * (log.length + 2) for key, log in logs.items()}
         self.not_after = {key: [NO_BOUND] * (log.length + 2) for key, log in logs.items()}
         self.acknowledged: dict[Location, int] = {}
+
         for op, raw in zip(evidence.operations, evidence.raw, strict=True):
             if raw is not None and op.ret is not None:
-                is_write = raw[0] != READ
-                self._add(raw[1], raw[2], raw[2] - is_write, is_write, op.call, op.ret)
+                message_id, log, length, _, _ = raw
+                is_write = message_id != READ
+                length_before = length - 1 if is_write else length
+                self._add(log, length, length_before, is_write, op.call, op.ret)
+
         for call, claims in evidence.claims.items():
             op = call.operation
             if op.ret is not None:
                 for log, claim in claims.items():
                     if claim.entries or log in logs:
                         self._add(log, claim.least, claim.most, bool(claim.entries), op.call, op.ret)
+
+        # Entries are written in order, so a bound also holds for all later, or all earlier, positions.
         for key in logs:
             self.not_before[key] = list(accumulate(self.not_before[key], max))
             self.not_after[key] = list(accumulate(reversed(self.not_after[key]), min))[::-1]
 
-    def _add(self, log: int, least: int, most: int | None, is_write: bool, call: int, ret: int) -> None:
-        if is_write and ret < self.acknowledged.get((log, least), NO_BOUND):
-            self.acknowledged[log, least] = ret
+    def _add(self, log: int, least: int, most: int | None, is_write: bool, call_ns: int, return_ns: int) -> None:
+        """Tighten the bounds with one operation's claim and interval."""
+        if is_write and return_ns < self.acknowledged.get((log, least), NO_BOUND):
+            self.acknowledged[log, least] = return_ns
         if log in self.not_after:
-            if ret < self.not_after[log][least]:
-                self.not_after[log][least] = ret
-            if most is not None and call > self.not_before[log][most + 1]:
-                self.not_before[log][most + 1] = call
+            if return_ns < self.not_after[log][least]:
+                self.not_after[log][least] = return_ns
+            if most is not None and call_ns > self.not_before[log][most + 1]:
+                self.not_before[log][most + 1] = call_ns
+
+
+def _unused_ids(shown: Sequence[EntryHeader], slot: int) -> int:
+    """Return the number of ids between ``shown[slot]`` and the entry before it."""
+    next_id, *_ = shown[slot]
+    if slot == 0:
+        return next_id - 1
+    previous_id, *_ = shown[slot - 1]
+    return next_id - previous_id - 1
 
 
 def _choose_filler(log: int, candidates: Iterable[Call], members: set[int], deadline: int) -> Call | None:
@@ -271,9 +342,11 @@ def _choose_filler(log: int, candidates: Iterable[Call], members: set[int], dead
         if call.operation.call > deadline:
             break
         entry = entry_of(call.command)
-        was_member, _ = MEMBERSHIP.get(entry.kind, (True, None))
-        if log != DIRECTORY and (entry.author in members) != was_member:
+        must_be_member = MEMBERSHIP.get(entry.kind, BY_A_MEMBER).before
+        if log != DIRECTORY and (entry.author in members) != must_be_member:
             continue
+
+        # A wrong guess that changes members or roles would contradict later replies, so those come last.
         if entry.kind not in (*MEMBERSHIP, *spec.MANAGE):
             return call
         fallback = fallback or call

@@ -10,12 +10,12 @@ from __future__ import annotations
 import re
 import typing
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from typing import Any, NamedTuple, TypeAlias
 
 from harness.chat.oracle.commands import BY_NAME, BY_TYPE, Scope, Target
-from linearizability import UNKNOWN, HistoryError, Operation
+from linearizability import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.values import literal
 from spec import chat as spec
 
@@ -71,11 +71,11 @@ class Field(NamedTuple):
     items: Codec | None = None
 
 
-def _list_of(one: Callable[[Any], Any]) -> Callable[[Any], tuple[Any, ...]]:
+def _list_of(read_item: Callable[[Any], Any]) -> Callable[[Any], tuple[Any, ...]]:
     def read(value: Any) -> tuple[Any, ...]:
         if not isinstance(value, list | tuple):
             raise TypeError
-        return tuple([one(item) for item in value])
+        return tuple([read_item(item) for item in value])
 
     return read
 
@@ -89,6 +89,7 @@ class Codec:
         keys = {name: name for name in hints if name not in UNRECORDED}
         if is_request and "chat_id" in keys:
             keys["chat_id"] = "chat"
+
         self.fields = [_field(name, hints[name], key) for name, key in keys.items()]
         self._read = [(field.key, field.read) for field in self.fields]
         self._optional = type_._field_defaults.keys()
@@ -96,9 +97,8 @@ class Codec:
     def read(self, value: Any) -> Any:
         """Decode a record. Raise one of ``DECODE_ERRORS`` if it is malformed; ``describe_error`` gives the reason."""
         if self._optional and len(value) < len(self._read):  # recorded before the field was added
-            return self.type(
-                **{field.name: field.read(value[field.key]) for field in self.fields if field.key in value}
-            )
+            present = {field.name: field.read(value[field.key]) for field in self.fields if field.key in value}
+            return self.type(**present)
         return self.type(*[read(value[key]) for key, read in self._read])
 
     def write(self, value: Any) -> Json:
@@ -109,19 +109,22 @@ class Codec:
         """Return what is wrong with a record, or None if it is valid. The message refers to the record as ``part``."""
         if not isinstance(value, Mapping):
             return f"{part} must be an object, not {literal(value)}"
+
         for field in self.fields:
             if field.key not in value:
                 if field.name in self._optional:
                     continue
                 return f"{part} has no field {field.key!r}"
-            given = value[field.key]
+
+            recorded = value[field.key]
             try:
-                field.read(given)
+                field.read(recorded)
             except DECODE_ERRORS:
-                if field.items is not None and isinstance(given, list | tuple):
+                if field.items is not None and isinstance(recorded, list | tuple):
                     inside = f"an item of {field.key!r} in {part}"
-                    return next(filter(None, (field.items.describe_error(item, inside) for item in given)))
-                return f"{part}: field {field.key!r} must be {field.expected}, not {literal(given)}"
+                    errors = (field.items.describe_error(item, inside) for item in recorded)
+                    return next(error for error in errors if error)
+                return f"{part}: field {field.key!r} must be {field.expected}, not {literal(recorded)}"
         return None
 
 
@@ -129,16 +132,20 @@ def _field(name: str, hint: Any, key: str) -> Field:
     """Return the converters for a field of type ``int``, ``str`` or variable-length tuple."""
     field = partial(Field, name, key)
     if typing.get_origin(hint) is tuple:
-        item = typing.get_args(hint)[0]
-        if hasattr(item, "_fields"):
-            codec = Codec(item)
-            return field(_list_of(codec.read), lambda items: [codec.write(i) for i in items], "a list", codec)
-        return field(_list_of(cached_id), lambda ids: [str(i) for i in ids], "a list of ids")
+        item_type, _ = typing.get_args(hint)
+        if hasattr(item_type, "_fields"):
+            codec = Codec(item_type)
+            return field(_list_of(codec.read), lambda items: list(map(codec.write, items)), "a list", codec)
+        return field(_list_of(cached_id), lambda ids: list(map(str, ids)), "a list of ids")
+
     if name in ID_FIELDS:
-        return field(parse_id if name == "message_id" else cached_id, str, "an id (a string of decimal digits)")
+        read_id = parse_id if name == "message_id" else cached_id  # message ids would flood the cache
+        return field(read_id, str, "an id (a string of decimal digits)")
     if name == "reason":
         return field(_reason, str, f"one of {', '.join(spec.REASONS)}")
-    return field(_count, int, "a non-negative integer") if hint is int else field(_text, str, "a string")
+    if hint is int:
+        return field(_count, int, "a non-negative integer")
+    return field(_text, str, "a string")
 
 
 REQUESTS: Mapping[str, Codec] = {name: Codec(info.command, is_request=True) for name, info in BY_NAME.items()}
@@ -203,6 +210,16 @@ class Call:
         return isinstance(self.reply, (spec.Rejected, spec.Unchanged))
 
 
+def call_order(call: Call) -> tuple[int, int]:
+    """Return a key that sorts operations by the time of their call."""
+    return call.operation.call, call.operation.index
+
+
+def without_outcome(operation: Operation) -> Operation:
+    """Return the operation as if it had never been answered."""
+    return replace(operation, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
+
+
 class Decoder:
     """Decodes the operations of one history. Each message is decoded once and shared, which makes comparisons cheap."""
 
@@ -215,7 +232,9 @@ class Decoder:
         reply = operation.output
         try:
             command = command_of(*operation.input)
-            return Call(operation, command, None if reply is UNKNOWN else self._reply(reply))
+            if reply is UNKNOWN:
+                return Call(operation, command, None)
+            return Call(operation, command, self._reply(reply))
         except DECODE_ERRORS:
             problem, advice = _diagnose(operation)
             place = f"operation {operation.index} of process {operation.process}"
@@ -226,31 +245,38 @@ class Decoder:
             reply = reply["reply"]
         kind = reply["type"]
         if kind == "messages":
-            return spec.Messages(_list_of(self._cached_message)(reply["items"]), _count(reply["as_of"]))
-        read: spec.Reply = REPLIES[kind].read(reply)
-        return read
+            read_page = _list_of(self._cached_message)
+            return spec.Messages(read_page(reply["items"]), _count(reply["as_of"]))
+        decoded: spec.Reply = REPLIES[kind].read(reply)
+        return decoded
 
     def _cached_message(self, item: Any) -> spec.Message:
-        name = item["message_id"]
-        seen = self._messages.get(name)
-        if seen is not None and (seen[0] is item or seen[0] == item):
-            return seen[1]
+        message_id = item["message_id"]
+        cached = self._messages.get(message_id)
+        if cached is not None:
+            record, decoded = cached
+            if record is item or record == item:  # a faulty service may show two messages with one id
+                return decoded
+
         message: spec.Message = self._message.read(item)
-        self._messages[name] = (item, message)
+        self._messages[message_id] = (item, message)
         return message
 
 
 def _diagnose(operation: Operation) -> tuple[str, str]:
     """Return the error message and advice for an operation that cannot be decoded."""
-    given, reply = operation.input, operation.output
-    if not isinstance(given, tuple) or len(given) != 2 or not isinstance(given[0], str):
-        return f"its input must be a pair of name and request, not {literal(given)}", ADVICE
-    f, request = given
+    pair = operation.input
+    if not isinstance(pair, tuple) or len(pair) != 2 or not isinstance(pair[0], str):
+        return f"its input must be a pair of name and request, not {literal(pair)}", ADVICE
+
+    f, request = pair
     if f not in REQUESTS:
-        known = f"The chat model supports {', '.join(REQUESTS)}; use another model for other systems"
-        return f"unknown chat operation {f!r}", known
+        advice = f"The chat model supports {', '.join(REQUESTS)}; use another model for other systems"
+        return f"unknown chat operation {f!r}", advice
     if problem := REQUESTS[f].describe_error(request, f"the request of {f}"):
         return problem, ADVICE
+
+    reply = operation.output
     part = f"the reply to {f}"
     if isinstance(reply, Mapping) and "type" not in reply:
         reply = reply.get("reply", reply)

@@ -34,7 +34,10 @@ class _LogView(list[Any]):
         entries = super().__getitem__(part)
         if self.observed is None or None not in entries:
             return tuple(entries)
-        numbered = enumerate(entries, part.indices(len(self))[0] + 1)
+
+        # None stands for a message that was appended without being decoded.
+        start, _, _ = part.indices(len(self))
+        numbered = enumerate(entries, start + 1)
         return tuple([entry or self.observed.entry(seq) or UNOBSERVED for seq, entry in numbered])
 
 
@@ -49,9 +52,10 @@ class IncrementalSpec:
         self, repeated: Collection[Scope] | None = None, observed: Mapping[int, ObservedLog] | None = None
     ) -> None:
         """Start empty. If ``repeated`` is given, store responses only for these transactions."""
-        self._transactions = None if repeated is None else {scope[2] for scope in repeated}
+        self._transactions = None if repeated is None else {txn_id for _, _, txn_id in repeated}
         self._observed: Mapping[int, ObservedLog] = observed or {}
         self.matches_known_entries = True
+
         self._users = _LogView()
         self._by_id: dict[int, spec.User] = {}
         self._by_name: dict[str, spec.User] = {}
@@ -59,24 +63,30 @@ class IncrementalSpec:
         self._chats_of: dict[int, dict[int, spec.Chat]] = {}  # user -> the chats of which it is a member
         self._responses: dict[Scope, spec.StoredResponse] = {}
         self._last_id = 0
-        self._time = (0, 0)  # log time, and the highest timestamp seen
+        self._time_ms = 0  # log time
+        self._stamp_ms = 0  # the latest time in any id
 
     def apply(self, command: spec.Command, proposed_id: int = 0, rules_version: int = spec.RULES_V7) -> spec.Reply:
         """Apply a command with the id that the leader proposed, and return its reply."""
-        state = spec.State(self._users_seen_by(command), self._chats_seen_by(command), (), self._last_id, *self._time)
+        users = self._users_seen_by(command)
+        chats = self._chats_seen_by(command)
+        state = spec.State(users, chats, (), self._last_id, self._time_ms, self._stamp_ms)
         if isinstance(command, spec.Query):
             return spec.query(state, command)
+
         if self._transactions is not None and command.txn_id not in self._transactions:
             # Its response is never needed again, so only log time and the id remain of ``spec.apply``.
             self._advance(proposed_id)
             after, reply = spec.write(state, command, max(self._last_id + 1, proposed_id), rules_version)
         else:
-            first = self._responses.get(spec.scope_of(command))
-            if first is not None:
-                state = state._replace(responses=(first,))
+            stored = self._responses.get(spec.scope_of(command))
+            if stored is not None:
+                state = state._replace(responses=(stored,))
             after, reply = spec.apply(state, command._replace(proposed_id=proposed_id), rules_version)
-            self._responses.update({answer.scope: answer for answer in after.responses})
-            self._time = after.time_ms, after.stamp_ms
+            self._responses.update({response.scope: response for response in after.responses})
+            self._time_ms = after.time_ms
+            self._stamp_ms = after.stamp_ms
+
         if after.users is not state.users:
             self._add_user(after.users[-1])
         if after.chats is not state.chats:
@@ -86,54 +96,67 @@ class IncrementalSpec:
 
     def _advance(self, proposed_id: int) -> None:
         """Advance the service's clock to the timestamp in a Snowflake id. This may expire stored responses."""
-        if proposed_id >> spec.TIME_SHIFT > self._time[1]:
-            after = spec.advance_time(spec.State((), (), (), 0, *self._time), proposed_id >> spec.TIME_SHIFT)
-            self._time = after.time_ms, after.stamp_ms
+        stamp_ms = proposed_id >> spec.TIME_SHIFT
+        if stamp_ms > self._stamp_ms:
+            clock = spec.State((), (), (), 0, self._time_ms, self._stamp_ms)
+            after = spec.advance_time(clock, stamp_ms)
+            self._time_ms = after.time_ms
+            self._stamp_ms = after.stamp_ms
 
     # --- the part of the state that a command sees -------------------------------------------------------------
 
     def _users_seen_by(self, command: spec.Command) -> Any:
-        actor = self._by_id.get(getattr(command, "actor", -1))
-        self._users.visible = () if actor is None else (actor,)
-        if isinstance(command, spec.OpenDirect) and command.user_id in self._by_id:
-            self._users.visible += (self._by_id[command.user_id],)
-        if (chat := self._chats.get(log_of(command))) is not None and chat.owner:
-            self._users.visible += (self._by_id[chat.owner],)
-        if BY_TYPE[type(command)].target in (Target.DIRECTORY, Target.USERS):
-            named = {self._by_id.get(user): None for user in getattr(command, "user_ids", ())}
-            named[self._by_name.get(getattr(command, "username", ""))] = named[actor] = None
-            self._users.visible = tuple(user for user in named if user is not None)
+        """Return a view of the directory that has only the users whom the command can look for."""
+        users = [self._by_id.get(getattr(command, "actor", -1))]
+        chat = self._chats.get(log_of(command))
+        if chat is not None:
+            users.append(self._by_id.get(chat.owner))  # otherwise the chat would pass to a successor
+        elif isinstance(command, spec.OpenDirect):
+            users.append(self._by_id.get(command.user_id))
+        elif BY_TYPE[type(command)].target in (Target.DIRECTORY, Target.USERS):
+            users += [self._by_id.get(user_id) for user_id in getattr(command, "user_ids", ())]
+            users.append(self._by_name.get(getattr(command, "username", "")))
+            users = list(dict.fromkeys(users))  # a lookup must list each user once
+
+        self._users.visible = tuple(filter(None, users))
         return self._users
 
     def _chats_seen_by(self, command: spec.Command) -> tuple[spec.Chat, ...]:
         if BY_TYPE[type(command)].target is Target.CHAT:
             chat = self._chats.get(log_of(command))
             return () if chat is None else (chat,)
-        return tuple(self._chats_of.get(getattr(command, "actor", 0), {}).values())
+
+        actor = getattr(command, "actor", 0)
+        return tuple(self._chats_of.get(actor, {}).values())
 
     # --- changes -----------------------------------------------------------------------------------------------
 
     def _add_user(self, user: spec.User) -> None:
         self._users.append(user)
-        self._by_id[user.user_id] = self._by_name[user.username] = user
+        self._by_id[user.user_id] = user
+        self._by_name[user.username] = user
 
     def _store_chats(self, chats: tuple[spec.Chat, ...]) -> None:
         """Merge the chats that the specification returned, each holding only its new message, into the stored chats."""
         for chat in chats:
-            if not isinstance(chat.messages, tuple):
+            if not isinstance(chat.messages, tuple):  # it still has its view, so nothing was appended
                 continue
             if len(chat.messages) > 1:  # the ban of a member, which is left to the search
                 self.matches_known_entries = False
                 continue
+
             (message,) = chat.messages
-            kept, observed = self._chats.get(chat.chat_id), self._observed.get(chat.chat_id)
-            if kept is None:
+            stored = self._chats.get(chat.chat_id)
+            observed = self._observed.get(chat.chat_id)
+            if stored is None:
                 log: Any = _LogView(observed)
-                kept = self._chats[chat.chat_id] = chat._replace(messages=log, members=set())  # type: ignore[arg-type]
-            kept = self._update_chat(kept, chat)
-            kept.messages.append(message)  # type: ignore[attr-defined]
-            for user in kept.members ^ chat.members:
-                self._toggle_member(kept, user)
+                stored = chat._replace(messages=log, members=set())  # type: ignore[arg-type]
+                self._chats[chat.chat_id] = stored
+
+            stored = self._update_chat(stored, chat)
+            stored.messages.append(message)  # type: ignore[attr-defined]
+            for user in stored.members ^ chat.members:
+                self._toggle_member(stored, user)
             if observed is not None and observed.known.get(message.seq, message) != message:
                 self.matches_known_entries = False
 
@@ -144,6 +167,7 @@ class IncrementalSpec:
         changed = changed._replace(messages=chat.messages, members=chat.members, guests=guests)
         if changed == chat:
             return chat
+
         self._chats[chat.chat_id] = changed
         for user in chat.members:
             self._chats_of[user][chat.chat_id] = changed
@@ -152,11 +176,12 @@ class IncrementalSpec:
     def _toggle_member(self, chat: spec.Chat, user: int) -> None:
         """Remove the user from the chat if it is a member, and add it otherwise."""
         members: Any = chat.members
-        members ^= {user}
         if user in members:
-            self._chats_of.setdefault(user, {})[chat.chat_id] = chat
-        else:
+            members.remove(user)
             del self._chats_of[user][chat.chat_id]
+        else:
+            members.add(user)
+            self._chats_of.setdefault(user, {})[chat.chat_id] = chat
 
     # --- undecoded operations -----------------------------------------------------------------------------------
 
@@ -169,26 +194,41 @@ class IncrementalSpec:
         chat = self._chats.get(chat_id)
         if chat is None or seq != len(chat.messages) + 1 or message_id <= self._last_id:
             return False
-        if kind == "join" and (author in chat.banned or not (chat.guests is None or spec.is_admitted(chat, author))):
-            return False
-        if kind not in MEMBERSHIP:
-            if author not in chat.members:
+
+        if kind in MEMBERSHIP:
+            if not self._may_join_or_leave(chat, author, kind):
                 return False
-        elif (author in chat.members) != MEMBERSHIP[kind][0] or author not in self._by_id:
+            self._join_or_leave(chat, author, kind)
+        elif author not in chat.members:
             return False
-        else:
-            changed = spec.with_guest(spec.without_invitation(chat, author), author) if kind == "join" else chat
-            chat = self._update_chat(chat, changed._replace(moderators=chat.moderators - {author}))
-            self._toggle_member(chat, author)
+
         self._advance(message_id)
         self._last_id = message_id
         chat.messages.append(None)  # type: ignore[attr-defined]
         return True
 
+    def _may_join_or_leave(self, chat: spec.Chat, user: int, kind: str) -> bool:
+        if kind == "leave":
+            return user in chat.members and not spec.is_direct(chat)
+        if user not in self._by_id or user in chat.members or user in chat.banned:
+            return False
+        return chat.guests is None or spec.is_admitted(chat, user)
+
+    def _join_or_leave(self, chat: spec.Chat, user: int, kind: str) -> None:
+        if kind == "join":
+            changed = spec.without_invitation(chat, user)
+            changed = spec.with_guest(changed, user)
+        else:
+            changed = spec.without_moderator(chat, user)
+        chat = self._update_chat(chat, changed)
+        self._toggle_member(chat, user)
+
     def length_for(self, reader: int, chat_id: int) -> int | None:
         """Return the length of a chat, or None if the user may not read it."""
         chat = self._chats.get(chat_id)
-        return None if chat is None or reader not in chat.members else len(chat.messages)
+        if chat is None or reader not in chat.members:
+            return None
+        return len(chat.messages)
 
     def members(self, chat_id: int) -> tuple[int, ...]:
         """Return the members of an existing chat in ascending order."""

@@ -49,18 +49,18 @@ from harness.chat.oracle.commands import (
     DIRECTORY,
     Target,
     acknowledged_entry,
-    changes_member,
     entry_of,
     is_rejected,
     is_reuse,
     log_name,
     log_of,
+    may_remove_member,
     users_moved_by,
 )
 from harness.chat.oracle.contradictions import Contradiction
 from harness.chat.oracle.cross_log_checks import find_cross_log_contradiction
 from harness.chat.oracle.evidence import Evidence, ObservedLog, collect_evidence, content
-from harness.chat.oracle.history_records import Call
+from harness.chat.oracle.history_records import Call, call_order
 from harness.chat.oracle.search_step import ByIdentity, Existence, Request, Retain
 from linearizability import UNKNOWN, Operation
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation
@@ -87,37 +87,45 @@ def partitions(history: Sequence[Operation]) -> dict[Hashable, Sequence[Operatio
     malformed operation.
     """
     evidence = collect_evidence(history)
-    in_logs = filter(None, [contradiction_in(evidence, log) for log in evidence.logs])
-    found = min(in_logs, key=lambda c: c.detected_ns, default=None) or find_cross_log_contradiction(evidence)
-    parts = {} if found is None else contradiction_partition(found)
-    return parts | {Label(log_name(log)): part for log in evidence.logs if (part := project(evidence, log))}
+    within_logs = filter(None, [contradiction_in(evidence, log) for log in evidence.logs])
+    violation = min(within_logs, key=lambda candidate: candidate.detected_ns, default=None)
+    if violation is None:
+        violation = find_cross_log_contradiction(evidence)
+
+    parts = {} if violation is None else contradiction_partition(violation)
+    for log in evidence.logs:
+        operations = project(evidence, log)
+        if operations:
+            parts[Label(log_name(log))] = operations
+    return parts
 
 
 # --- contradictions ----------------------------------------------------------------------------------------------
 
 
-def contradiction_partition(found: Contradiction) -> dict[Hashable, Sequence[Operation]]:
-    return {Label(found.assertions[0].subject, True): assertion_operations(found)}
+def contradiction_partition(violation: Contradiction) -> dict[Hashable, Sequence[Operation]]:
+    label = Label(violation.assertions[0].subject, is_contradiction=True)
+    return {label: assertion_operations(violation)}
 
 
 def contradiction_in(evidence: Evidence, log: int) -> Contradiction | None:
     """Return the earliest detectable contradiction in one log, or None."""
     observed = evidence.logs[log]
-    rules = contradictions.nogoods(observed, evidence.scopes)
-    bound = (Claimed(c, NO_CLAIM) for c in evidence.unanswered if evidence.is_bound_to(c, log))
-    return contradictions.find(log, [*observed.claimed, *bound], rules, log_name(log))
+    conflicts = contradictions.nogoods(observed, evidence.scopes)
+    bound = (Claimed(call, NO_CLAIM) for call in evidence.unanswered if evidence.is_bound_to(call, log))
+    return contradictions.find(log, [*observed.claimed, *bound], conflicts, log_name(log))
 
 
-def assertion_operations(found: Contradiction) -> list[Operation]:
+def assertion_operations(violation: Contradiction) -> list[Operation]:
     """Return a contradiction's operations for the checker, each with the facts that its reply implies as its input.
 
     An operation of unknown outcome gets the latest return time of the others, because they prove that it happened.
     """
-    last = found.detected_ns
+    detected_ns = violation.detected_ns
     projected = []
-    for assertion in found.assertions:
+    for assertion in violation.assertions:
         op = assertion.call.operation
-        ret = last if op.ret is None else op.ret
+        ret = detected_ns if op.ret is None else op.ret
         projected.append(Operation(op.index, op.process, op.call, ret, assertion, _output(assertion.call)))
     return sorted(projected, key=lambda op: (op.call, op.index))
 
@@ -129,21 +137,34 @@ def project(evidence: Evidence, log: int) -> list[Operation]:
     """Return the partition of one log: every operation that concerns it, reduced to that log."""
     observed = evidence.logs[log]
     projected = [_answered(evidence, call, log, claim) for call, claim in observed.claimed]
-    unanswered = [call for call in evidence.unanswered if evidence.is_bound_to(call, log)] + evidence.logs[log].fillers
+    unanswered = [call for call in evidence.unanswered if evidence.is_bound_to(call, log)]
+    unanswered += observed.fillers
+
     if log == DIRECTORY:
-        here = {op.index for op in projected}
-        for call in evidence.calls:
-            actor, exists = evidence.actors.get(call, (-1, False))
-            if call.index not in here and actor in observed.unplaced:
-                projected.append(_projected(call, Existence(call, actor, exists), _output(call)))
+        projected += _existence_checks(evidence)
         # The directory stores the responses to repeated creations of chats.
         repeated = (call for call in evidence.unanswered if call in evidence.repeated)
         unanswered += [call for call in repeated if call.target is Target.NEW_CHAT]
-    for call in sorted(unanswered, key=lambda call: (call.operation.call, call.index)):
-        found = _unanswered(evidence, call, log)
-        if found is not None:
-            projected.append(_projected(call, *found))
+
+    for call in sorted(unanswered, key=call_order):
+        operation = _unanswered(evidence, call, log)
+        if operation is not None:
+            projected.append(operation)
     return projected
+
+
+def _existence_checks(evidence: Evidence) -> list[Operation]:
+    """Return a step in the directory for each operation on a chat by a user whose creation no reply shows."""
+    directory = evidence.logs[DIRECTORY]
+    already_included = {call.index for call, _ in directory.claimed}
+    checks = []
+    for call in evidence.calls:
+        if call.index in already_included or call not in evidence.actors:
+            continue
+        actor, exists = evidence.actors[call]
+        if actor in directory.unplaced:
+            checks.append(_projected(call, Existence(call, actor, exists), _output(call)))
+    return checks
 
 
 def _answered(evidence: Evidence, call: Call, log: int, claim: Claim) -> Operation:
@@ -154,22 +175,28 @@ def _answered(evidence: Evidence, call: Call, log: int, claim: Claim) -> Operati
             reply = spec.Chats((), reply.as_of)
         else:  # a chat's partition has one user, the actor, so as_of is 1
             reply = spec.Chats(tuple(item for item in reply.items if item.chat_id == log), 1)
+
     retain = Retain.RESPONSE if call in evidence.repeated else Retain.NOTHING
     request = _request_with_reply(evidence, call, log, claim, reply, retain)
-    return _projected(call, request, ByIdentity(reply) if isinstance(reply, spec.Messages) else reply)
+    if isinstance(reply, spec.Messages):
+        return _projected(call, request, ByIdentity(reply))
+    return _projected(call, request, reply)
 
 
 def _request_with_reply(
     evidence: Evidence, call: Call, log: int, claim: Claim, reply: spec.Reply, retain: Retain
 ) -> Request:
-    made = acknowledged_entry(call.command, reply)
-    ids, exists = (0 if made is None else made.message_id,), (not is_rejected(reply, "unknown-user"),)
-    return Request(call, call.command, evidence.logs[log], claim, ids=ids, actor_exists=exists, retain=retain)
+    entry = acknowledged_entry(call.command, reply)
+    entry_id = 0 if entry is None else entry.message_id
+    exists = not is_rejected(reply, "unknown-user")
+    return Request(
+        call, call.command, evidence.logs[log], claim, ids=(entry_id,), actor_exists=(exists,), retain=retain
+    )
 
 
 def _projected(call: Call, input: Request | Existence, output: object) -> Operation:
     op = call.operation
-    return Operation(op.index, op.process, op.call, op.ret, input, output, op.outcome)
+    return Operation(op.index, op.process, op.call, op.ret, input, output, outcome=op.outcome)
 
 
 def _output(call: Call) -> object:
@@ -179,53 +206,83 @@ def _output(call: Call) -> object:
 # --- operations of unknown outcome -------------------------------------------------------------------------------
 
 
-def _unanswered(evidence: Evidence, call: Call, log: int) -> tuple[Request, object] | None:
-    """Return the request and known output of a write of unknown outcome, or None if it cannot affect the log."""
+def _unanswered(evidence: Evidence, call: Call, log: int) -> Operation | None:
+    """Return a write of unknown outcome as an operation on one log, or None if it cannot affect that log."""
     if call not in evidence.repeated:
         request = _single_use(evidence, call, log)
-        return None if request is None else (request, UNKNOWN)
-    if not evidence.responses_expire:
-        for use in evidence.uses(call):
-            if use.reply is not None and not is_reuse(use.reply):  # the stored response
-                if use.request != call.request:
-                    return None
-                claim = claims_of(use, False).get(log, NO_CLAIM)
-                return _request_with_reply(evidence, call, log, claim, use.reply, Retain.RESPONSE), use.reply
-        entry = entry_of(call.command)
-        shown = evidence.written.get((log_of(call.command), entry.author, entry.txn_id))
-        if shown is not None and content(shown[-1][1]) != content(entry):
-            return None  # another use was the first
-    return _repeated_use(evidence, call, log), UNKNOWN
+        if request is None:
+            return None
+        return _projected(call, request, UNKNOWN)
+
+    if evidence.responses_expire:  # then the other uses say nothing about this one
+        return _projected(call, _repeated_use(evidence, call, log), UNKNOWN)
+
+    # If a use received the stored response, this one matters only as the first use, which got that response too.
+    for use in evidence.uses(call):
+        if use.reply is None or is_reuse(use.reply):
+            continue
+        if use.request != call.request:
+            return None
+        claim = claims_of(use, repeated=False).get(log, NO_CLAIM)
+        request = _request_with_reply(evidence, call, log, claim, use.reply, Retain.RESPONSE)
+        return _projected(call, request, use.reply)
+
+    entry = entry_of(call.command)
+    written = evidence.written.get((log_of(call.command), entry.author, entry.txn_id))
+    if written is not None and content(written[-1].entry) != content(entry):
+        return None  # another use was the first
+    return _projected(call, _repeated_use(evidence, call, log), UNKNOWN)
 
 
 def _single_use(evidence: Evidence, call: Call, log: int) -> Request | None:
-    observed, command = evidence.logs[log], call.command
+    """Return the request of a write of unknown outcome that has no retry, or None if no reply can depend on it."""
+    observed = evidence.logs[log]
+    command = call.command
     if evidence.is_bound_to(call, log):
-        position = evidence.bound[call][1]
+        _, position = evidence.bound[call]
         ids = (observed.known[position].message_id,)
         return Request(call, command, observed, NO_CLAIM, ids=ids, bound_to=position, must_append=True)
-    info = BY_TYPE[type(command)]
-    if info.target is Target.DIRECTORY:
-        if not observed.unplaced and not observed.holes:
-            return None
+
+    if call.target is Target.DIRECTORY:
+        matters = bool(observed.unplaced or observed.holes)
     else:
-        affected = users_moved_by(command)
-        leave_until_ns = max((observed.leavers.get(user, -1) for user in affected), default=-1)
-        is_leaver = changes_member(command, False) and call.operation.call <= leave_until_ns
-        if not is_leaver and not _may_fill(call, observed):
-            return None
-    if info.target is Target.CHAT:  # no reply shows its text, so those of one author are interchangeable
-        shown = {"kind", info.text} if info.is_listed else {"kind"}
-        texts = {name for name, value in command._asdict().items() if isinstance(value, str)} - shown
-        command = command._replace(**dict.fromkeys(texts, UNOBSERVED))  # type: ignore[arg-type]
+        matters = _may_explain_omission(call, observed) or _may_fill(call, observed)
+    if not matters:
+        return None
+
+    if call.target is Target.CHAT:
+        command = _without_unobserved_texts(command)
     return Request(call, command, observed, NO_CLAIM, ids=_possible_ids(evidence, call, log), must_append=True)
 
 
+def _may_explain_omission(call: Call, observed: ObservedLog) -> bool:
+    """Return whether a write may have ended a membership before its user read a chat list that omits the chat."""
+    if not may_remove_member(call.command):
+        return False
+    return any(call.operation.call <= observed.leavers.get(user, -1) for user in users_moved_by(call.command))
+
+
+def _without_unobserved_texts(command: spec.Command) -> spec.Command:
+    """Replace the texts that no reply shows, which makes the writes of one author interchangeable for the search."""
+    info = BY_TYPE[type(command)]
+    fields = {name for name, value in command._asdict().items() if isinstance(value, str)}
+    fields.discard("kind")
+    if info.is_listed:
+        fields.discard(info.text)
+    return command._replace(**dict.fromkeys(fields, UNOBSERVED))  # type: ignore[arg-type]
+
+
 def _repeated_use(evidence: Evidence, call: Call, log: int) -> Request:
+    """Return the request of a write of unknown outcome that may have been the first use of its transaction."""
     bound_to: int | None = None
-    ids, exists = _possible_ids(evidence, call, log), evidence.may_exist(call)
+    ids = _possible_ids(evidence, call, log)
+    exists = evidence.may_exist(call)
     if evidence.is_bound_to(call, log) and not evidence.responses_expire:
-        bound_to, ids, exists = evidence.bound[call][1], ids[:1], (True,)
+        # It can only have written the entry that a reply shows.
+        _, bound_to = evidence.bound[call]
+        ids = ids[:1]
+        exists = (True,)
+
     return Request(
         call,
         call.command,
@@ -246,7 +303,9 @@ def _possible_ids(evidence: Evidence, call: Call, log: int) -> tuple[int, ...]:
         return (evidence.logs[key].known[position].message_id, 0)
     if call.target is Target.DIRECTORY:
         return (*sorted(evidence.logs[DIRECTORY].unplaced), 0)
-    return (log,) if call.target is Target.NEW_CHAT and log != DIRECTORY else (0,)
+    if call.target is Target.NEW_CHAT and log != DIRECTORY:
+        return (log,)
+    return (0,)
 
 
 def _may_fill(call: Call, observed: ObservedLog) -> bool:
@@ -254,7 +313,7 @@ def _may_fill(call: Call, observed: ObservedLog) -> bool:
     if not observed.holes:
         return False
     reached = observed.reached(observed.holes[-1])
-    return reached is None or call.operation.call <= reached[0]
+    return reached is None or call.operation.call <= reached.time_ns
 
 
 # --- lengths -----------------------------------------------------------------------------------------------------
@@ -267,18 +326,25 @@ def length_claims(operations: Sequence[Operation]) -> dict[str, Claims]:
     observation.
     """
     evidence = collect_evidence(operations)
-    found: dict[int, Claims] = {}
+    by_name: dict[str, Claims] = {}
     for call in evidence.calls:
         by_log = list(evidence.claims.get(call, {}).items())
         if call in evidence.bound:
             log, position = evidence.bound[call]
             by_log.append((log, Claim(position - 1, position)))
+
         for log, claim in by_log:
-            claims = found.setdefault(log, Claims())
-            may_be_stored = claim.most is None and len(claim.entries) == 1
-            if may_be_stored or (claim.most is not None and claim.least == claim.most + 1):
+            name = "directory" if log == DIRECTORY else f"chat {log}"
+            claims = by_name.setdefault(name, Claims())
+            if _is_append(claim):
                 claims.appends.append(Append(call.operation, claim.least, claim.least))
             else:
                 most = NO_BOUND if claim.most is None else claim.most
                 claims.observations.append(Observation(call.operation, claim.least, most))
-    return {("directory" if log == DIRECTORY else f"chat {log}"): claims for log, claims in found.items()}
+    return by_name
+
+
+def _is_append(claim: Claim) -> bool:
+    if claim.most is None:  # it may be a stored response
+        return len(claim.entries) == 1
+    return claim.least == claim.most + 1

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from harness.chat.oracle import explanation, single_chat_check
 from harness.chat.oracle.claims import Membership, window_conflicts
 from harness.chat.oracle.commands import QUERIES
 from harness.chat.oracle.contradictions import Assertion, Nogood, Occurred, OpenWorldState, Shows, nogoods
-from harness.chat.oracle.evidence import collect_evidence
+from harness.chat.oracle.evidence import ObservedLog, collect_evidence
 from harness.chat.oracle.log_partitions import assertion_operations, contradiction_partition, length_claims, partitions
 from harness.chat.oracle.non_log_checks import all_side_contradictions, run_side_checks
 from harness.chat.oracle.search_step import START, Existence, LogState, Request, step
@@ -39,7 +39,10 @@ class ChatModel(Model[State]):
 
     def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
         if isinstance(input, Assertion):
-            return input.step(state if isinstance(state, OpenWorldState) else OpenWorldState())
+            if not isinstance(state, OpenWorldState):  # the first step of a contradiction
+                state = OpenWorldState()
+            return input.step(state)
+
         assert isinstance(state, LogState)
         if isinstance(input, Existence):
             return input.step(state)
@@ -49,7 +52,9 @@ class ChatModel(Model[State]):
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         """Return one partition per log and one for a contradiction. Raise ``HistoryError`` if malformed."""
         violation, logged = run_side_checks(operations)
-        return partitions(logged) if violation is None else contradiction_partition(violation)
+        if violation is not None:
+            return contradiction_partition(violation)
+        return partitions(logged)
 
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         """Return a verdict on the whole history if a shortcut finds one, otherwise None. The shortcuts are the checks
@@ -57,11 +62,15 @@ class ChatModel(Model[State]):
         violation, operations = run_side_checks(operations)
         if violation is not None:
             return _confirmed(assertion_operations(violation))
-        found = check_total_order(operations, tick)
-        if found is None and len(operations) >= single_chat_check.LONG:
-            contradiction = single_chat_check.first_contradiction(operations, tick)
-            found = None if contradiction is None else _confirmed(assertion_operations(contradiction))
-        return found
+
+        result = check_total_order(operations, tick)
+        if result is not None or len(operations) < single_chat_check.LONG:
+            return result
+
+        violation = single_chat_check.first_contradiction(operations, tick)
+        if violation is None:
+            return None
+        return _confirmed(assertion_operations(violation))
 
     def check_recording(self, history: History, result: Result, deadline_s: float | None) -> Result:
         """If the history's run also stored its requests and its log, check those too."""
@@ -73,7 +82,8 @@ class ChatModel(Model[State]):
         return check_run(self, history, mark.get("run"), result, deadline_s)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
-        return length_claims(run_side_checks(operations)[1])
+        _, logged = run_side_checks(operations)
+        return length_claims(logged)
 
     def count_violations(self, operations: Sequence[Operation]) -> Mapping[str, int]:
         return _count_violations(operations)
@@ -81,7 +91,9 @@ class ChatModel(Model[State]):
     def is_read_only(self, input: Any) -> bool:
         if isinstance(input, tuple):  # not partitioned: reports use this to omit queries
             return input[0] in QUERIES
-        return isinstance(input, Existence) or (isinstance(input, Request) and input.changes_nothing)
+        if isinstance(input, Request):
+            return input.changes_nothing
+        return isinstance(input, Existence)
 
     def describe_operation(self, operation: Operation) -> str:
         return explanation.describe(operation)
@@ -127,7 +139,9 @@ class OpenWorld(Model[OpenWorldState]):
         return OpenWorldState()
 
     def step(self, state: OpenWorldState, input: Any, output: Any) -> Iterable[OpenWorldState]:
-        return input.step(state) if isinstance(input, Assertion) else (state,)
+        if isinstance(input, Assertion):
+            return input.step(state)
+        return (state,)
 
     def is_read_only(self, input: Any) -> bool:
         return not isinstance(input, Assertion)
@@ -144,32 +158,69 @@ def _count_violations(operations: Sequence[Operation]) -> Counter[str]:
     Violations across chats and those that only the search finds are not counted.
     """
     violations, logged = all_side_contradictions(operations)
-    found = [(0, contradiction.nogood) for contradiction in violations if contradiction.nogood is not None]
+    culprits = [_culprit(0, violation.nogood) for violation in violations if violation.nogood is not None]
+
     evidence = collect_evidence(logged)
     order_anomalies: dict[int, str] = {}  # by operation, because a chat list can be stale in several logs
     for log, observed in evidence.logs.items():
-        # Compare ids only: the two copies of a duplicate also differ in their texts if one of them was deleted.
-        replaced = {seq for seq, shown in observed.variants.items() if len({m.message_id for m in shown}) > 1}
+        replaced = _replaced_positions(observed)
         for nogood in nogoods(observed, evidence.scopes):
-            # Where replies disagree about an entry, other rules only find the consequences of that.
-            disputed = {s.entry.seq for s in nogood.statements if isinstance(s, Shows)} & observed.variants.keys()
-            causes = ("lost-write", "diverged") if disputed & replaced else ("duplicate",)
-            if not disputed or nogood.anomaly in causes:
-                found.append((log, nogood))
-        certain = [one for one in observed.claimed if one.claim.least not in replaced]
+            if not _is_consequence(nogood, observed, replaced):
+                culprits.append(_culprit(log, nogood))
+
+        certain = [claimed for claimed in observed.claimed if claimed.claim.least not in replaced]
         for earlier, later in window_conflicts(certain):
             order_anomalies.setdefault(later.call.index, explanation.order_anomaly(earlier.call, later.call))
-    culprits = [(nogood.anomaly, *_culprit(log, nogood)) for log, nogood in found]
-    culprits += [(anomaly, Occurred, index) for index, anomaly in order_anomalies.items()]
+    culprits += [_Culprit(anomaly, Occurred, index) for index, anomaly in order_anomalies.items()]
+
+    distinct = dict.fromkeys(culprits)
+    by_kind = Counter((culprit.anomaly, culprit.kind) for culprit in distinct)
     counts: Counter[str] = Counter()
-    for (anomaly, _), count in Counter(culprit[:2] for culprit in dict.fromkeys(culprits)).items():
+    for (anomaly, _), count in by_kind.items():
         counts[anomaly] = max(counts[anomaly], count)
     return counts
 
 
-def _culprit(log: int, nogood: Nogood) -> tuple[type, Hashable]:
-    if facts := [one for one in nogood.statements if isinstance(one, Membership)]:
-        return Membership, (log, facts[0].user)
-    if positions := [one.entry.seq for one in nogood.statements if isinstance(one, Shows)]:
-        return Shows, (log, max(positions))
-    return Occurred, max(nogood.statements)[0]
+def _replaced_positions(observed: ObservedLog) -> set[int]:
+    """Return the positions that were shown with different ids. Texts are ignored, because they can be deleted."""
+    positions = set()
+    for position, entries in observed.variants.items():
+        ids = {entry.message_id for entry in entries}
+        if len(ids) > 1:
+            positions.add(position)
+    return positions
+
+
+def _is_consequence(nogood: Nogood, observed: ObservedLog, replaced: set[int]) -> bool:
+    """Return whether a nogood only follows from replies that disagree about an entry, which another one reports."""
+    disputed = _positions_in(nogood) & observed.variants.keys()
+    if not disputed:
+        return False
+    if disputed & replaced:
+        return nogood.anomaly not in ("lost-write", "diverged")
+    return nogood.anomaly != "duplicate"
+
+
+def _positions_in(nogood: Nogood) -> set[int]:
+    return {statement.entry.seq for statement in nogood.statements if isinstance(statement, Shows)}
+
+
+class _Culprit(NamedTuple):
+    """The membership, position or operation to which a violation is attributed."""
+
+    anomaly: str
+    kind: type  # of the statement that names it
+    key: Hashable
+
+
+def _culprit(log: int, nogood: Nogood) -> _Culprit:
+    for statement in nogood.statements:
+        if isinstance(statement, Membership):
+            return _Culprit(nogood.anomaly, Membership, (log, statement.user))
+
+    positions = _positions_in(nogood)
+    if positions:
+        return _Culprit(nogood.anomaly, Shows, (log, max(positions)))
+
+    operations = [statement.operation for statement in nogood.statements if isinstance(statement, Occurred)]
+    return _Culprit(nogood.anomaly, Occurred, max(operations))

@@ -24,17 +24,18 @@ reaction, so a rejected deletion of either becomes one of a message that does no
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
-from operator import is_not, itemgetter
-from typing import Any, TypeAlias
+from operator import itemgetter
+from typing import Any, NamedTuple, TypeAlias
 
-from harness.chat.oracle.commands import COMMANDS, Target
+from harness.chat.oracle.commands import COMMANDS, REUSED, Target
 from harness.chat.oracle.contradictions import Contradiction, contradiction_of
 from harness.chat.oracle.directory_size import without_directory_sizes
-from harness.chat.oracle.history_records import DECODE_ERRORS, Call, Decoder
+from harness.chat.oracle.history_records import DECODE_ERRORS, Call, Decoder, without_outcome
 from harness.chat.oracle.removals import with_explicit_removals
 from linearizability import UNKNOWN, Operation, Outcome
 from spec import chat as spec
@@ -63,24 +64,35 @@ def run_side_checks(operations: Sequence[Operation]) -> tuple[Contradiction | No
 
 def all_side_contradictions(history: Sequence[Operation]) -> tuple[Iterator[Contradiction], Sequence[Operation]]:
     """Return all violations in lookups, direct chats, rejections and deletions, and the remaining operations."""
-    texts, operations = _without_deleted_texts(with_explicit_removals(without_directory_sizes(history)))
-    violations: Iterator[Contradiction] = iter(texts)
+    operations = without_directory_sizes(history)
+    operations = with_explicit_removals(operations)
+    wrong_texts, operations = _without_deleted_texts(operations)
+    violations: Iterator[Contradiction] = iter(wrong_texts)
+
     lookups = [op for op in operations if isinstance(op.input, tuple) and op.input[0] in LOOKUPS]
     if lookups:
         operations = [op for op in operations if op.input[0] not in LOOKUPS]
         violations = chain(violations, _wrong_lookups(lookups, operations))
+
     rejected = opaque_rejections(operations)
-    found = {op.index for op in operations if type(op.output) is dict and op.output.get("type") == "chat_found"}
-    hidden = rejected.keys() | found  # removed, except that those with a repeated transaction only lose their outcome
-    if not hidden:
+    reopened = {op.index for op in operations if type(op.output) is dict and op.output.get("type") == "chat_found"}
+    if not rejected and not reopened:
         return violations, operations
+
     uses = Counter([op.input[1].get("txn_id") for op in operations if isinstance(op.input[1], dict)])
     violations = chain(violations, _stale_rejections(operations, rejected, uses), _duplicate_direct_chats(operations))
-    return violations, [
-        replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN) if op.index in hidden else op
-        for op in operations
-        if op.index not in hidden or _is_repeated(op, uses)
-    ]
+    return violations, _without(operations, rejected.keys() | reopened, uses)
+
+
+def _without(operations: Sequence[Operation], indices: set[int], uses: Counter[str | None]) -> list[Operation]:
+    """Return the history without the replies of the operations with these indices."""
+    remaining = []
+    for op in operations:
+        if op.index not in indices:
+            remaining.append(op)
+        elif _is_repeated(op, uses):  # another use may have been rejected because of it
+            remaining.append(without_outcome(op))
+    return remaining
 
 
 # --- lookups -----------------------------------------------------------------------------------------------------
@@ -92,9 +104,18 @@ def _wrong_lookups(lookups: Sequence[Operation], others: Sequence[Operation]) ->
     answered = [decoder.call(op) for op in lookups if op.outcome is Outcome.OK and op.output is not UNKNOWN]
     if not answered:
         return
-    directory = _Directory([decoder.call(op) for op in others if op.input[0] in USER_CREATIONS], answered)
+
+    creations = [decoder.call(op) for op in others if op.input[0] in USER_CREATIONS]
+    directory = _Directory(creations, answered)
     for call in answered:
         yield from directory.contradictions(call)
+
+
+class _Sighting(NamedTuple):
+    """A user, and the operation whose reply shows it."""
+
+    user: spec.User
+    source: Call
 
 
 class _Directory:
@@ -106,8 +127,9 @@ class _Directory:
             assert isinstance(call.command, spec.CreateUser)
             name = call.command.username
             self.requested[name] = min(call.operation.call, self.requested.get(name, call.operation.call))
-        self.by_id: dict[int, tuple[spec.User, Call]] = {}
-        self.by_name: dict[str, tuple[spec.User, Call]] = {}
+
+        self.by_id: dict[int, _Sighting] = {}
+        self.by_name: dict[str, _Sighting] = {}
         for call in (*sorted(creations, key=_returned), *sorted(lookups, key=_returned)):
             for user in _users_shown(call):
                 _learn(self.by_id, user.user_id, user, call)
@@ -115,57 +137,88 @@ class _Directory:
 
     def contradictions(self, call: Call) -> Iterator[Contradiction]:
         """Yield each way in which a user lookup's reply is impossible or disagrees with other replies about users."""
-        command, reply = call.command, call.reply
-        shown = _users_shown(call)
-        if isinstance(reply, spec.Rejected):
-            if isinstance(command, spec.FindUser) or reply.reason != "unknown-user":
-                yield contradiction_of("impossible-reply", "a lookup cannot be rejected for this reason", SUBJECT, call)
-                return
-            missing = [self.by_id.get(command.actor)]  # type: ignore[union-attr]
-        elif not isinstance(reply, spec.Users):
-            yield contradiction_of("impossible-reply", "a lookup cannot return this type of reply", SUBJECT, call)
+        flaw = _reply_type_flaw(call)
+        if flaw is not None:
+            yield contradiction_of("impossible-reply", flaw, SUBJECT, call)
             return
-        elif isinstance(command, spec.FindUser):
-            if any(user.username != command.username for user in shown) or len(shown) > 1:
-                yield contradiction_of("impossible-reply", NOT_REQUESTED, SUBJECT, call)
-            missing = [] if shown else [self.by_name.get(command.username)]
-        else:
-            assert isinstance(command, spec.LookUpUsers)
-            ids = [user.user_id for user in shown]
-            if ids != sorted(set(ids) & set(command.user_ids)):
-                yield contradiction_of("impossible-reply", NOT_REQUESTED, SUBJECT, call)
-            missing = [self.by_id.get(user_id) for user_id in command.user_ids if user_id not in ids]
+        if not _shows_only_requested_users(call):
+            yield contradiction_of("impossible-reply", NOT_REQUESTED, SUBJECT, call)
 
-        for user in shown:
+        for user in _users_shown(call):
             for known, source in (self.by_id[user.user_id], self.by_name[user.username]):
                 if known != user:
                     reason = f"user {known.user_id} is {known.username!r}, and user {user.user_id} {user.username!r}"
                     yield contradiction_of("diverged", reason, SUBJECT, source, call)
-            if self.requested.get(user.username, _returned(call) + 1) > _returned(call):
+
+            requested_ns = self.requested.get(user.username, math.inf)
+            if requested_ns > _returned(call):
                 reason = f"the lookup returned {user.username!r} before any client requested its creation"
                 yield contradiction_of("phantom-message", reason, SUBJECT, call)
-        for user, source in filter(None, missing):
+
+        for user, source in self._omitted_by(call):
             if _returned(source) < call.operation.call:
                 reason = f"user {user.user_id}, {user.username!r}, existed before the lookup that omits it was called"
                 yield contradiction_of("stale-read", reason, SUBJECT, source, call)
 
+    def _omitted_by(self, call: Call) -> list[_Sighting]:
+        """Return the users whom a lookup did not find, although another reply shows them."""
+        command = call.command
+        shown_ids = {user.user_id for user in _users_shown(call)}
+        if isinstance(command, spec.FindUser):
+            if shown_ids or command.username not in self.by_name:
+                return []
+            return [self.by_name[command.username]]
 
-def _learn(users: dict[Any, tuple[spec.User, Call]], key: int | str, user: spec.User, call: Call) -> None:
+        assert isinstance(command, spec.LookUpUsers)
+        if isinstance(call.reply, spec.Rejected):
+            missing_ids = [command.actor]
+        else:
+            missing_ids = [user_id for user_id in command.user_ids if user_id not in shown_ids]
+        return [self.by_id[user_id] for user_id in missing_ids if user_id in self.by_id]
+
+
+def _reply_type_flaw(lookup: Call) -> str | None:
+    """Return why a lookup cannot get its type of reply, or None if it can."""
+    if isinstance(lookup.reply, spec.Users):
+        return None
+    if not isinstance(lookup.reply, spec.Rejected):
+        return "a lookup cannot return this type of reply"
+    if isinstance(lookup.command, spec.FindUser) or lookup.reply.reason != "unknown-user":
+        return "a lookup cannot be rejected for this reason"
+    return None
+
+
+def _shows_only_requested_users(lookup: Call) -> bool:
+    """Return whether a lookup shows no other users than it asks for, each once and in order."""
+    command = lookup.command
+    shown = _users_shown(lookup)
+    if isinstance(command, spec.FindUser):
+        return len(shown) <= 1 and all(user.username == command.username for user in shown)
+
+    assert isinstance(command, spec.LookUpUsers)
+    ids = [user.user_id for user in shown]
+    return ids == sorted(set(ids) & set(command.user_ids))
+
+
+def _learn(users: dict[Any, _Sighting], key: int | str, user: spec.User, call: Call) -> None:
     """Store a user and the call that showed it in ``users[key]``, unless a different user is already stored there. If
     the same user is, keep the call that returned first."""
-    known, other = users.setdefault(key, (user, call))
-    if known == user and _returned(call) < _returned(other):
-        users[key] = (user, call)
+    sighting = _Sighting(user, call)
+    first = users.setdefault(key, sighting)
+    if first.user == user and _returned(call) < _returned(first.source):
+        users[key] = sighting
 
 
 def _users_shown(call: Call) -> tuple[spec.User, ...]:
     if isinstance(call.reply, spec.UserCreated) and isinstance(call.command, spec.CreateUser):
         return (spec.User(call.reply.user_id, call.command.username),)
-    return call.reply.items if isinstance(call.reply, spec.Users) else ()
+    if isinstance(call.reply, spec.Users):
+        return call.reply.items
+    return ()
 
 
 def _returned(call: Call) -> float:
-    return float("inf") if call.operation.ret is None else call.operation.ret
+    return math.inf if call.operation.ret is None else call.operation.ret
 
 
 # --- direct chats ------------------------------------------------------------------------------------------------
@@ -175,12 +228,14 @@ def _duplicate_direct_chats(operations: Sequence[Operation]) -> Iterator[Contrad
     """Yield the pairs of operations that got different direct chats for the same users."""
     first: dict[frozenset[Any], Operation] = {}
     for op in operations:
-        if op.input[0] == "open_direct" and "chat_id" in _reply(op):
-            users = frozenset((op.input[1].get("actor"), op.input[1].get("user_id")))
-            other = first.setdefault(users, op)
-            if _reply(other)["chat_id"] != _reply(op)["chat_id"]:
-                reason = "the same users have two direct chats"
-                yield contradiction_of("diverged", reason, SUBJECT, *map(Decoder().call, (other, op)))
+        f, request = op.input
+        if f != "open_direct" or "chat_id" not in _reply(op):
+            continue
+
+        users = frozenset((request.get("actor"), request.get("user_id")))
+        earlier = first.setdefault(users, op)
+        if _reply(earlier)["chat_id"] != _reply(op)["chat_id"]:
+            yield _violation("diverged", "the same users have two direct chats", SUBJECT, earlier, op)
 
 
 # --- rejections --------------------------------------------------------------------------------------------------
@@ -188,84 +243,130 @@ def _duplicate_direct_chats(operations: Sequence[Operation]) -> Iterator[Contrad
 
 def opaque_rejections(operations: Sequence[Operation]) -> Mapping[int, Operation]:
     """Return, by index, the rejections and redundant leaves whose replies withhold the chat's current length."""
-    suspects = [
-        op
-        for op in operations
-        if type(op.output) is dict
-        and (kind := op.output.get("type")) in NO_OP
-        and (kind == "rejected" or op.input[0] in LEAVES)
-        and op.output.get("reason") != "unknown-chat"  # really decided at length 0
-        and _caller(op)[0] is not None
-    ]
+    no_ops = [op for op in operations if type(op.output) is dict and op.output.get("type") in NO_OP]
+    suspects = [op for op in no_ops if _may_withhold_length(op)]
     if not suspects:
         return {}
-    # Chat, user and position of each leave or removal; the position is None if the reply was lost.
-    left = {(*caller, _position_of_leave(op)) for caller, op in _leaves(operations)}
-    return {
-        op.index: op
-        for op in suspects
-        if (as_of := op.output.get("as_of")) == 0 or (*_caller(op), as_of) in left or (*_caller(op), None) in left
-    }
+
+    departures = {(caller, _position_of_leave(op)) for caller, op in _leaves(operations)}
+    opaque = {}
+    for op in suspects:
+        caller = _caller(op)
+        as_of = op.output.get("as_of")
+        left_at_unknown_position = (caller, None) in departures
+        if as_of == 0 or (caller, as_of) in departures or left_at_unknown_position:
+            opaque[op.index] = op
+    return opaque
+
+
+def _may_withhold_length(no_op: Operation) -> bool:
+    """Return whether a non-member of an existing chat can get this rejection or ``unchanged``."""
+    if no_op.output["type"] == "unchanged" and no_op.input[0] not in LEAVES:
+        return False
+    if no_op.output.get("reason") == "unknown-chat":  # really decided at length 0
+        return False
+    chat, _ = _caller(no_op)
+    return chat is not None
 
 
 def _position_of_leave(op: Operation) -> Any:
+    """Return the position of the entry that ended a membership, or None if the reply was lost."""
+    _, request = op.input
     seq = _reply(op).get("seq")
-    return seq - 1 if type(seq) is int and op.input[1].get("kind") == "ban" else seq
+    if type(seq) is int and request.get("kind") == "ban":
+        return seq - 1  # the removal precedes the ban
+    return seq
 
 
 def _leaves(operations: Sequence[Operation]) -> Iterator[tuple[Caller, Operation]]:
     """Yield each operation that may have caused a leave or removal, with the chat and the affected user."""
     for op in operations:
         f, request = op.input
-        if type(request) is dict:
-            is_removal = request.get("kind") in ("remove", "ban")
-            if (is_removal or f in LEAVES) and _reply_type(op) not in NO_OP:
-                yield (request.get("chat"), request.get("user_id" if is_removal else "actor")), op
+        if type(request) is not dict:
+            continue
+
+        if request.get("kind") in ("remove", "ban"):
+            user = request.get("user_id")
+        elif f in LEAVES:
+            user = request.get("actor")
+        else:
+            continue
+        if _reply_type(op) not in NO_OP:
+            yield (request.get("chat"), user), op
 
 
 def _stale_rejections(
-    operations: Sequence[Operation], hidden: Mapping[int, Operation], uses: Counter[str | None]
+    operations: Sequence[Operation], rejections: Mapping[int, Operation], uses: Counter[str | None]
 ) -> Iterator[Contradiction]:
     """Yield a stale-read violation for each rejection of a caller whom an earlier reply proved a member or a user."""
-    rejected = {_caller(op) for op in hidden.values()}
-    members: defaultdict[Caller, list[Operation]] = defaultdict(list)  # operations that show a membership
-    leaves: defaultdict[Caller, list[Operation]] = defaultdict(list)  # removals, too
-    created: dict[Any, Operation] = {}  # user -> its creation
-    for op in operations:
-        output = op.output
-        kind = output.get("type") if type(output) is dict else None
-        if kind == "user_created":
-            created.setdefault(output.get("user_id"), op)
-        elif kind == "chat_created":
-            if not _is_repeated(op, uses):
-                members[output.get("chat_id"), _caller(op)[1]].append(op)
-        elif (
-            kind not in (None, "rejected")
-            and (caller := _caller(op)) in rejected
-            and op.input[0] not in LEAVES
-            and not _is_repeated(op, uses)
-        ):
-            members[caller].append(op)
-    for caller, op in _leaves(operations):
-        leaves[caller].append(op)
-    decoder = Decoder()
-    for op in hidden.values():
+    callers = _Callers(operations, {_caller(op) for op in rejections.values()}, uses)
+    for op in rejections.values():
         if _is_repeated(op, uses):
             continue
+
+        f, _ = op.input
         chat, user = _caller(op)
-        if op.output.get("reason") == "unknown-user":
-            shown = created.get(user)
+        code = op.output.get("reason")  # None for a leave or decline that changed nothing
+        if code == "unknown-user":
+            proof = callers.creations.get(user)
             reason = f"user {user} was rejected as unknown after it had been created"
-        elif op.output.get("reason") in (None, "not-a-member") and op.input[0] != "decline":
-            before = (other for other in members[chat, user] if other.precedes(op))
-            shown = max(before, key=lambda other: other.ret or 0, default=None)
+        elif code in (None, "not-a-member") and f != "decline":
+            proof = callers.proof_of_membership(op)
             reason = f"user {user} was treated as a non-member, but had joined before and had not left"
-            if shown and any(not (leave.precedes(shown) or op.precedes(leave)) for leave in leaves[chat, user]):
-                continue  # the user may have left in between
         else:
             continue
-        if shown is not None and shown.precedes(op):
-            yield contradiction_of("stale-read", reason, f"chat {chat}", decoder.call(shown), decoder.call(op))
+
+        if proof is not None and proof.precedes(op):
+            yield _violation("stale-read", reason, f"chat {chat}", proof, op)
+
+
+class _Callers:
+    """The operations that show when the ``rejected`` callers were created, were members, and may have left."""
+
+    def __init__(self, operations: Sequence[Operation], rejected: set[Caller], uses: Counter[str | None]) -> None:
+        self.creations: dict[Any, Operation] = {}  # by user
+        self._as_member: defaultdict[Caller, list[Operation]] = defaultdict(list)
+        self._leaves: defaultdict[Caller, list[Operation]] = defaultdict(list)  # removals, too
+
+        for op in operations:
+            reply = op.output
+            reply_type = reply.get("type") if type(reply) is dict else None
+            if reply_type in (None, "rejected"):
+                continue
+            if reply_type == "user_created":
+                self.creations.setdefault(reply.get("user_id"), op)
+                continue
+
+            caller = _caller(op)
+            if reply_type == "chat_created":
+                _, creator = caller
+                caller = (reply.get("chat_id"), creator)
+            # A retry proves nothing, because its stored response may be older than a leave.
+            if caller in rejected and op.input[0] not in LEAVES and not _is_repeated(op, uses):
+                self._as_member[caller].append(op)
+
+        for caller, op in _leaves(operations):
+            self._leaves[caller].append(op)
+
+    def proof_of_membership(self, op: Operation) -> Operation | None:
+        """Return an earlier operation that proves that the caller was a member throughout ``op``, if there is one."""
+        caller = _caller(op)
+        earlier = [other for other in self._as_member[caller] if other.precedes(op)]
+        if not earlier:
+            return None
+
+        latest = max(earlier, key=lambda other: other.ret or 0)
+        for leave in self._leaves[caller]:
+            if not leave.precedes(latest) and not op.precedes(leave):
+                return None  # the user may have left in between
+        return latest
+
+
+def _violation(anomaly: str, reason: str, subject: str, *operations: Operation) -> Contradiction:
+    """Return the contradiction of these undecoded operations."""
+    decoder = Decoder()
+    calls = [decoder.call(op) for op in operations]
+    return contradiction_of(anomaly, reason, subject, *calls)
 
 
 def _reply(op: Operation) -> Mapping[str, Any]:
@@ -275,13 +376,18 @@ def _reply(op: Operation) -> Mapping[str, Any]:
 
 def _caller(op: Operation) -> Caller:
     request = op.input[1]
-    return (request.get("chat"), request.get("actor")) if type(request) is dict else (None, None)
+    if type(request) is not dict:
+        return None, None
+    return request.get("chat"), request.get("actor")
 
 
 def _is_repeated(op: Operation, uses: Counter[str | None]) -> bool:
     """Return whether another operation has the same transaction id, so that the reply may be a stored response. The
     id's user and chat are ignored, which can only cause some checks to be skipped."""
-    txn_id = op.input[1].get("txn_id") if type(op.input[1]) is dict else None
+    request = op.input[1]
+    if type(request) is not dict:
+        return False
+    txn_id = request.get("txn_id")
     return txn_id is not None and uses[txn_id] > 1
 
 
@@ -292,6 +398,9 @@ MessageKey: TypeAlias = tuple[Any, int | None]
 
 DELETABLE = ("text", "reply", "react")
 """Kinds of messages that can be deleted."""
+
+UNDELETABLE = ("edit", "react")
+"""Kinds of messages whose deletion may be rejected. Reactions are also in ``DELETABLE``: it depends on the release."""
 
 UNRESTRICTED_KIND = "react"
 """The kind of message that any member may send about any message, even a deleted one."""
@@ -317,38 +426,57 @@ def _without_deleted_texts(operations: Sequence[Operation]) -> tuple[list[Contra
 
 def _without_undeletable_targets(operations: Sequence[Operation]) -> Sequence[Operation]:
     """Redirect the deletions of edits and reactions that got ``no-such-message``, and their retries."""
-    targets, rejected = set[MessageKey](), []
-    for op in operations:
-        f, request = op.input if type(op.input) is tuple else ("", None)
-        if f == "send_about" and _reply_type(op) == "posted" and request["kind"] in ("edit", "react"):
-            targets.add((request["chat"], op.output["seq"]))
-        elif f == "send_about" and _reply_type(op) == "rejected" and op.output["reason"] == "no-such-message":
-            rejected += [request] if request["kind"] == "delete" else []
+    undeletable: set[MessageKey] = set()
+    rejected = []
+    for op in _about_messages(operations):
+        _, request = op.input
+        if _reply_type(op) == "posted" and request["kind"] in UNDELETABLE:
+            undeletable.add((request["chat"], op.output["seq"]))
+        elif _rejection(op) == "no-such-message" and request["kind"] == "delete":
+            rejected.append(request)
     if not rejected:
         return operations
+
     for op in operations:
-        targets.update((op.input[1]["chat"], m["seq"]) for m in _messages_shown(op) if m["kind"] in ("edit", "react"))
-    moved = {_identify(request) for request in rejected if (request["chat"], request["seq"]) in targets}
-    return [
-        replace(op, input=("send_about", op.input[1] | {"seq": BEYOND_ANY_CHAT + op.input[1]["seq"]}))
-        if op.input[0] == "send_about" and _identify(op.input[1]) in moved
-        else op
-        for op in operations
-    ]
+        _, request = op.input
+        for item in _messages_shown(op):
+            if item["kind"] in UNDELETABLE:
+                undeletable.add((request["chat"], item["seq"]))
+
+    deletions = {_identify(request) for request in rejected if (request["chat"], request["seq"]) in undeletable}
+    return _redirected(operations, deletions)
+
+
+def _redirected(operations: Sequence[Operation], deletions: set[Any]) -> list[Operation]:
+    """Return the history in which these deletions name messages that do not exist."""
+    redirected = []
+    for op in operations:
+        f, request = op.input
+        if f == "send_about" and _identify(request) in deletions:
+            op = replace(op, input=(f, request | {"seq": BEYOND_ANY_CHAT + request["seq"]}))
+        redirected.append(op)
+    return redirected
+
+
+def _about_messages(operations: Sequence[Operation]) -> list[Operation]:
+    """Return the replies, edits, deletions and reactions."""
+    return [op for op in operations if type(op.input) is tuple and op.input[0] == "send_about"]
 
 
 def _deletions(operations: Sequence[Operation]) -> Mapping[MessageKey, list[Operation]]:
     """Return, for each message, the operations that deleted it or may have."""
-    found: defaultdict[MessageKey, list[Operation]] = defaultdict(list)
-    for op in operations:
-        f, request = op.input if type(op.input) is tuple else ("", None)
-        is_deletion = f == "send_about" and type(request) is dict and request.get("kind") == "delete"
+    deletions: defaultdict[MessageKey, list[Operation]] = defaultdict(list)
+    for op in _about_messages(operations):
+        _, request = op.input
+        is_deletion = type(request) is dict and request.get("kind") == "delete"
         if is_deletion and _reply_type(op) != "rejected":
-            found[request.get("chat"), request.get("seq")].append(op)
-    return found
+            deletions[request.get("chat"), request.get("seq")].append(op)
+    return deletions
 
 
 class _DeletedTexts:
+    """Checks the texts of a history's deleted messages, and removes them from it."""
+
     def __init__(self, operations: Sequence[Operation], deletions: Mapping[MessageKey, list[Operation]]) -> None:
         self._operations = operations
         self._deletions = deletions
@@ -357,6 +485,7 @@ class _DeletedTexts:
         self._transactions = {(chat, *writer) for chat, seq, writer in self._writers() if (chat, seq) in deletions}
 
     def _writers(self) -> Iterator[tuple[Any, int, tuple[Any, Any]]]:
+        """Yield the chat, the position, and the author and transaction id of each message that can be deleted."""
         for op in self._operations:
             f, request = op.input
             if _reply_type(op) == "posted" and (f == "send" or request.get("kind") in DELETABLE):
@@ -368,39 +497,63 @@ class _DeletedTexts:
     def emptied(self) -> Iterator[Operation]:
         """Yield the operations as if the deleted texts had always been empty."""
         # An attempt of unknown outcome must stay the same request as its rejected retry.
-        rejected = {
-            _identify(op.input[1])
-            for op in self._operations
-            if op.input[0] == "send_about" and _reply_type(op) == "rejected"
-            if op.output["reason"] != "transaction-reused"
-        }
+        rejected = set()
+        for op in _about_messages(self._operations):
+            _, request = op.input
+            if _rejection(op) not in (None, REUSED):
+                rejected.add(_identify(request))
+
         for op in self._operations:
             f, request = op.input
-            if f in ("send", "send_about"):
-                is_edit = self._edited(op) in self._deletions
-                if is_edit or (request["chat"], request["actor"], request["txn_id"]) in self._transactions:
-                    if _reply_type(op) == "rejected" and op.output["reason"] == "transaction-reused":
-                        continue
-                    without = {"text" if f == "send" else "remark": ""}
-                    if is_edit and (_reply_type(op) == "posted" or _identify(request) not in rejected):
-                        without["kind"] = UNRESTRICTED_KIND
-                    yield replace(op, input=(f, request | without))
-                    continue
-            items = _messages_shown(op)
-            shown = [self._without_text(m) if self._key(request["chat"], m) in self._deletions else m for m in items]
-            yield replace(op, output=op.output | {"items": shown}) if any(map(is_not, shown, items)) else op
+            if f not in ("send", "send_about"):
+                yield self._with_emptied_page(op)
+                continue
+
+            edits_deleted = self._edited(op) in self._deletions
+            wrote_deleted = (request["chat"], request["actor"], request["txn_id"]) in self._transactions
+            if not edits_deleted and not wrote_deleted:
+                yield op
+                continue
+            if _rejection(op) == REUSED:  # without its text, it would be a correct retry
+                continue
+
+            text_field = "text" if f == "send" else "remark"
+            changes = {text_field: ""}
+            if edits_deleted and (_reply_type(op) == "posted" or _identify(request) not in rejected):
+                changes["kind"] = UNRESTRICTED_KIND
+            yield replace(op, input=(f, request | changes))
+
+    def _with_emptied_page(self, op: Operation) -> Operation:
+        """Return the operation without the deleted texts that its reply shows."""
+        _, request = op.input
+        page = []
+        is_changed = False
+        for item in _messages_shown(op):
+            if self._key(request["chat"], item) in self._deletions:
+                item = self._without_text(item)
+                is_changed = True
+            page.append(item)
+
+        if not is_changed:
+            return op
+        return replace(op, output=op.output | {"items": page})
 
     @staticmethod
     def _edited(op: Operation) -> MessageKey:
         """Return the key of the message that a request edits; for other requests, a key that matches none."""
         f, request = op.input
-        return request["chat"], request["seq"] if f == "send_about" and request["kind"] == "edit" else None
+        if f == "send_about" and request["kind"] == "edit":
+            return request["chat"], request["seq"]
+        return request["chat"], None
 
     def _key(self, chat: Any, item: Any) -> MessageKey:
         """Return the key of the message whose deletion erases ``item``'s text: ``item``, or the message it edits."""
         if item["kind"] == "edit":
-            return chat, int(item["text"].partition(" ")[0])
-        return chat, item["seq"] if item["kind"] in DELETABLE else None
+            edited_seq, _, _ = item["text"].partition(" ")
+            return chat, int(edited_seq)
+        if item["kind"] in DELETABLE:
+            return chat, item["seq"]
+        return chat, None
 
     def _without_text(self, item: Any) -> Any:
         """Return the message without its text. Equal messages share one object, for cheap comparison."""
@@ -412,24 +565,48 @@ class _DeletedTexts:
     def contradictions(self) -> Iterator[Contradiction]:
         """Yield a contradiction for each text shown or edited after its deletion, or missing before it."""
         for op in self._operations:
-            for one in self._deletions.get(self._edited(op), ()) if _reply_type(op) == "posted" else ():
-                if _reply_type(one) == "posted" and one.output["seq"] < op.output["seq"]:
-                    reason = f"message {one.input[1]['seq']} was edited after its deletion"
-                    yield _deleted_text_violation(reason, op.output, one, op)
-            for item in _messages_shown(op):
-                deletions = self._deletions.get(self._key(op.input[1]["chat"], item), ())
-                if item["text"] != spec.without_text(item["kind"], item["text"]):
-                    for one in deletions:
-                        if _reply_type(one) == "posted" and item["seq"] < one.output["seq"] <= op.output["as_of"]:
-                            reason = f"the text of message {item['seq']} is shown after its deletion"
-                            yield _deleted_text_violation(reason, item, one, op)
-                elif deletions and all(op.precedes(one) for one in deletions):
-                    reason = f"the text of message {item['seq']} was missing before any client requested its deletion"
-                    yield _deleted_text_violation(reason, item, op, deletions[0])
+            reply_type = _reply_type(op)
+            if reply_type == "posted":
+                yield from self._late_edit(op)
+            elif reply_type == "messages":
+                yield from self._wrong_texts(op)
+
+    def _late_edit(self, write: Operation) -> Iterator[Contradiction]:
+        """Yield a contradiction if a successful write edits a message that was already deleted."""
+        chat, seq = self._edited(write)
+        for deletion in self._deletions.get((chat, seq), ()):
+            if _reply_type(deletion) == "posted" and deletion.output["seq"] < write.output["seq"]:
+                reason = f"message {seq} was edited after its deletion"
+                yield _deleted_text_violation(reason, write.output, deletion, write)
+
+    def _wrong_texts(self, read: Operation) -> Iterator[Contradiction]:
+        """Yield a contradiction for each text that a page shows after its deletion, or lacks before it."""
+        _, request = read.input
+        for item in read.output["items"]:
+            deletions = self._deletions.get(self._key(request["chat"], item), ())
+            has_text = item["text"] != spec.without_text(item["kind"], item["text"])
+            if has_text:
+                for deletion in deletions:
+                    if (
+                        _reply_type(deletion) == "posted"
+                        and item["seq"] < deletion.output["seq"] <= read.output["as_of"]
+                    ):
+                        reason = f"the text of message {item['seq']} is shown after its deletion"
+                        yield _deleted_text_violation(reason, item, deletion, read)
+            elif deletions and all(read.precedes(deletion) for deletion in deletions):
+                reason = f"the text of message {item['seq']} was missing before any client requested its deletion"
+                yield _deleted_text_violation(reason, item, read, deletions[0])
 
 
 def _deleted_text_violation(reason: str, item: Any, *operations: Operation) -> Contradiction:
-    return contradiction_of("deleted-text", reason, f"message {item['message_id']}", *map(Decoder().call, operations))
+    return _violation("deleted-text", reason, f"message {item['message_id']}", *operations)
+
+
+def _rejection(op: Operation) -> Any:
+    """Return the reason for which an operation was rejected, or None."""
+    if _reply_type(op) != "rejected":
+        return None
+    return op.output["reason"]
 
 
 def _reply_type(op: Operation) -> Any:

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from harness.chat.oracle.history_records import DECODE_ERRORS
-from linearizability import UNKNOWN, Operation, Outcome
+from harness.chat.oracle.history_records import DECODE_ERRORS, without_outcome
+from linearizability import Operation
 
 ADMITTING = ("invite", "make_private")
 """The operations after which a chat can have non-members with a right to join."""
@@ -20,23 +20,37 @@ ADMITTING = ("invite", "make_private")
 def with_explicit_removals(operations: Sequence[Operation]) -> Sequence[Operation]:
     """Return the rewritten history."""
     try:
-        managing = [op for op in operations if op.input[0] == "manage"]
-        removals = [op for op in managing if op.input[1]["kind"] == "remove"]
-        if not removals:
-            return operations
-        chats = {op.input[1]["chat"] for op in operations if op.input[0] in ADMITTING}
-        chats &= {op.input[1]["chat"] for op in removals}
-        shown = {
-            (op.input[1]["chat"], item["author"], item["txn_id"]): item["kind"]
-            for op in operations
-            if op.input[0] == "read" and op.input[1]["chat"] in chats
-            for item in _reply(op).get("items", ())
-            if item["kind"] in ("remove", "uninvite")
-        }
-        rewritten = {op.index: _explicit(op, shown) for op in removals if op.input[1]["chat"] in chats}
+        rewritten = _rewritten_removals(operations)
     except DECODE_ERRORS:
         return operations  # a later stage reports the malformed operation
-    return [rewritten.get(op.index, op) for op in operations] if rewritten else operations
+    if not rewritten:
+        return operations
+    return [rewritten.get(op.index, op) for op in operations]
+
+
+def _rewritten_removals(operations: Sequence[Operation]) -> dict[int, Operation]:
+    """Return, by index, a replacement for each removal that may have appended ``uninvite``."""
+    removals = [op for op in _named(operations, "manage") if _request(op)["kind"] == "remove"]
+    if not removals:
+        return {}
+
+    admitting_chats = {_request(op)["chat"] for op in _named(operations, *ADMITTING)}
+    ambiguous = [op for op in removals if _request(op)["chat"] in admitting_chats]
+    shown = _kinds_shown(operations, chats={_request(op)["chat"] for op in ambiguous})
+    return {op.index: _explicit(op, shown) for op in ambiguous}
+
+
+def _kinds_shown(operations: Sequence[Operation], chats: set[Any]) -> dict[tuple[Any, ...], str]:
+    """Return the kind of each removal that a read of these chats shows, by chat, author and transaction id."""
+    kinds: dict[tuple[Any, ...], str] = {}
+    for op in _named(operations, "read"):
+        chat = _request(op)["chat"]
+        if chat not in chats:
+            continue
+        for item in _reply(op).get("items", ()):
+            if item["kind"] in ("remove", "uninvite"):
+                kinds[chat, item["author"], item["txn_id"]] = item["kind"]
+    return kinds
 
 
 def _explicit(op: Operation, shown: dict[tuple[Any, ...], str]) -> Operation:
@@ -45,8 +59,17 @@ def _explicit(op: Operation, shown: dict[tuple[Any, ...], str]) -> Operation:
     if kind is not None:
         return replace(op, input=(name, {**request, "kind": kind}))
     if _reply(op).get("type") == "posted":
-        return replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
+        return without_outcome(op)
     return op
+
+
+def _named(operations: Sequence[Operation], *names: str) -> list[Operation]:
+    return [op for op in operations if op.input[0] in names]
+
+
+def _request(op: Operation) -> Any:
+    _, request = op.input
+    return request
 
 
 def _reply(op: Operation) -> dict[str, Any]:

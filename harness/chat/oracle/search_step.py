@@ -27,10 +27,10 @@ from harness.chat.oracle.claims import Claim
 from harness.chat.oracle.commands import (
     DIRECTORY,
     NEW_ID,
-    changes_member,
     entry_of,
     is_ban,
     is_reuse,
+    may_remove_member,
     rules_versions,
     users_moved_by,
 )
@@ -99,9 +99,9 @@ class Request:
         return hash(self._key)
 
     def __eq__(self, other: object) -> bool:
-        return self is other or (
-            isinstance(other, Request) and self.observed is other.observed and self._key == other._key
-        )
+        if self is other:
+            return True
+        return isinstance(other, Request) and self.observed is other.observed and self._key == other._key
 
     def __repr__(self) -> str:
         return repr(self.command)
@@ -122,63 +122,97 @@ class ByIdentity:
 
 def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
     """Yield the possible states after a request got ``output``, which is a reply, a ``ByIdentity`` or ``UNKNOWN``."""
-    output = output.reply if isinstance(output, ByIdentity) else output
-    most, least = request.claim.most, request.claim.least
-    removals = 0 if request.call.is_no_op else _removals_before(request.command, state.spec)
+    if isinstance(output, ByIdentity):
+        output = output.reply
+    command = request.command
+    observed = request.observed
+    removals = 0 if request.call.is_no_op else _removals_before(command, state.spec)
     position = state.length + removals + 1  # of its own entry
-    if most is not None and output is not UNKNOWN and not min(most, least) - removals <= state.length <= most:
-        return  # the reply reports a different length
-    if request.bound_to not in (None, position):
-        return  # its entry is at another position
-    command, observed = request.command, request.observed
-    directory = observed.key == DIRECTORY
-    if request.must_append and request.bound_to is None and not directory and position in observed.known:
+
+    # Most attempts fail on the length alone, which is much cheaper than applying the command.
+    most = request.claim.most
+    if most is not None and output is not UNKNOWN:
+        shortest = min(most, request.claim.least) - removals
+        if not shortest <= state.length <= most:
+            return
+    if request.bound_to is not None:
+        if request.bound_to != position:
+            return
+    elif request.must_append and observed.key != DIRECTORY and position in observed.known:
         return  # an unbound write cannot append a known entry
-    for exists in request.actor_exists:
-        before = state.spec
-        if directory and request.call.is_query:
-            before = before._replace(chats=())  # the directory checks only the length of a chat list
-        elif not directory:
-            actor = getattr(command, "actor", 0)
-            users = {actor, command.user_id} if isinstance(command, spec.OpenDirect) else {actor}
-            if not request.call.is_query:
-                users.update(chat.owner for chat in before.chats if chat.owner)
-            before = before._replace(users=tuple(spec.User(user, "") for user in sorted(users)) if exists else ())
-        for (start, own_id), rules_version in product(_starting_points(request, before), rules_versions(command)):
-            proposed_id = _id_of_removal(observed, position - 1, own_id) if removals else own_id
-            stamped = command._replace(proposed_id=proposed_id) if isinstance(command, spec.Write) else command
-            after, reply = spec.apply(start, stamped, rules_version)
+
+    for actor_exists in request.actor_exists:
+        before = _state_for(request, state.spec, actor_exists)
+        for (start, proposed_id), rules_version in product(_starting_points(request, before), rules_versions(command)):
+            if removals:
+                proposed_id = _id_of_removal(observed, position - 1, proposed_id)
+            if isinstance(command, spec.Write):
+                command = command._replace(proposed_id=proposed_id)
+
+            after, reply = spec.apply(start, command, rules_version)
             if output is not UNKNOWN and (type(reply) is not type(output) or reply != output):
                 continue
-            if after is before:
-                yield state
-                continue
-            if not directory:
-                after = after._replace(users=())
-            after = _drop_unused_response(request, state.spec, after)
-            length = _length(after, directory)
-            if length > _length(state.spec, directory):
-                if removals and not _removal_fits(observed, after.chats[0].messages[-2]):
-                    continue
-                if _fits_evidence(request, after, length) and _may_grow(observed, after, state.length):
-                    yield LogState(after, length) if directory else _chat_state(observed, state, after, length)
-            elif request.must_append:
-                continue
-            elif after == state.spec:
-                yield state
-            else:
-                yield LogState(after, state.length)
+            successor = state if after is before else _successor(request, state, after, removals)
+            if successor is not None:
+                yield successor
+
+
+def _state_for(request: Request, state: spec.State, actor_exists: bool) -> spec.State:
+    """Return the state to which a request is applied. A chat's partition gets the users that the command needs."""
+    if request.observed.key == DIRECTORY:
+        if request.call.is_query:
+            return state._replace(chats=())  # the directory checks only the length of a chat list
+        return state
+    if not actor_exists:
+        return state._replace(users=())
+
+    users = {getattr(request.command, "actor", 0)}
+    if isinstance(request.command, spec.OpenDirect):
+        users.add(request.command.user_id)
+    if not request.call.is_query:  # a write would pass a chat without its owner to a successor
+        users.update(chat.owner for chat in state.chats if chat.owner)
+    return state._replace(users=tuple(spec.User(user, "") for user in sorted(users)))
+
+
+def _successor(request: Request, state: LogState, after: spec.State, removals: int) -> LogState | None:
+    """Return the search state for the result ``after`` of a write, or None if the evidence rules that result out."""
+    observed = request.observed
+    is_directory = observed.key == DIRECTORY
+    if not is_directory:
+        after = after._replace(users=())
+    after = _drop_unused_response(request, state.spec, after)
+
+    length = _length(after, is_directory)
+    has_appended = length > _length(state.spec, is_directory)
+    if not has_appended:
+        if request.must_append:
+            return None
+        if after == state.spec:
+            return state
+        return LogState(after, state.length)
+
+    if removals and not _removal_fits(observed, after.chats[0].messages[-2]):
+        return None
+    if not _fits_evidence(request, after, length) or not _may_grow(observed, after, state.length):
+        return None
+    if is_directory:
+        return LogState(after, length)
+    return _chat_state(observed, state, after, length)
 
 
 def _removals_before(command: spec.Command, state: spec.State) -> int:
     """Return the number of entries that a write appends before its own: 1 if it bans a member, otherwise 0."""
-    return sum(command.user_id in chat.members for chat in state.chats) if is_ban(command) else 0
+    if is_ban(command) and any(command.user_id in chat.members for chat in state.chats):
+        return 1
+    return 0
 
 
 def _id_of_removal(observed: ObservedLog, position: int, ban_id: int) -> int:
     """Return the id of the removal that precedes a ban; like ``ban_id``, it is 0 if unknown."""
     shown = observed.known.get(position)
-    return max(ban_id - 1, 0) if shown is None else shown.message_id
+    if shown is not None:
+        return shown.message_id
+    return max(ban_id - 1, 0)
 
 
 def _removal_fits(observed: ObservedLog, removal: spec.Message) -> bool:
@@ -198,17 +232,23 @@ def _starting_points(request: Request, before: spec.State) -> Iterator[tuple[spe
         yield before, proposed_id
         if not request.observed.responses_expire or request.call.is_query:
             continue
+
         scope = spec.scope_of(command)  # type: ignore[arg-type]
-        first = next((answer for answer in before.responses if answer.scope == scope), None)
-        if first is None:
+        stored = next((response for response in before.responses if response.scope == scope), None)
+        if stored is None:
             continue
-        given = getattr(first.reply, NEW_ID.get(type(first.reply), ""), 0)  # the id in the stored response, if any
-        if proposed_id == 0 or proposed_id - given > RETENTION:
-            yield before._replace(responses=tuple(a for a in before.responses if a is not first)), proposed_id
+
+        id_field = NEW_ID.get(type(stored.reply))
+        first_id = getattr(stored.reply, id_field) if id_field else 0
+        if proposed_id == 0 or proposed_id - first_id > RETENTION:
+            others = tuple(response for response in before.responses if response is not stored)
+            yield before._replace(responses=others), proposed_id
 
 
-def _length(state: spec.State, directory: bool) -> int:
-    return len(state.users) if directory else sum(len(chat.messages) for chat in state.chats)
+def _length(state: spec.State, is_directory: bool) -> int:
+    if is_directory:
+        return len(state.users)
+    return sum(len(chat.messages) for chat in state.chats)
 
 
 def _chat_state(observed: ObservedLog, before: LogState, after: spec.State, length: int) -> LogState:
@@ -219,6 +259,7 @@ def _chat_state(observed: ObservedLog, before: LogState, after: spec.State, leng
     """
     if length <= observed.length:
         return LogState(after, length)
+
     (chat,) = after.chats
     chat = chat._replace(messages=chat.messages[: observed.length])
     return LogState(after._replace(chats=(chat,), last_id=before.spec.last_id), observed.length + 1)
@@ -243,24 +284,27 @@ def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
         if len(after.chats) > 1 or after.chats[0].chat_id != observed.key:
             return False
         entry = after.chats[0].messages[-1]
+
     known = observed.known.get(position)
     if known is not None:
         return known == entry
     if request.bound_to is not None:
         return False
-    if position <= observed.length:
+    if position <= observed.length:  # it fills a hole
         return True
+
+    # Beyond the known length, an entry matters only if it explains an actor, or a chat that a list omits.
     if observed.key == DIRECTORY:
         return entry.message_id in observed.unplaced
-    return changes_member(request.command, False) and any(
-        u in observed.leavers for u in users_moved_by(request.command)
-    )
+    if not may_remove_member(request.command):
+        return False
+    return any(user in observed.leavers for user in users_moved_by(request.command))
 
 
 def _may_grow(observed: ObservedLog, after: spec.State, length: int) -> bool:
     """Return whether the log may grow past ``length``: all retried requests rejected at that length must have run."""
     decided = observed.decided_at.get(length)
-    return decided is None or decided <= {answer.scope for answer in after.responses}
+    return decided is None or decided <= {response.scope for response in after.responses}
 
 
 @dataclass(eq=False, slots=True)
@@ -272,4 +316,6 @@ class Existence:
     exists: bool
 
     def step(self, state: LogState) -> tuple[LogState, ...]:
-        return (state,) if spec.user_exists(state.spec, self.user) == self.exists else ()
+        if spec.user_exists(state.spec, self.user) != self.exists:
+            return ()
+        return (state,)

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from harness.chat.oracle.commands import BY_NAME, NEW_ID, Target
 from harness.chat.oracle.contradictions import Contradiction
@@ -37,37 +37,64 @@ LONG = 20_000
 
 def first_contradiction(operations: Sequence[Operation], tick: Callable[[], None]) -> Contradiction | None:
     """Return the earliest detectable contradiction within one chat, or None. ``operations`` must be in call order."""
-    creations: list[int] = []  # operation numbers
-    of_chat: dict[int, list[int]] = defaultdict(list)
-    stamps_ms: set[int] = set()
     try:
-        for number, op in enumerate(ticking(operations, tick)):
-            f, request = op.input
-            if op.outcome is Outcome.FAIL:
-                continue
-            if op.output is not UNKNOWN:
-                stamps_ms.update(_stamps_ms(op.output))
-            target = BY_NAME[f].target
-            if target is Target.CHAT:
-                of_chat[parse_id(request["chat"])].append(number)
-            elif target is not Target.OWN_CHATS:
-                creations.append(number)
+        parts = _split_by_chat(operations, tick)
     except DECODE_ERRORS:
         return None  # the decoder reports the error
-    if len(of_chat) < 2 or max(stamps_ms, default=0) - min(stamps_ms, default=0) > spec.RETENTION_MS:
+    if len(parts.by_chat) < 2 or parts.span_ms > spec.RETENTION_MS:
         return None
-    found: list[Contradiction] = []
-    for chat, numbers in sorted(of_chat.items()):
-        part = interruptible_like([operations[number] for number in sorted(creations + numbers)], operations)
-        if check_total_order(part, tick) is None:
-            evidence = collect_evidence(part)
-            if chat in evidence.logs and (contradiction := contradiction_in(evidence, chat)):
-                found.append(contradiction)
-    return min(found, key=lambda c: c.detected_ns, default=None)
+
+    violations: list[Contradiction] = []
+    for chat, numbers in sorted(parts.by_chat.items()):
+        part = interruptible_like([operations[number] for number in sorted(parts.creations + numbers)], operations)
+        if check_total_order(part, tick) is not None:
+            continue
+        evidence = collect_evidence(part)
+        if chat not in evidence.logs:
+            continue
+        violation = contradiction_in(evidence, chat)
+        if violation is not None:
+            violations.append(violation)
+    return min(violations, key=lambda violation: violation.detected_ns, default=None)
+
+
+class _Parts(NamedTuple):
+    """The numbers of a history's operations, by what they concern."""
+
+    creations: list[int]
+    by_chat: dict[int, list[int]]
+    span_ms: int  # between the lowest and the highest id
+
+
+def _split_by_chat(operations: Sequence[Operation], tick: Callable[[], None]) -> _Parts:
+    """Raise one of ``DECODE_ERRORS`` if an operation is malformed."""
+    creations: list[int] = []
+    by_chat: dict[int, list[int]] = defaultdict(list)
+    stamps_ms: set[int] = set()
+    for number, op in enumerate(ticking(operations, tick)):
+        f, request = op.input
+        if op.outcome is Outcome.FAIL:
+            continue
+        if op.output is not UNKNOWN:
+            stamps_ms.update(_stamps_ms(op.output))
+
+        target = BY_NAME[f].target
+        if target is Target.CHAT:
+            by_chat[parse_id(request["chat"])].append(number)
+        elif target is not Target.OWN_CHATS:
+            creations.append(number)
+    return _Parts(creations, by_chat, span_ms=max(stamps_ms, default=0) - min(stamps_ms, default=0))
 
 
 def _stamps_ms(reply: Any) -> list[int]:
     """Return the millisecond timestamps in a reply's ids: the newly created id, or a page's first and last id."""
-    items = reply.get("items") if reply["type"] == "messages" else None
-    shown = (items[0], items[-1]) if items else (reply,)
-    return [parse_id(record[key]) >> spec.TIME_SHIFT for record in shown for key in NEW_ID.values() if key in record]
+    records = [reply]
+    if reply["type"] == "messages" and reply.get("items"):
+        records = [reply["items"][0], reply["items"][-1]]
+
+    stamps_ms = []
+    for record in records:
+        for id_field in NEW_ID.values():
+            if id_field in record:
+                stamps_ms.append(parse_id(record[id_field]) >> spec.TIME_SHIFT)
+    return stamps_ms

@@ -34,10 +34,10 @@ from harness.chat.oracle.commands import (
     MEMBERSHIP,
     Scope,
     Target,
-    changes_member,
     is_rejected,
     is_reuse,
     log_of,
+    may_add_member,
     rules_versions,
 )
 from harness.chat.oracle.directory_size import ANY_SIZE
@@ -65,7 +65,9 @@ def check_total_order(operations: Sequence[Operation], tick: Callable[[], None])
     """
     with gc_paused():
         order = _replayed_order(operations, tick)  # everything else is freed before the garbage collector resumes
-    return None if order is None else FastResult(Verdict.VALID, METHOD, _Ordered(operations, order), is_replayed=True)
+    if order is None:
+        return None
+    return FastResult(Verdict.VALID, METHOD, _Ordered(operations, order), is_replayed=True)
 
 
 class _Ordered(Sequence[Operation]):
@@ -84,22 +86,31 @@ class _Ordered(Sequence[Operation]):
 
 def _replayed_order(operations: Sequence[Operation], tick: Callable[[], None]) -> list[int] | None:
     log = GlobalLog(Evidence(operations, tick, raw=True))
-    order = _Schedule(log).order() if _is_supported(log.evidence) and log.build() else None
-    return order if order is not None and replay_error(log, order) is None else None
+    if not _is_supported(log.evidence) or not log.build():
+        return None
+
+    order = _Schedule(log).order()
+    if order is None or replay_error(log, order) is not None:
+        return None
+    return order
 
 
 def _is_supported(evidence: Evidence) -> bool:
     """Return whether this fast path applies: no replies conflict, and each operation has a reply or never returned."""
     if any(log.variants or log.length > len(evidence.operations) for log in evidence.logs.values()):
         return False
+
     for call in evidence.decoded.values():
         op = call.operation
         if call.reply is None:
             if op.outcome is OK or op.ret is not None:
                 return False
-        elif op.outcome is not OK or next(iter(evidence.claims[call].values()), NO_CLAIM).flaw is not None:
+            continue
+
+        first_claim = next(iter(evidence.claims[call].values()), NO_CLAIM)  # a flaw is in every claim
+        if op.outcome is not OK or first_claim.flaw is not None:
             return False
-        elif isinstance(call.reply, spec.Messages):
+        if isinstance(call.reply, spec.Messages):
             return False  # the raw scan accepts every correct page
     return True
 
@@ -116,21 +127,32 @@ class _Schedule:
         self._beyond: list[int] = []  # and the first rank after it
         self._predicates: list[Predicate] = []  # observers with several windows
         self._first_ranks: dict[Scope, int] = {}  # caches ``_first_rank``
+
+        # By user: the ranks at which its chats change, and its chats from each of these ranks on.
         self._chats: dict[int, tuple[list[int], list[frozenset[int]]]] = defaultdict(lambda: ([0], [frozenset()]))
-        for rank, chat, user, kind in log.moves:  # by user: the ranks at which its chats change, and the new chats
+        for rank, chat, user, kind in log.moves:
             since, chats = self._chats[user]
             since.append(rank)
-            chats.append(chats[-1] | {chat} if MEMBERSHIP[kind][1] else chats[-1] - {chat})
+            if MEMBERSHIP[kind].after:
+                chats.append(chats[-1] | {chat})
+            else:
+                chats.append(chats[-1] - {chat})
 
     def order(self) -> list[int] | None:
         """Return the operation numbers in an order that fits all reported lengths, or None if none was found."""
-        evidence, all_ranks = self._evidence, self._log.ranks
-        authors, observers, least, beyond = self._authors, self._observers, self._least, self._beyond
+        evidence = self._evidence
+        all_ranks = self._log.ranks
+        authors = self._authors
+        observers = self._observers
+        least = self._least
+        beyond = self._beyond
+
         for number, raw in enumerate(ticking(evidence.raw, evidence.tick)):
             if raw is None:
                 if not self._add(number, evidence.decoded[number]):
                     return None
                 continue
+
             message_id, chat, length, _, _ = raw
             ranks = all_ranks[chat]
             if message_id == READ:
@@ -141,50 +163,71 @@ class _Schedule:
                 authors[ranks[length]] = number
         if NO_AUTHOR in authors[1:]:
             return None
+
         order = self._solve() if self._predicates else self._sweep()
-        return None if order is None else self._first_uses_first(order)
+        if order is None:
+            return None
+        return self._first_uses_first(order)
 
     def _add(self, number: int, call: Call) -> bool:
         """Record where an operation wrote or read the merged log of all chats. Return False if no position fits."""
-        log, reply = self._log, call.reply
-        location = log.authors.get(call)
-        if location is not None:
-            self._authors[log.ranks[location[0]][location[1]]] = number
+        log = self._log
+        if call in log.authors:
+            key, position = log.authors[call]
+            self._authors[log.ranks[key][position]] = number
             return True
-        is_retry = call in log.retries
-        if reply is None:
-            window = self._first_use_window(call) if call in self._evidence.repeated and not is_retry else None
-            if window is not None:
-                self._observe(number, *window)
+
+        if call.reply is None:
+            # It wrote nothing, so it matters only if it stored a response for later uses of its transaction.
+            if call in self._evidence.repeated and call not in log.retries:
+                window = self._first_use_window(call)
+                if window is not None:
+                    self._observe(number, *window)
             return True
-        least, most = 0, NO_BOUND
+
+        least, most = self._reply_window(call)
+        if isinstance(call.reply, spec.Chats):
+            ranges = self._list_ranges(call.command.actor, call.reply, least, most)  # type: ignore[union-attr]
+            if not ranges:
+                return False
+            if len(ranges) > 1:
+                self._predicates.append(Predicate(call.operation, "the caller was a member of these chats", ranges))
+                return True
+            least, most = ranges[0]
+
+        if least > most:
+            return False
+        self._observe(number, least, most)
+        return True
+
+    def _reply_window(self, call: Call) -> tuple[int, int]:
+        """Return the lowest and highest rank at which an operation that wrote nothing can get its reply."""
+        log = self._log
+        least = 0
+        most = NO_BOUND
         for key, claim in self._evidence.claims[call].items():
             ranks = log.ranks[key]
             if ranks[claim.least] > least:
                 least = ranks[claim.least]
             if ranks[claim.least + 1] <= most:
                 most = ranks[claim.least + 1] - 1
-        created = log.users.get(getattr(call.command, "actor", -1))
-        if created is not None:
-            if is_rejected(reply, "unknown-user"):
-                most = min(most, created - 1)
-            elif created > least:
-                least = created
-        if is_retry and not is_reuse(reply):
-            most = NO_BOUND
-        elif is_retry:
-            if call.scope not in self._first_ranks:
-                self._first_ranks[call.scope] = self._first_rank(call)
-            least = max(least, self._first_ranks[call.scope])
-        if isinstance(reply, spec.Chats):
-            ranges = self._list_ranges(call.command.actor, reply, least, most)  # type: ignore[union-attr]
-            if len(ranges) > 1:
-                self._predicates.append(Predicate(call.operation, "the caller was a member of these chats", ranges))
-                return True
-            least, most = ranges[0] if ranges else (1, 0)
-        if least <= most:
-            self._observe(number, least, most)
-        return least <= most
+
+        actor_created = log.users.get(getattr(call.command, "actor", -1))
+        if actor_created is not None:
+            if is_rejected(call.reply, "unknown-user"):
+                most = min(most, actor_created - 1)
+            elif actor_created > least:
+                least = actor_created
+
+        if call not in log.retries:
+            return least, most
+        if not is_reuse(call.reply):  # a stored response can be returned at any later time
+            return least, NO_BOUND
+
+        # A transaction can be reused only after its first use.
+        if call.scope not in self._first_ranks:
+            self._first_ranks[call.scope] = self._first_rank(call)
+        return max(least, self._first_ranks[call.scope]), most
 
     def _observe(self, number: int, least: int, most: int) -> None:
         self._observers.append(number)
@@ -194,17 +237,20 @@ class _Schedule:
     def _list_ranges(self, actor: int, reply: spec.Chats, least: int, most: int) -> tuple[Range, ...]:
         """Return the ranges of the global log in which the user can be a member of exactly the listed chats."""
         since, chats = self._chats[actor]
-        at = bisect_right(since, least) - 1
-        if at + 1 == len(since) or since[at + 1] > most:
+        period = bisect_right(since, least) - 1
+        if period + 1 == len(since) or since[period + 1] > most:
             return (Range(least, most),)  # the actor's chats do not change here; the replay compares them with the list
+
         listed = frozenset([item.chat_id for item in reply.items])
-        found: list[Range] = []
-        while at < len(since) and since[at] <= most:
-            until = since[at + 1] - 1 if at + 1 < len(since) else NO_BOUND
-            if chats[at] == listed and max(least, since[at]) <= min(most, until):
-                found.append(Range(max(least, since[at]), min(most, until)))
-            at += 1
-        return tuple(found)
+        ranges: list[Range] = []
+        while period < len(since) and since[period] <= most:
+            until = since[period + 1] - 1 if period + 1 < len(since) else NO_BOUND
+            first = max(least, since[period])
+            last = min(most, until)
+            if chats[period] == listed and first <= last:
+                ranges.append(Range(first, last))
+            period += 1
+        return tuple(ranges)
 
     def _first_use_window(self, call: Call) -> tuple[int, int] | None:
         """Return the lengths of the merged log between which a retried request first ran, or None if unconstrained.
@@ -212,66 +258,86 @@ class _Schedule:
         most = NO_BOUND
         for use in self._evidence.uses(call):
             if use.reply is not None and use.is_no_op:
-                window = self._log.window(log_of(use.command), use.reply.as_of)
-                if not is_reuse(use.reply):
-                    return window
-                most = min(most, window[1])
-        if (most == NO_BOUND and call not in self._log.consumers) or call.target is not Target.CHAT:
+                first, last = self._log.window(log_of(use.command), use.reply.as_of)
+                if not is_reuse(use.reply):  # the stored response reports the length at the first use
+                    return first, last
+                most = min(most, last)
+
+        must_have_run = most != NO_BOUND or call in self._log.consumers
+        if not must_have_run or call.target is not Target.CHAT:
             return None
-        # Take the last ranks at which the actor's membership makes the command a no-op.
+
+        # Take the last ranks at which the command is a no-op: a join by a member, or anything else by a non-member.
         since, chats = self._chats[call.command.actor]  # type: ignore[union-attr]
-        for at in range(bisect_right(since, most) - 1, -1, -1):
-            if (log_of(call.command) in chats[at]) == changes_member(call.command, True):
-                return since[at], most
-            most = since[at] - 1
+        for period in reversed(range(bisect_right(since, most))):
+            is_member = log_of(call.command) in chats[period]
+            if is_member == may_add_member(call.command):
+                return since[period], most
+            most = since[period] - 1
         return None
 
     def _first_rank(self, call: Call) -> int:
         """Return the length of the global log when the transaction of an operation was first used."""
-        log, uses = self._log, self._evidence.uses(call)
+        log = self._log
+        uses = self._evidence.uses(call)
         first = next(use for use in uses if use not in log.retries)
         if first in log.authors:
             key, position = log.authors[first]
             return log.ranks[key][position]
+
         if first.reply is not None:
-            return log.window(log_of(first.command), first.reply.as_of)[0]
-        window = self._first_use_window(first)
-        return 0 if window is None else window[0]
+            least, _ = log.window(log_of(first.command), first.reply.as_of)
+        else:
+            least, _ = self._first_use_window(first) or (0, NO_BOUND)
+        return least
 
     def _sweep(self) -> list[int]:
-        authors, observers = self._authors, self._observers
+        """Return the order that writes each entry as early as the calls allow."""
+        authors = self._authors
+        observers = self._observers
+
         # An observer keeps the entry after its window from being written before the observer's call.
         not_before = [*authors, len(self._evidence.operations)]
         for number, beyond in zip(observers, self._beyond, strict=True):
             if number > not_before[beyond]:
                 not_before[beyond] = number
+        next_writes = islice(accumulate(not_before, max), 1, None)  # by rank, when the next entry is written
+
         order: list[int] = []
         waiting: defaultdict[int, list[int]] = defaultdict(list)  # observers, by the first rank of their window
-        done, count = 0, len(observers)
-        for rank, next_call in enumerate(islice(accumulate(not_before, max), 1, None)):
+        done = 0
+        count = len(observers)
+        for rank, next_write in enumerate(next_writes):
             if rank:
                 order.append(authors[rank])
             if rank in waiting:
                 order += waiting[rank]
-            while done < count and observers[done] <= next_call:
+
+            # Observers that are called before the next write see this rank, or wait for their window.
+            while done < count and observers[done] <= next_write:
                 least = self._least[done]
-                (order if least <= rank else waiting[least]).append(observers[done])
+                if least <= rank:
+                    order.append(observers[done])
+                else:
+                    waiting[least].append(observers[done])
                 done += 1
         return order
 
     def _solve(self) -> list[int] | None:
         """Find the order with the solver of ``linearizability.log``, which supports predicates."""
         operations = self._evidence.operations
-        appends = [Append(operations[number], rank, rank) for rank, number in enumerate(self._authors)][1:]
+        appends = [Append(operations[number], rank, rank) for rank, number in enumerate(self._authors[1:], 1)]
+        appends.sort(key=lambda append: (append.op.call, append.op.index))
         observations = [
             Observation(operations[number], least, beyond - 1)
             for number, least, beyond in zip(self._observers, self._least, self._beyond, strict=True)
         ]
-        found = solve(Claims(sorted(appends, key=lambda a: (a.op.call, a.op.index)), observations, self._predicates))
-        if not isinstance(found, Solution):
+
+        solution = solve(Claims(appends, observations, self._predicates))
+        if not isinstance(solution, Solution):
             return None
         number_of = {op.index: number for number, op in enumerate(operations)}
-        return [number_of[op.index] for op in order_of(found)]
+        return [number_of[op.index] for op in order_of(solution)]
 
     def _first_uses_first(self, order: list[int]) -> list[int]:
         """Return ``order`` with each original request moved ahead of its retries, which saw the same log lengths."""
@@ -280,16 +346,18 @@ class _Schedule:
         moved: dict[int, int] = {}  # that use -> the first use, which goes before it
         for number in filter(repeated.__contains__, order):
             call = repeated[number]
-            if earliest.setdefault(call.scope, number) != number and call not in self._log.retries:
-                moved[earliest[call.scope]] = number
+            ordered_first = earliest.setdefault(call.scope, number)
+            if ordered_first != number and call not in self._log.retries:
+                moved[ordered_first] = number
         if not moved:
             return order
-        gone = set(moved.values())
+
+        already_placed = set(moved.values())
         result: list[int] = []
         for number in order:
             if number in moved:
                 result.append(moved[number])
-            if number not in gone:
+            if number not in already_placed:
                 result.append(number)
         return result
 
@@ -297,36 +365,47 @@ class _Schedule:
 def replay_error(log: GlobalLog, order: Sequence[int]) -> str | None:
     """Replay an order of operation numbers on the specification. Return why it is invalid, or None if it is valid."""
     evidence = log.evidence
-    operations, raw_claims = evidence.operations, evidence.raw
+    operations = evidence.operations
+    raw_claims = evidence.raw
     service = IncrementalSpec({call.scope for call in evidence.repeated}, evidence.logs)
-    post, length_for = service.post, service.length_for
+    post = service.post
+    length_for = service.length_for
+
     is_placed = bytearray(len(operations))
     latest = 0  # the highest number replayed so far, which is the latest call
     for number in ticking(order, evidence.tick):
         if is_placed[number]:
             return f"operation {operations[number].index} takes effect twice"
         is_placed[number] = True
+
         if number >= latest:
             latest = number
         else:
             op = operations[number]
             if op.ret is not None and op.ret < operations[latest].call:
                 return f"operation {op.index} is ordered after one that was called after it returned"
+
         raw = raw_claims[number]
         if raw is None:
             matches = _replay_call(log, service, evidence.decoded[number])
         else:
             message_id, chat, length, actor, detail = raw
-            if detail is None:
+            if detail is None:  # a read or a redundant join
                 matches = length_for(actor, chat) == length
-            elif isinstance(detail, str):
+            elif isinstance(detail, str):  # the kind of an appended message
                 matches = post(message_id, chat, length, actor, detail)
-            else:
+            else:  # a member list
                 matches = length_for(actor, chat) == length and service.members(chat) == detail
         if not matches:
             return f"the specification gives operation {operations[number].index} a different reply"
+
     if not service.matches_known_entries:
         return "the specification writes a different message than a reply showed"
+    return _omission_error(operations, is_placed)
+
+
+def _omission_error(operations: Sequence[Operation], is_placed: bytearray) -> str | None:
+    """Describe the first successful operation that an order leaves out, if there is one."""
     omitted = is_placed.find(False)
     while omitted >= 0:
         if operations[omitted].outcome is OK:
@@ -337,11 +416,19 @@ def replay_error(log: GlobalLog, order: Sequence[int]) -> str | None:
 
 def _replay_call(log: GlobalLog, service: IncrementalSpec, call: Call) -> bool:
     """Apply a decoded operation. Return whether it gets its recorded reply, if it has one."""
-    location = log.authors.get(call)
-    entry = None if location is None else log.evidence.logs[location[0]].known.get(location[1])
     versions = rules_versions(call.command)
-    rules_version = versions[0] if location is None else versions[-1]
-    reply = service.apply(call.command, 0 if entry is None else entry.message_id, rules_version)
+    rules_version = versions[0]
+    proposed_id = 0
+    if call in log.authors:
+        rules_version = versions[-1]  # it succeeded, so the most permissive rules explain it best
+        key, position = log.authors[call]
+        entry = log.evidence.logs[key].known.get(position)
+        if entry is not None:
+            proposed_id = entry.message_id
+
+    reply = service.apply(call.command, proposed_id, rules_version)
+    if call.reply is None:
+        return True
     if isinstance(call.reply, spec.Chats) and call.reply.as_of == ANY_SIZE:
         reply = reply._replace(as_of=ANY_SIZE)
-    return call.reply is None or (type(reply) is type(call.reply) and reply == call.reply)
+    return type(reply) is type(call.reply) and reply == call.reply

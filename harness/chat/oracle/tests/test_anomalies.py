@@ -205,7 +205,7 @@ def test_a_leave_that_only_a_list_of_chats_shows_is_valid() -> None:
     assert judged(script.operations).anomaly == "stale-read"
 
 
-def test_the_script_is_valid() -> None:
+def test_script_without_anomalies_is_valid() -> None:
     script = Script()
     script.read(20, 21, ANN, items(1, 5), 5)
     assert judged(script.operations).verdict is Verdict.VALID
@@ -245,6 +245,7 @@ def test_the_reason_names_operations_times_and_staleness() -> None:
         assert words in reason, reason
 
 
+@pytest.mark.long
 def test_falsified_replies_in_long_histories_are_found_with_small_cores() -> None:
     found = 0
     for seed in range(15):
@@ -262,6 +263,7 @@ def test_falsified_replies_in_long_histories_are_found_with_small_cores() -> Non
 RESTING_ON_THE_WHOLE = {"phantom-message", "wrong-rejection", "unknown-actor", "unexplained"}
 
 
+@pytest.mark.long
 def test_cores_of_tiny_histories_are_contradictions_by_brute_force_too() -> None:
     """The history up to the last return of a core is invalid by itself.
 

@@ -13,6 +13,8 @@ from harness.chat.oracle.log_partitions import partitions
 from linearizability import UNKNOWN, Operation, Outcome, check
 from linearizability.limits import ITEMS_PER_TICK, Limits
 
+pytestmark = pytest.mark.long
+
 MANY = 20_000
 DEADLINE_S = 1.0
 AT_MOST_S = 4.0
@@ -72,9 +74,8 @@ def with_another_chat() -> list[Operation]:
     return [*(send(n, 6) for n in range(3, MANY)), *seen, length(2 * MANY, 8 * MANY, MANY - 2)]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("odd", [one_transaction, no_message_shown, strangers_first, with_another_chat])
-def test_the_deadline_is_kept(odd: Callable[[], list[Operation]]) -> None:
+def test_check_of_an_unusual_history_keeps_its_deadline(odd: Callable[[], list[Operation]]) -> None:
     operations = user_and_chats() + odd()
     began = time.process_time()
     check(chat_model(), operations, deadline_s=DEADLINE_S, clock=time.process_time)

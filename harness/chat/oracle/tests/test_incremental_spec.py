@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections import Counter
 
 import pytest
 
@@ -64,19 +65,24 @@ def steps(seed):
         yield command, stamp, reply
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
-def test_it_answers_as_the_specification_does(seed):
-    made = list(steps(seed))
-    scopes = [spec.scope_of(command) for command, _, _ in made if isinstance(command, spec.Write)]
-    used_again = {scope for scope in scopes if scopes.count(scope) > 1}
+def assert_same_replies(made):
+    uses = Counter(spec.scope_of(command) for command, _, _ in made if isinstance(command, spec.Write))
+    used_again = {scope for scope, count in uses.items() if count > 1}
     for service in (IncrementalSpec(), IncrementalSpec(used_again)):
         for command, stamp, reply in made:
             told = service.apply(command, stamp)
             assert (type(told), told) == (type(reply), reply), command
 
 
+def test_replies_equal_those_of_the_specification():
+    assert_same_replies(list(steps(SEEDS - 1)))
+
+
 @pytest.mark.long
-def test_each_command_gets_every_reply_that_the_table_of_commands_has_for_it():
-    answered = [(command, reply) for seed in range(SEEDS) for command, _, reply in steps(seed)]
-    seen = {(type(command), getattr(reply, "reason", type(reply))) for command, reply in answered}
+def test_replies_equal_those_of_the_specification_for_every_reply_in_the_command_table():
+    seen = set()
+    for seed in range(SEEDS):
+        made = list(steps(seed))
+        assert_same_replies(made)
+        seen |= {(type(command), getattr(reply, "reason", type(reply))) for command, _, reply in made}
     assert seen == {(kind.command, answer) for kind in COMMANDS for answer in (*kind.replies, *kind.rejections)}

@@ -41,7 +41,7 @@ HISTORY = [
 ]
 
 
-def test_right_answers_are_explained() -> None:
+def test_correct_lookups_are_valid() -> None:
     for fast in (True, False):
         assert check(chat_model(), HISTORY, fast=fast).verdict is Verdict.VALID
 
@@ -60,7 +60,7 @@ def test_right_answers_are_explained() -> None:
         (by_name(9, 90, 99, "bob", ANN), "impossible-reply", [9]),
     ],
 )
-def test_a_wrong_answer_is_a_violation_that_names_what_it_contradicts(wrong, anomaly, core) -> None:
+def test_wrong_lookup_is_invalid_with_the_conflicting_operations(wrong, anomaly, core) -> None:
     operations = sorted([*HISTORY, wrong], key=lambda op: op.call)
     for fast in (True, False):
         result = check(chat_model(), operations, fast=fast)

@@ -45,14 +45,15 @@ from spec import chat as spec
 # --- valid histories ---------------------------------------------------------------------------------------------
 
 
-def test_what_the_specification_does_is_valid() -> None:
+def test_histories_of_the_specification_are_valid() -> None:
     for seed in range(40):
         result = judged(simulate(seed))
         assert result.verdict is Verdict.VALID, (seed, result.reason, result.progress)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(6))
-def test_many_unknown_outcomes_and_repeated_transactions(seed: int) -> None:
+def test_history_with_many_unknown_outcomes_and_retries_is_valid(seed: int) -> None:
     mix = replace(WIDE, operations=250, unknown=0.25, repeat=0.25, last_reads=seed % 2 == 0, users=4)
     result = judged(simulate(seed, mix))
     assert result.verdict is Verdict.VALID, (result.reason, result.progress)
@@ -68,6 +69,7 @@ LESS: dict[str, dict[str, Any]] = {
 """What may be known of an operation, if not everything."""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("less", LESS)
 def test_a_valid_history_with_less_information_is_not_invalid(less: str) -> None:
     for seed in range(60):
@@ -79,6 +81,7 @@ def test_a_valid_history_with_less_information_is_not_invalid(less: str) -> None
         assert judged(operations).verdict is not Verdict.INVALID, seed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fast", [True, False])
 def test_an_operation_of_unknown_outcome_contradicts_no_other(fast: bool) -> None:
     operations = simulate(3)
@@ -122,7 +125,8 @@ def test_queries_are_recognized_in_the_history() -> None:
     assert asks == {"read", "list_members", "list_chats"}
 
 
-def test_two_checks_agree() -> None:
+@pytest.mark.long
+def test_repeated_check_gives_the_same_result() -> None:
     operations = perturbed(simulate(5, replace(WIDE, operations=200)), random.Random(5), replies=2, times=2)
     one, other = judged(operations), judged(operations)
     assert one.verdict is Verdict.INVALID
@@ -151,6 +155,7 @@ def private_histories(start: int, stop: int, chats: int) -> Iterator[list[Operat
         yield tiny(seed, replace(PRIVATE, chats=chats), (0, 0, 1, 1, 2), (0, 1, 2, 3))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("histories", [clear_histories, ambiguous_histories, private_histories])
 def test_one_chat_agrees_with_brute_force(histories: Callable[..., Any]) -> None:
     said = disagreements(histories(0, 250, 1))
@@ -201,7 +206,7 @@ def test_a_clock_that_is_a_day_ahead_excuses_no_duplicate() -> None:
     assert judged(day_ahead(posted_again=True).operations).verdict is Verdict.INVALID
 
 
-def test_a_user_with_the_id_0_is_one_like_any_other() -> None:
+def test_user_id_0_gets_no_special_treatment() -> None:
     """This one joined a chat, and no answer shows its creation."""
     joins = [("join", {"actor": user, "chat": "20", "txn_id": f"t{user}"}) for user in ("0", "10")]
     told = {"type": "unchanged", "as_of": 1}
@@ -269,6 +274,7 @@ def over_a_day(*, again_after_h: int, elsewhere: bool) -> list[Operation]:
     return operations
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("elsewhere", [False, True])
 @pytest.mark.parametrize("fast", [False, True])
 def test_an_expired_stored_response_is_not_required(elsewhere: bool, fast: bool) -> None:
@@ -316,7 +322,7 @@ MESSAGE = item(1)
         (READ, None, "the reply to read"),
     ],
 )
-def test_damage_is_named(given: Any, reply: Any, named: str) -> None:
+def test_malformed_record_raises_an_error_that_names_the_cause(given: Any, reply: Any, named: str) -> None:
     with pytest.raises(HistoryError, match="operation 41 of process 3") as caught:
         judged([Operation(41, 3, 0, 1, given, reply)])
     assert named in str(caught.value)
@@ -333,7 +339,7 @@ def test_an_empty_history_is_unknown() -> None:
     assert judged([]).verdict is Verdict.UNKNOWN
 
 
-def test_one_damaged_number_costs_neither_time_nor_memory_in_proportion_to_itself() -> None:
+def test_huge_reported_length_takes_bounded_time_and_memory() -> None:
     request = {"username": "a", "txn_id": "t"}
     reply = {"type": "user_created", "user_id": "4194304", "as_of": 10**15}
     operation = Operation(0, 0, 0, 9, ("create_user", request), {"request": request, "reply": reply}, Outcome.OK)

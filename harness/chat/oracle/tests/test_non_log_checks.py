@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from harness.chat.oracle import chat_model
-from harness.chat.oracle.history_records import reply_record
 from harness.chat.oracle.non_log_checks import opaque_rejections, run_side_checks
-from harness.chat.oracle.tests.chat_histories import WIDE, request_record, simulate
-from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
+from harness.chat.oracle.tests.chat_histories import WIDE, simulate
+from harness.chat.oracle.tests.chat_script import judged
+from harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
+from linearizability import UNKNOWN, Operation, Outcome, Verdict
 from spec import chat as spec
 
 MANY_LEAVES = replace(
@@ -16,12 +16,9 @@ MANY_LEAVES = replace(
 )
 
 
-def judged(operations: list[Operation]):
-    return check(chat_model(), operations, deadline_s=30)
-
-
+@pytest.mark.long
 @pytest.mark.parametrize("hides_lengths", [True, False])
-def test_what_the_specification_refuses_is_valid(hides_lengths: bool):
+def test_rejections_by_the_specification_are_valid(hides_lengths: bool):
     hidden = 0
     for seed in range(30):
         operations = simulate(seed, replace(MANY_LEAVES, hides_lengths=hides_lengths))
@@ -30,7 +27,7 @@ def test_what_the_specification_refuses_is_valid(hides_lengths: bool):
     assert hidden > 100
 
 
-def test_an_answer_that_reports_a_length_is_left_to_the_engines():
+def test_rejection_with_a_length_reaches_the_later_stages():
     operations = simulate(3, replace(MANY_LEAVES, hides_lengths=False, stranger=0))
     found = opaque_rejections(operations)
     told = [
@@ -42,35 +39,15 @@ def test_an_answer_that_reports_a_length_is_left_to_the_engines():
     assert {op.index for op in told} <= {op.index for op in run_side_checks(operations)[1]}
 
 
-ANN, BEN, TEA = 1 << 22, 2 << 22, 3 << 22
-CLIENT_ERRORS = spec.Rejected("not-a-member", 0)
-
-
-def sequential_history(*last: tuple[spec.Command, spec.Reply]) -> list[Operation]:
-    """Create Ann, Ben and a chat of both, and then append these commands with these replies."""
-    state, answers = spec.initial(), []
-    for command in (
-        spec.CreateUser("a", "ann", ANN),
-        spec.CreateUser("b", "ben", BEN),
-        spec.CreateChat(ANN, "c", "tea", TEA),
-        spec.Join(BEN, TEA, "j", TEA + 1),
-    ):
-        state, reply = spec.apply(state, command)
-        answers.append((command, reply))
-    return [
-        Operation(n, 0, 10 * n, 10 * n + 5, request_record(command), reply_record(reply), Outcome.OK)
-        for n, (command, reply) in enumerate([*answers, *last])
-    ]
-
-
+NOT_A_MEMBER = spec.Rejected("not-a-member", 0)
 LEFT = (spec.Leave(BEN, TEA, "l"), spec.Posted(3, TEA + 2, 3))
 
 
 @pytest.mark.parametrize(
     ("last", "verdict", "shown"),
     [
-        ([(spec.Send(BEN, TEA, "s", "hello"), CLIENT_ERRORS)], "invalid", {3, 4}),
-        ([(spec.ReadMessages(ANN, TEA, 0, 10), CLIENT_ERRORS)], "invalid", {2, 4}),
+        ([(spec.Send(BEN, TEA, "s", "hello"), NOT_A_MEMBER)], "invalid", {3, 4}),
+        ([(spec.ReadMessages(ANN, TEA, 0, 10), NOT_A_MEMBER)], "invalid", {2, 4}),
         ([(spec.Leave(BEN, TEA, "l"), spec.Unchanged(0))], "invalid", {3, 4}),
         ([(spec.Leave(BEN, TEA, "l"), spec.Rejected("unknown-user", 0))], "invalid", {1, 4}),
         ([LEFT, (spec.Send(BEN, TEA, "s", "hello"), spec.Rejected("not-a-member", 3))], "valid", set()),

@@ -76,7 +76,7 @@ def history(*calls: tuple[dict[str, Any], dict[str, Any]]) -> list[Operation]:
         send(4, as_of=4),
     ],
 )
-def test_a_false_answer_is_found(wrong: tuple[dict[str, Any], dict[str, Any]]) -> None:
+def test_wrong_reply_to_a_send_or_read_is_invalid(wrong: tuple[dict[str, Any], dict[str, Any]]) -> None:
     assert check_total_order(history(send(2), wrong), lambda: None) is None
     assert check(chat_model(), history(send(2), wrong)).verdict is Verdict.INVALID
 
@@ -104,19 +104,19 @@ def test_a_false_answer_is_found(wrong: tuple[dict[str, Any], dict[str, Any]]) -
         read(0, 10, [text(1)], 1, actor="ann"),
     ],
 )
-def test_a_damaged_record_is_refused(damaged: tuple[dict[str, Any], dict[str, Any]]) -> None:
+def test_malformed_send_or_read_raises_history_error(damaged: tuple[dict[str, Any], dict[str, Any]]) -> None:
     with pytest.raises(HistoryError, match="operation 3 of process 0"):
         check(chat_model(), history(damaged))
 
 
 @pytest.mark.parametrize("txn_id", ["t2", ["t2"]])
-def test_a_query_has_no_transaction(txn_id: Any) -> None:
+def test_transaction_id_of_a_query_is_ignored(txn_id: Any) -> None:
     """A client that gives every request an id gives one to reads too; it means nothing there."""
     operations = history(send(2), send(2), read(0, 10, [text(1), text(2)], 2, txn_id=txn_id))
     assert check_total_order(operations, lambda: None) is not None
 
 
-def test_pages_that_overlap_and_leave_gaps() -> None:
+def test_fast_path_accepts_pages_that_overlap_or_leave_gaps() -> None:
     pages = [
         read(3, 2, [text(4), text(5)], 6),
         read(0, 2, [text(1), text(2)], 6),
@@ -155,8 +155,25 @@ def visit(**changes: Any) -> list[Operation]:
     return operations
 
 
-def test_members_who_come_and_go() -> None:
+def test_fast_path_accepts_joins_leaves_and_member_lists() -> None:
     assert check_total_order(visit(), lambda: None) is not None
+
+
+def test_successful_leave_from_a_direct_chat_is_invalid() -> None:
+    direct = "40"
+    opening = ("open_direct", {"actor": str(ANN), "txn_id": "d1", "user_id": str(BOB)})
+    leave = ("leave", {"actor": str(BOB), "chat": direct, "txn_id": "l1"})
+    opened = [*history(), Operation(3, 0, 30, 31, opening, {"type": "chat_created", "chat_id": direct, "as_of": 1})]
+    left = Operation(4, 0, 40, 41, leave, {"type": "posted", "seq": 2, "message_id": "50", "as_of": 2})
+
+    assert check(chat_model(), opened).verdict is Verdict.VALID
+    assert check(chat_model(), [*opened, left]).verdict is Verdict.INVALID
+
+
+def test_read_with_the_reply_of_a_write_is_an_impossible_reply() -> None:
+    request, _ = read(0, 10, [], 1)
+    _, posted = send(2)
+    assert check(chat_model(), history((request, posted))).anomaly == "impossible-reply"
 
 
 WRONG_VISITS: dict[str, dict[str, Any]] = {
@@ -173,7 +190,7 @@ WRONG_VISITS: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("name", WRONG_VISITS)
-def test_a_false_answer_about_members_is_found(name: str) -> None:
+def test_wrong_reply_about_members_is_invalid(name: str) -> None:
     assert check_total_order(visit(**WRONG_VISITS[name]), lambda: None) is None
     assert check(chat_model(), visit(**WRONG_VISITS[name])).verdict is Verdict.INVALID
 
@@ -191,6 +208,6 @@ def test_a_false_answer_about_members_is_found(name: str) -> None:
         {"join": {"chat": "tea"}},
     ],
 )
-def test_a_damaged_record_of_a_member_is_refused(damaged: dict[str, Any]) -> None:
+def test_malformed_membership_record_raises_history_error(damaged: dict[str, Any]) -> None:
     with pytest.raises(HistoryError, match="of process 0"):
         check(chat_model(), visit(**damaged))

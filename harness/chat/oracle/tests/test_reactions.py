@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from harness.chat.oracle.tests.test_non_log_checks import ANN, BEN, TEA, judged, sequential_history
+from harness.chat.oracle.tests.chat_script import judged
+from harness.chat.oracle.tests.sequential_histories import ANN, BEN, TEA, sequential_history
 from linearizability import UNKNOWN, Outcome
 from spec import chat as spec
 

@@ -16,6 +16,8 @@ from harness.chat.oracle.tests.chat_histories import MURKY, PRIVATE, TINY, WIDE,
 from harness.chat.oracle.tests.chat_script import judged
 from linearizability import UNKNOWN, Operation, Outcome, Verdict
 
+pytestmark = pytest.mark.long
+
 RECORDED = Path(__file__).with_name("recorded_verdicts.txt")
 HISTORIES = 2_000
 
@@ -66,12 +68,10 @@ def assert_as_recorded(seeds: range, *, fast: bool = True) -> None:
     assert {seed: result_line(seed, fast=fast) for seed in seeds} == {seed: recorded[seed] for seed in seeds}
 
 
-@pytest.mark.parametrize("fast", [True, False])
-def test_a_sample_has_the_recorded_results(fast: bool) -> None:
-    assert_as_recorded(range(0, HISTORIES, 20), fast=fast)
+def test_search_alone_gives_the_recorded_results_for_a_sample() -> None:
+    assert_as_recorded(range(0, HISTORIES, 20), fast=False)
 
 
-@pytest.mark.long
 def test_all_histories_have_the_recorded_results() -> None:
     assert_as_recorded(range(HISTORIES))
 

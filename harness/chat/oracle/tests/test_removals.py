@@ -36,6 +36,7 @@ BANNED_MEMBER = (spec.Invite, 0, 1), (spec.Join, 1), (spec.Manage, 0, "ban", 1)
 RACE = (spec.Invite, 0, 1), (spec.Join, 1), (spec.Leave, 1), (spec.Manage, 0, "remove", 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fast", [True, False])
 @pytest.mark.parametrize("reads", [True, False])
 @pytest.mark.parametrize(
@@ -82,6 +83,7 @@ def test_transaction_id_of_a_join_reused_by_another_command_is_valid(reusing):
     assert judged(simulator.operations, fast=False).verdict is Verdict.VALID
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hides_lengths", [True, False])
 @pytest.mark.parametrize("last_reads", [True, False])
 @pytest.mark.parametrize("mix", [ADMISSION, BANS], ids=["removals", "bans"])
@@ -91,6 +93,7 @@ def test_generated_histories_are_valid(mix, hides_lengths, last_reads):
         assert judged(history, fast=bool(seed % 2)).verdict is Verdict.VALID, seed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mix", [ADMISSION, BANS], ids=["removals", "bans"])
 def test_falsified_histories_get_the_verdict_of_the_definition(mix):
     for seed in range(SEEDS):

@@ -40,8 +40,9 @@ def falsified(seed: int) -> list[Operation]:
     return perturbed(operations, draw, replies=draw.choice((0, 1, 2)), times=draw.choice((0, 1, 2)))
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("nothing_decided")
-def test_what_it_finds_is_a_violation() -> None:
+def test_contradiction_in_one_chat_is_a_violation_of_the_history() -> None:
     shown = 0
     for seed in range(250):
         operations = falsified(seed)
@@ -52,14 +53,14 @@ def test_what_it_finds_is_a_violation() -> None:
 
 
 @pytest.mark.usefixtures("nothing_decided")
-def test_a_chat_without_any_answer_is_no_contradiction() -> None:
+def test_chat_without_replies_yields_no_contradiction() -> None:
     asked = {"actor": "10", "chat": "20", "after": 0, "limit": 1}
     pending = Operation(10_000, 99, 0, None, ("read", asked), UNKNOWN, Outcome.PENDING)
     assert not found([*simulate(1), pending])
 
 
 @pytest.mark.usefixtures("nothing_decided")
-def test_answers_that_may_have_expired_are_left_to_the_partitions(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_history_with_expiring_responses_is_left_to_the_partitions(monkeypatch: pytest.MonkeyPatch) -> None:
     """By the ids of one chat alone no time may have passed."""
     contradicting = [seed for seed in range(60) if found(falsified(seed))]
     assert contradicting
@@ -67,6 +68,7 @@ def test_answers_that_may_have_expired_are_left_to_the_partitions(monkeypatch: p
     assert not any(found(falsified(seed)) for seed in contradicting)
 
 
+@pytest.mark.long
 def test_a_long_history_is_explained_by_one_chat(monkeypatch: pytest.MonkeyPatch) -> None:
     """Verdict, class and core are those of the partitions; a short one is left to them."""
     one_reply = [perturbed(simulate(seed, WIDE), random.Random(seed)) for seed in range(20)]

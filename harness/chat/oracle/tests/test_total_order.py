@@ -56,7 +56,7 @@ def judged(operations: list[Operation], **options: Any) -> Result:
     return check(chat_model(), operations, deadline_s=60, **options)
 
 
-def test_a_result_says_what_decided_and_has_the_order() -> None:
+def test_valid_result_has_its_method_and_witness() -> None:
     operations = simulate(1)
     result = judged(operations, witness=True)
     assert (result.verdict, [part.method for part in result.partitions]) == (Verdict.VALID, [METHOD])
@@ -65,7 +65,8 @@ def test_a_result_says_what_decided_and_has_the_order() -> None:
     assert {op.index for op in order} >= {op.index for op in logged(operations) if op.outcome is Outcome.OK}
 
 
-def test_it_changes_nothing_but_the_time() -> None:
+@pytest.mark.long
+def test_fast_path_and_search_give_the_same_result() -> None:
     """Verdict, class, core and reason of falsified histories are those of the partitions alone."""
     verdicts: Counter[Verdict] = Counter()
     for seed in range(16):
@@ -79,7 +80,7 @@ def test_it_changes_nothing_but_the_time() -> None:
     assert min(verdicts[Verdict.VALID], verdicts[Verdict.INVALID]) > 2
 
 
-def test_a_number_out_of_all_proportion_costs_nothing() -> None:
+def test_fast_path_gives_up_on_a_huge_reported_length() -> None:
     operations = simulate(3)
     at = next(n for n, op in enumerate(operations) if op.ret is not None and op.output["type"] == "messages")
     operations[at] = replace(operations[at], output={**operations[at].output, "as_of": 10**15})
