@@ -33,6 +33,10 @@ SESSION_REASONS = ("session-ended", "session-needed")
 """The rejections that come before a retry is recognized, and so say nothing about earlier attempts."""
 
 
+_NO_PROBLEM: Json = {"type": None}
+"""Matches every response but an error, which has a problem type."""
+
+
 class _Anything:
     def __eq__(self, other: object) -> bool:
         return True
@@ -50,8 +54,12 @@ _compile_path = cache(compile_path)
 def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, str]]:
     """Return the API operation of a request, if any, and the parameters in its path."""
     for operation in OPERATIONS:
-        if operation.method == method and (found := _compile_path(operation.path)[0].fullmatch(path)):
-            return operation, found.groupdict()
+        if operation.method != method:
+            continue
+        pattern, _, _ = _compile_path(operation.path)
+        match = pattern.fullmatch(path)
+        if match:
+            return operation, match.groupdict()
     return None, {}
 
 
@@ -62,19 +70,25 @@ def is_specified(endpoint: str) -> bool:
 
 def decode_body(media_type: str, body: bytes) -> Json:
     """Decode a response in JSON or JSON Lines. Raises ``ValueError``."""
-    decoded: Json = {"records": [*map(json.loads, body.splitlines())]} if "ndjson" in media_type else json.loads(body)
+    if "ndjson" in media_type:
+        return {"records": [json.loads(line) for line in body.splitlines()]}
+    decoded: Json = json.loads(body)
     return decoded
 
 
-def matches(found: Json, wanted: Json) -> bool:
-    """Return whether a response has all the wanted keys with their values."""
-    return all(found.get(key) == value for key, value in wanted.items())
+def matches(response: Json, expected: Json) -> bool:
+    """Return whether a response has all the expected keys with their values."""
+    return all(response.get(key) == value for key, value in expected.items())
 
 
 def _id(text: str) -> int:
     if not 0 < int(text) <= chat.ID_MAX:
         raise ValueError(f"{text} is not an id")
     return int(text)
+
+
+def _ids(text: str) -> tuple[int, ...]:
+    return tuple(_id(part) for part in text.split(","))
 
 
 class Question:
@@ -86,7 +100,9 @@ class Question:
         self, request: httpx2.Request, operation: Operation, path: dict[str, str], sessions: dict[int, account.Session]
     ) -> None:
         """``sessions`` has every session that was ever opened."""
-        self.operation, self.path, self.query = operation, path, dict(request.url.params)
+        self.operation = operation
+        self.path = path
+        self.query = dict(request.url.params)
         self.txn = request.headers.get(TXN_HEADER, ANY)
         self.request = request
         self._sessions = sessions
@@ -104,7 +120,10 @@ class Question:
         if self.operation.is_webhook:
             return self.webhook.session_id
         authorization = self.request.headers.get("Authorization")
-        return 0 if authorization is None or self.operation.is_public else self.session_of(authorization.split()[-1])
+        if authorization is None or self.operation.is_public:
+            return 0
+        token = authorization.split()[-1]
+        return self.session_of(token)
 
     @property
     def webhook(self) -> account.Session:
@@ -121,7 +140,9 @@ class Question:
 
     @property
     def actor(self) -> int:
-        return self._sessions[self.session_id].user_id if self.session_id else _id(self.request.headers[USER_HEADER])
+        if self.session_id:
+            return self._sessions[self.session_id].user_id
+        return _id(self.request.headers[USER_HEADER])
 
     @property
     def may_be_stale(self) -> bool:
@@ -154,23 +175,34 @@ class Question:
         return int(self.query.get("after", 0))
 
     @property
+    def page_or_first(self) -> Page:
+        """The requested or else the first page of a list, with one more item that shows whether another follows."""
+        return Page(self.after, self.limit + 1)
+
+    @property
     def page(self) -> Page | None:
-        """The requested page of a list, if any, with one more item that shows whether another page follows."""
-        return Page(self.after, self.limit + 1) if self.query.keys() & {"after", "limit"} else None
+        """The requested page of a list that can also be read whole; None for all of it."""
+        if "after" in self.query or "limit" in self.query:
+            return self.page_or_first
+        return None
 
 
 # --- writes ----------------------------------------------------------------------------------------------------------
 
 
 def _create_user(q: Question) -> object:
-    fields = q.txn, q.body["username"]
-    return chat.CreateUser(*fields) if q.body.get("password") is None else account.Register(*fields, ANY)
+    username = q.body["username"]
+    if q.body.get("password") is None:
+        return chat.CreateUser(q.txn, username)
+    return account.Register(q.txn, username, password=ANY)
 
 
 def _send(q: Question) -> object:
-    fields, kind = (q.actor, q.chat, q.path["txn_id"]), q.body.get("kind", "text")
-    text = q.body["text"]
-    return chat.Send(*fields, text) if kind == "text" else chat.SendAbout(*fields, kind, q.body["about"], text)
+    txn_id = q.path["txn_id"]
+    kind = q.body.get("kind", "text")
+    if kind == "text":
+        return chat.Send(q.actor, q.chat, txn_id, q.body["text"])
+    return chat.SendAbout(q.actor, q.chat, txn_id, kind, q.body["about"], q.body["text"])
 
 
 def _post_to_webhook(q: Question) -> object:
@@ -184,10 +216,17 @@ def _is_private(q: Question) -> bool:
 
 
 def _make_token(q: Question) -> object:
-    only_chat, lasts_s = int(q.body.get("chat_id") or 0), q.body.get("lasts_s") or 0
     scope = q.body.get("scope")
-    command = account.MakeToken(q.actor, ANY, q.body["label"], scope == "write", only_chat, lasts_s * 1000)
-    return command._replace(scope=scope) if scope in account.NARROW_SCOPES else command
+    lasts_s = q.body.get("lasts_s") or 0
+    return account.MakeToken(
+        actor=q.actor,
+        secret=ANY,
+        label=q.body["label"],
+        may_write=scope == "write",
+        only_chat=int(q.body.get("chat_id") or 0),
+        lasts_ms=lasts_s * 1000,
+        scope=scope if scope in account.NARROW_SCOPES else "",
+    )
 
 
 WRITES: dict[str, Callable[[Question], Any]] = {
@@ -248,37 +287,45 @@ NEW_PASSWORDS = {
 
 def commands_of(q: Question) -> list[tuple[Any, ...]]:
     """Return the commands that a write asks for, with one tuple for each outcome in its response."""
-    asked = WRITES[q.operation.endpoint](q)
-    if isinstance(asked, chat.CreateChat) and asked.private:  # it takes two commands if the chat was created open
-        return [(asked, asked._replace(private=False), chat.MakePrivate(q.actor, ANY, q.txn))]
-    return [(command,) for command in asked] if isinstance(asked, list) else [(asked,)]
+    command = WRITES[q.operation.endpoint](q)
+    if isinstance(command, list):  # a batch
+        return [(send,) for send in command]
+    if isinstance(command, chat.CreateChat) and command.private:  # it takes two commands if the chat was created open
+        return [(command, command._replace(private=False), chat.MakePrivate(q.actor, ANY, q.txn))]
+    return [(command,)]
 
 
 def response_to_write(q: Question, write: CommittedWrite) -> Json:
     """Return the keys that the response must have if it reports this committed write."""
-    command, reply = write.command, write.reply
-    wanted: Json = {} if isinstance(reply, views.Granted) else to_json(reply)
+    command = write.command
+    reply = write.reply
+    expected: Json = {} if isinstance(reply, views.Granted) else to_json(reply)
     if isinstance(reply, chat.Rejected):
-        return wanted
+        return expected
+
     match q.operation.endpoint:
         case "create_user":
-            wanted["username"] = command.username
-        case "log_in" | "make_token":
-            wanted |= {"user_id": str(command[0]), "token": (reply.session_id, command.secret)}
+            expected["username"] = command.username
+        case "log_in":
+            expected |= {"user_id": str(command.user_id), "token": (reply.session_id, command.secret)}
+        case "make_token":
+            expected |= {"user_id": str(command.actor), "token": (reply.session_id, command.secret)}
         case "create_chat" if isinstance(command, chat.MakePrivate):
-            wanted = {"chat_id": str(command.chat_id), "name": q.body["name"], "as_of": reply.as_of}
+            expected = {"chat_id": str(command.chat_id), "name": q.body["name"], "as_of": reply.as_of}
         case "create_chat":
-            wanted |= {"name": command.name} | ({"as_of": 2} if _is_private(q) else {})
+            expected["name"] = command.name
+            if _is_private(q):
+                expected["as_of"] = 2
         case "issue_reset_code":
-            wanted["code"] = command.secret
+            expected["code"] = command.secret
         case "post_to_webhook":
-            wanted = {}  # its body is not JSON
+            expected = {}  # its body is not JSON
         case "open_direct":
-            wanted["created"] = isinstance(reply, chat.ChatCreated)
-        case _ if len(q.operation.responses) > 1:
+            expected["created"] = isinstance(reply, chat.ChatCreated)
+        case _ if len(q.operation.responses) > 1:  # the write may change nothing
             is_posted = isinstance(reply, chat.Posted)
-            wanted |= {"changed": is_posted, "chat_id": str(command.chat_id) if is_posted else None}
-    return wanted | {"type": None}
+            expected |= {"changed": is_posted, "chat_id": str(command.chat_id) if is_posted else None}
+    return expected | _NO_PROBLEM
 
 
 # --- queries ---------------------------------------------------------------------------------------------------------
@@ -301,7 +348,7 @@ def to_json(value: Any, state: chat.State = _EMPTY) -> Any:
         case chat.Message():
             return _message_json(value, chat.id_ahead_ms(state, value.message_id))
         case timeline.TimelineItem() | timeline.Activity():
-            fields = {key: item for key, item in value._asdict().items() if item or key != "about"}
+            fields = _without_unset(value._asdict(), ("about",))
             return _fields_json(fields, state) | _time_json(value.message_id, chat.id_ahead_ms(state, value.message_id))
         case timeline.Timeline():
             cursors = {"position": str(value.position), "previous": value.previous or None, "next": value.next or None}
@@ -309,15 +356,21 @@ def to_json(value: Any, state: chat.State = _EMPTY) -> Any:
         case views.Found():
             return {"chat_id": str(value.chat_id), **to_json(value.message, state)}
         case chat.Rejected():
-            return problem("unauthenticated" if value.reason in SESSION_REASONS else value.reason) | value._asdict()
-        case tuple() if type(value) is tuple:
+            name = "unauthenticated" if value.reason in SESSION_REASONS else value.reason
+            return problem(name) | value._asdict()
+        case chat.Members():
+            return {"items": to_json(value.user_ids), "as_of": value.as_of}
+        case chat.ChatSummary() | views.OwnChat() | views.User():
+            return _fields_json(_without_unset(value._asdict(), _ONLY_IF_SET), state)
+        case tuple() if type(value) is tuple:  # a list, in which all numbers are ids
             return [str(item) if type(item) is int else to_json(item, state) for item in value]
         case tuple():
-            fields = {"items" if key == "user_ids" else key: item for key, item in value._asdict().items()}  # type: ignore[attr-defined]
-            if isinstance(value, chat.ChatSummary | views.OwnChat | views.User):
-                fields = {key: item for key, item in fields.items() if item or key not in _ONLY_IF_SET}
-            return _fields_json(fields, state)
+            return _fields_json(value._asdict(), state)  # type: ignore[attr-defined]
     return value
+
+
+def _without_unset(fields: Json, optional: Sequence[str]) -> Json:
+    return {key: value for key, value in fields.items() if value or key not in optional}
 
 
 def _fields_json(fields: Json, state: chat.State) -> Json:
@@ -345,7 +398,8 @@ def _time_json(message_id: int, id_ahead_ms: int) -> Json:
 
 def _evaluate(q: Question, state: State, query: Any) -> Any:
     q.evaluated.add(type(query))
-    return execute(state, q.session_id, query)[1]
+    _, reply = execute(state, q.session_id, query)
+    return reply
 
 
 def ask(q: Question, state: State, query: Any) -> Json:
@@ -358,47 +412,69 @@ def ask(q: Question, state: State, query: Any) -> Json:
 
 
 def _paged(q: Question, answer: Json, key: str = "items", id_key: str = "", *, always: bool = False) -> Json:
-    if (not always and q.page is None) or key not in answer:
+    """Cut the list ``answer[key]`` to the request's limit, and add the cursor of the next page.
+
+    The cursor is the last item or its ``id_key``. With ``always``, the list is paged even if no page was requested.
+    """
+    is_paged = always or q.page is not None
+    if not is_paged or key not in answer:
         return answer
-    items, last = answer[key][: q.limit], answer[key][q.limit - 1] if len(answer[key]) > q.limit else None
-    return answer | {key: items, "next": last and (last[id_key] if id_key else last)}
+
+    items = answer[key]
+    cursor = None
+    if len(items) > q.limit:
+        last = items[q.limit - 1]
+        cursor = last[id_key] if id_key else last
+    return answer | {key: items[: q.limit], "next": cursor}
+
+
+def _is_problem(answer: Json) -> bool:
+    return "type" in answer
 
 
 def _permission(q: Question, state: State, query: Any) -> Json:
     """Return the rejection of a query that only authorizes the request, or no keys if there is none."""
-    return answer if "type" in (answer := ask(q, state, query)) else {}
+    answer = ask(q, state, query)
+    if _is_problem(answer):
+        return answer
+    return {}
 
 
 def _users(q: Question, state: State) -> Json:
     if "ids" not in q.query:
         return ask(q, state, chat.FindUser(q.query["username"]))
-    return ask(q, state, chat.LookUpUsers(q.actor, tuple(map(_id, q.query["ids"].split(",")))))
+    return ask(q, state, chat.LookUpUsers(q.actor, _ids(q.query["ids"])))
 
 
 def _user(q: Question, state: State) -> Json:
     answer = ask(q, state, chat.LookUpUsers(q.actor, (q.user,)))
-    if "items" not in answer:
+    if _is_problem(answer):
         return answer
-    return {**answer["items"][0], "as_of": answer["as_of"]} if answer["items"] else problem("no-such-user")
+    if not answer["items"]:
+        return problem("no-such-user")
+    return {**answer["items"][0], "as_of": answer["as_of"]}
 
 
 def _me(q: Question, state: State) -> Json:
     answer = _user(q, state)
-    return answer if "type" in answer else {"is_administrator": False} | answer
+    if _is_problem(answer):
+        return answer
+    return {"is_administrator": False} | answer
 
 
 def _list_users(q: Question, state: State) -> Json:
-    query = directory.ListUsers(q.actor, q.query.get("prefix", "").lower(), q.query.get("after", ""), q.limit + 1)
+    prefix = q.query.get("prefix", "").lower()
+    query = directory.ListUsers(q.actor, prefix, after=q.query.get("after", ""), limit=q.limit + 1)
     return _paged(q, ask(q, state, query), id_key="username", always=True)
 
 
 def _open_chats(q: Question, state: State) -> Json:
-    query = directory.ListOpenChats(q.actor, Page(q.after, q.limit + 1))
+    query = directory.ListOpenChats(q.actor, q.page_or_first)
     return _paged(q, ask(q, state, query), id_key="chat_id", always=True)
 
 
 def _administrators(q: Question, state: State) -> Json:
-    return _paged(q, ask(q, state, directory.ListAdministrators(q.actor, Page(q.after, q.limit + 1))), always=True)
+    return _paged(q, ask(q, state, directory.ListAdministrators(q.actor, q.page_or_first)), always=True)
 
 
 def _chats(q: Question, state: State) -> Json:
@@ -407,28 +483,29 @@ def _chats(q: Question, state: State) -> Json:
 
 
 def _bans(q: Question, state: State) -> Json:
-    return _paged(q, ask(q, state, views.ListBans(q.actor, q.chat, Page(q.after, q.limit + 1))), always=True)
+    return _paged(q, ask(q, state, views.ListBans(q.actor, q.chat, q.page_or_first)), always=True)
 
 
 def _invited(q: Question, state: State) -> Json:
-    return _paged(q, ask(q, state, views.ListInvited(q.actor, q.chat, Page(q.after, q.limit + 1))), always=True)
+    return _paged(q, ask(q, state, views.ListInvited(q.actor, q.chat, q.page_or_first)), always=True)
 
 
 def _invitations(q: Question, state: State) -> Json:
-    query = views.ListInvitations(q.actor, Page(q.after, q.limit + 1))
+    query = views.ListInvitations(q.actor, q.page_or_first)
     return _paged(q, ask(q, state, query), id_key="chat_id", always=True)
 
 
 def _timeline(q: Question, state: State) -> Json:
     if "seqs" in q.query:
-        return ask(q, state, timeline.FindTimelineItems(q.actor, q.chat, tuple(map(_id, q.query["seqs"].split(",")))))
+        return ask(q, state, timeline.FindTimelineItems(q.actor, q.chat, _ids(q.query["seqs"])))
+
     direction = next((name for name in timeline.DIRECTIONS if name in q.query), "before")
     seq = int(q.query.get(direction, chat.ID_MAX))
     return ask(q, state, timeline.ReadTimeline(q.actor, q.chat, direction, seq, q.limit))
 
 
 def _reactions(q: Question, state: State) -> Json:
-    query = timeline.ListReactions(q.actor, q.chat, _id(q.path["seq"]), Page(q.after, q.limit + 1))
+    query = timeline.ListReactions(q.actor, q.chat, _id(q.path["seq"]), q.page_or_first)
     return _paged(q, ask(q, state, query), id_key="seq", always=True)
 
 
@@ -446,62 +523,81 @@ def _sessions(q: Question, state: State) -> Json:
     reply = _evaluate(q, state, account.ListSessions(q.actor))
     if isinstance(reply, chat.Rejected):
         return ask(q, state, account.ListSessions(q.actor))
-    items = [
-        {
-            "session_id": str(one.session_id),
-            "label": one.label,
-            "is_this": one.session_id == q.session_id,
-            "idle_s": (reply.time_ms - one.used_ms) // 1000,
-            "scope": one.scope or "all",
-            "chat_id": str(one.only_chat) if one.only_chat else None,
-            "ends_in_s": (one.ends_ms - reply.time_ms) // 1000 if one.ends_ms else None,
-        }
-        for one in reply.items
-        if one.session_id > q.after
-    ]
+
+    items = [_session_json(q, session, reply.time_ms) for session in reply.items if session.session_id > q.after]
     return _paged(q, {"items": items}, id_key="session_id")
 
 
-def _read(q: Question, state: State, earlier: Sequence[State], _found: Json) -> Iterator[Json]:
+def _session_json(q: Question, session: account.Session, now_ms: int) -> Json:
+    return {
+        "session_id": str(session.session_id),
+        "label": session.label,
+        "is_this": session.session_id == q.session_id,
+        "idle_s": (now_ms - session.used_ms) // 1000,
+        "scope": session.scope or "all",
+        "chat_id": _id_json(session.only_chat),
+        "ends_in_s": (session.ends_ms - now_ms) // 1000 if session.ends_ms else None,
+    }
+
+
+def _read(q: Question, state: State, earlier: Sequence[State], _response: Json) -> Iterator[Json]:
     queries: list[Any] = [chat.ReadMessages(q.actor, q.chat, q.after, q.limit)]
     if "around" in q.query:
         queries = [views.ReadAround(q.actor, q.chat, int(q.query["around"]), q.limit)]
     elif "before" in q.query:  # a first read may find where the chat ends
-        ends = sorted({min(q.before - 1, chat.chat_of(one.chat, q.chat).as_of) for one in earlier})
+        lengths = {chat.chat_of(past.chat, q.chat).as_of for past in earlier}
+        ends = sorted({min(q.before - 1, length) for length in lengths})
         queries = [chat.ReadMessages(q.actor, q.chat, max(end - q.limit, 0), min(end, q.limit)) for end in ends]
-    for answer in (ask(q, state, query) for query in queries):
-        last = answer["items"][-1]["seq"] if answer.get("items") else 0
-        yield answer | {"next": last if 0 < last < answer["as_of"] else None}
+
+    for query in queries:
+        answer = ask(q, state, query)
+        items = answer.get("items")
+        cursor = None
+        if items and items[-1]["seq"] < answer["as_of"]:
+            cursor = items[-1]["seq"]
+        yield answer | {"next": cursor}
 
 
-def _search(q: Question, state: State, earlier: Sequence[State], found: Json) -> Iterator[Json]:
-    if refusal := _permission(q, state, views.MaySearch(q.actor)):
+def _search(q: Question, state: State, earlier: Sequence[State], response: Json) -> Iterator[Json]:
+    """A node first checks that the caller may search, and then searches a state that may be newer."""
+    refusal = _permission(q, state, views.MaySearch(q.actor))
+    if refusal:
         yield refusal
-    if not all(_permission(q, one, views.MaySearch(q.actor)) for one in earlier):
-        end = min(int(found.get("next") or 0), q.before - 1)  # a page may stop early
-        hits = [hit for hit in search.search(state.chat, q.actor, q.query["text"]) if end <= hit.message_id < q.before]
-        items = []
-        for hit in hits[: q.limit]:
-            subject = chat.chat_of(state.chat, hit.chat_id)
-            message = next(message for message in subject.messages if message.message_id == hit.message_id)
-            items.append(views.Found(hit.chat_id, views.as_edited(subject, message)))
-        end = hits[q.limit - 1].message_id if len(hits) > q.limit else end
-        yield to_json(views.FoundMessages(tuple(items), end, len(state.chat.users)), state.chat)
+    was_always_refused = all(_permission(q, past, views.MaySearch(q.actor)) for past in earlier)
+    if was_always_refused:
+        return
+
+    # A page may stop early, so the response's own cursor says how far back it must be complete.
+    cursor = min(int(response.get("next") or 0), q.before - 1)
+    hits = search.search(state.chat, q.actor, q.query["text"])
+    in_range = [hit for hit in hits if cursor <= hit.message_id < q.before]
+    if len(in_range) > q.limit:
+        cursor = in_range[q.limit - 1].message_id
+
+    items = []
+    for hit in in_range[: q.limit]:
+        subject = chat.chat_of(state.chat, hit.chat_id)
+        message = next(message for message in subject.messages if message.message_id == hit.message_id)
+        items.append(views.Found(hit.chat_id, views.as_edited(subject, message)))
+    yield to_json(views.FoundMessages(tuple(items), cursor, len(state.chat.users)), state.chat)
 
 
 def _records(kind: str, answer: Json) -> list[Json]:
     return [{"type": kind, **item} for item in answer["items"]]
 
 
-def _chat_records(q: Question, state: State, found: list[Json]) -> list[Json]:
+def _chat_records(q: Question, state: State, exported: list[Json]) -> list[Json]:
     summary = ask(q, state, views.FindOwnChat(q.actor, q.chat))
-    messages = ask(q, state, chat.ReadMessages(q.actor, q.chat, 0, (found[0] if found else summary)["as_of"]))
-    authors = chat.LookUpUsers(q.actor, tuple(int(message["author"]) for message in messages["items"]))
+    header = exported[0] if exported else summary  # an export ends where the chat did when it began
+    messages = ask(q, state, chat.ReadMessages(q.actor, q.chat, after=0, limit=header["as_of"]))
+    author_ids = tuple(int(message["author"]) for message in messages["items"])
+    authors = ask(q, state, chat.LookUpUsers(q.actor, author_ids))
+
     events = [{"chat_id": str(q.chat), **record} for record in _records("message", messages)]
-    return [{"type": "chat", **summary}, *_records("user", ask(q, state, authors)), *events]
+    return [{"type": "chat", **summary}, *_records("user", authors), *events]
 
 
-def _account_records(q: Question, state: State, _found: list[Json]) -> list[Json]:
+def _account_records(q: Question, state: State, _exported: list[Json]) -> list[Json]:
     everything = Page(0, chat.ID_MAX)
     return [
         *_records("user", ask(q, state, chat.LookUpUsers(q.actor, (q.actor,)))),
@@ -516,14 +612,24 @@ EXPORTS = {"export_chat": _chat_records, "export_account": _account_records}
 """The records of each export in one state, given those that the response has."""
 
 
-def _export(q: Question, state: State, earlier: Sequence[State], found: Json) -> Iterator[Json]:
+def _export(q: Question, state: State, earlier: Sequence[State], response: Json) -> Iterator[Json]:
     """A complete export has only records of states that the caller may read, and one for all that those share."""
     checks: list[Any] = [account.ListSessions(q.actor), chat.LookUpUsers(q.actor, ())]
-    checks = [views.FindOwnChat(q.actor, q.chat)] if "chat" in q.path else checks
-    yield from filter(None, (_permission(q, state, check) for check in checks))
-    records = found.get("records", [])[:-1]
-    readable = (one for one in earlier if not any(_permission(q, one, check) for check in checks))
-    if versions := [EXPORTS[q.operation.endpoint](q, one, records) for one in readable]:
+    if "chat" in q.path:
+        checks = [views.FindOwnChat(q.actor, q.chat)]
+    for check in checks:
+        refusal = _permission(q, state, check)
+        if refusal:
+            yield refusal
+
+    records = response.get("records", [])[:-1]  # without the end record
+    versions = []
+    for past in earlier:
+        is_refused = any(_permission(q, past, check) for check in checks)
+        if not is_refused:
+            versions.append(EXPORTS[q.operation.endpoint](q, past, records))
+
+    if versions:
         kept = _corrected(records, versions)
         yield {"records": [*kept, {"type": "end", "records": len(kept)}]}
 
@@ -588,13 +694,15 @@ def responses_to_query(q: Question, states: Sequence[State], found: Json) -> Ite
         yield from responses_at_last(q, states[:count], found)
 
 
-def responses_at_last(q: Question, states: Sequence[State], found: Json) -> Iterator[Json]:
+def responses_at_last(q: Question, states: Sequence[State], response: Json) -> Iterator[Json]:
     """Yield the responses that a query may get if it ends in the last of these successive states."""
     name = q.operation.endpoint
     state = states[-1]
     if q.operation.admin_only:
-        yield {"type": None} | _permission(q, state, account.MayOperate(q.actor if q.session_id else 0))
+        operator = q.actor if q.session_id else 0
+        yield _NO_PROBLEM | _permission(q, state, account.MayOperate(operator))
     elif name in QUERIES:
-        yield {"type": None} | QUERIES[name](q, state)
+        yield _NO_PROBLEM | QUERIES[name](q, state)
     else:
-        yield from ({"type": None} | one for one in TWO_STEP_QUERIES[name](q, state, states, found))
+        for allowed in TWO_STEP_QUERIES[name](q, state, states, response):
+            yield _NO_PROBLEM | allowed

@@ -29,5 +29,7 @@ class Coverage:
         for kind in kinds:
             row = self.counts[kind.__name__]
             row["checked"] += 1
-            row["rejected"] += is_rejected
-            row["under_faults"] += is_under_fault
+            if is_rejected:
+                row["rejected"] += 1
+            if is_under_fault:
+                row["under_faults"] += 1

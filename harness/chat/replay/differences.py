@@ -22,49 +22,74 @@ def name_of(command: Any) -> str:
     if hasattr(command, "kind"):
         name += f"({command.kind})"
     txn_id = getattr(command, "txn_id", None)
-    return f"{name} {shortened(txn_id)}" if isinstance(txn_id, str) else name
+    if isinstance(txn_id, str):
+        name += f" {shortened(txn_id)}"
+    return name
 
 
 def shortened(value: object, limit: int = MAX_TEXT_CHARACTERS) -> str:
     """Return a value as text for a report, with ids and secrets abbreviated."""
-    text = _LONG_WORD.sub(r"\1..\2", _LONG_NUMBER.sub(r"#\1", str(value)))
-    return text if len(text) <= limit else text[:limit] + "..."
+    text = _LONG_NUMBER.sub(r"#\1", str(value))
+    text = _LONG_WORD.sub(r"\1..\2", text)
+    if len(text) > limit:
+        return text[:limit] + "..."
+    return text
 
 
 def _parts(value: Any) -> dict[Any, Any]:
+    """Return the items of a container by key, field name or index. Other values have none."""
+    if isinstance(value, dict):
+        return value
     if isinstance(value, tuple | list):
-        return dict(zip(getattr(value, "_fields", range(len(value))), value, strict=True))
-    return value if isinstance(value, dict) else {}
+        keys = getattr(value, "_fields", range(len(value)))
+        return dict(zip(keys, value, strict=True))
+    return {}
 
 
-def _path_to_difference(found: Any, wanted: Any) -> tuple[Any, ...]:
-    ours, theirs = (_parts(found), _parts(wanted)) if type(found) is type(wanted) else ({}, {})
-    for key in (*theirs, *ours):
-        if ours.get(key) != theirs.get(key):
-            return key, *_path_to_difference(ours.get(key), theirs.get(key))
+def _path_to_difference(actual: Any, expected: Any) -> tuple[Any, ...]:
+    """Return the keys that lead to the first part in which two values differ."""
+    if type(actual) is not type(expected):
+        return ()
+
+    actual_parts = _parts(actual)
+    expected_parts = _parts(expected)
+    for key in (*expected_parts, *actual_parts):
+        if actual_parts.get(key) != expected_parts.get(key):
+            return key, *_path_to_difference(actual_parts.get(key), expected_parts.get(key))
     return ()
 
 
 def _value_at(path: tuple[Any, ...], value: Any) -> str:
     for key in path:
         value = _parts(value).get(key, ABSENT)
-    text = shortened(sorted(value) if isinstance(value, frozenset) else value, MAX_VALUE_CHARACTERS)
-    return text + "}" if isinstance(value, dict) and text.endswith("...") else text
+    if isinstance(value, frozenset):
+        value = sorted(value)
+
+    text = shortened(value, MAX_VALUE_CHARACTERS)
+    if isinstance(value, dict) and not text.endswith("}"):  # it was cut off
+        text += "}"
+    return text
 
 
 def outcome_of(answer: Any) -> str:
     """Return "success" or the name of the error in a reply or an HTTP response."""
-    error = _parts(answer).get("reason") or _parts(answer).get("type")
-    return f"the error {error.rpartition(':')[2]}" if error else "success"
+    fields = _parts(answer)
+    error = fields.get("reason") or fields.get("type")
+    if not error:
+        return "success"
+    _, _, name = error.rpartition(":")  # a problem type has a prefix
+    return f"the error {name}"
 
 
-def contrast(found: Any, wanted: Any) -> tuple[str, Callable[[Any], str]]:
+def contrast(actual: Any, expected: Any) -> tuple[str, Callable[[Any], str]]:
     """Describe the first difference of two unequal values. Also return a function that shows that part of a value."""
     show: Callable[[Any], str] = outcome_of
     label = ""
-    if outcome_of(found) == outcome_of(wanted):
-        path = _path_to_difference(found, wanted)
+    if outcome_of(actual) == outcome_of(expected):
+        path = _path_to_difference(actual, expected)
         show = partial(_value_at, path)
-        label = ".".join(map(str, path)) + " = " if path else ""
-    required = "has no such item" if show(wanted) == ABSENT else f"requires {show(wanted)}"
-    return f"{label}{show(found)}, but the specification {required}", show
+        if path:
+            label = ".".join(map(str, path)) + " = "
+
+    required = "has no such item" if show(expected) == ABSENT else f"requires {show(expected)}"
+    return f"{label}{show(actual)}, but the specification {required}", show

@@ -26,15 +26,17 @@ def erases_an_actor(writes: Sequence[CommittedWrite], operations: Sequence[Opera
     """Return whether a write closed the account or erased the texts of a user who acts in these operations."""
     erasures = (write for write in writes if isinstance(write.command, account.CloseAccount | account.ForgetTexts))
     users = {str(write.command.user_id) for write in erasures if not isinstance(write.reply, chat.Rejected)}
-    return any(op.input[1].get("actor") in users for op in operations)
+    inputs = (op.input for op in operations)
+    return any(request.get("actor") in users for _, request in inputs)
 
 
 def without_chats(operations: Sequence[Operation], chats: Collection[str]) -> list[Operation]:
     """Return the operations as if these chats had never existed."""
     kept = []
     for op in operations:
+        _, request = op.input
         reply = op.output if op.output is not UNKNOWN else {}
-        if op.input[1].get("chat") in chats or reply.get("chat_id") in chats:
+        if request.get("chat") in chats or reply.get("chat_id") in chats:
             continue
         if reply.get("type") == "chats":
             items = [item for item in reply["items"] if item["chat_id"] not in chats]

@@ -53,35 +53,51 @@ class Part:
             return True
         if self.outcome == "not done":
             return False
+
+        # A refused request may have committed its rejection, or an earlier step or command.
         return isinstance(write.reply, chat.Rejected | account.DoneInPart) or len(self.commands) > 1
 
     def response_with_digests(self) -> Json:
         """Return the response with each secret in the form that ``api_model.response_to_write`` gives it."""
-        found = dict(self.response)
-        if "token" in found:
-            session_id, secret = header_formats.read_token(found["token"])
-            found["token"] = session_id, digest_of(secret)
-        if "code" in found:
-            found["code"] = digest_of(found["code"])
-        return found
+        response = dict(self.response)
+        if "token" in response:
+            session_id, secret = header_formats.read_token(response["token"])
+            response["token"] = session_id, digest_of(secret)
+        if "code" in response:
+            response["code"] = digest_of(response["code"])
+        return response
 
     def describe(self, batch: Sequence[Part], *, has_ended: bool = True) -> str:
         """Describe the request and its response on one line. ``batch`` has all parts of the request."""
+        return f"{self._describe_request(batch)} -> {self._describe_response(has_ended)}"
+
+    def _describe_request(self, batch: Sequence[Part]) -> str:
         request = self.question.request
-        asked = f"{request.method} {request.url.raw_path.decode()}"
+        text = f"{request.method} {request.url.raw_path.decode()}"
+
+        notes = []
         txn_id = next((command.txn_id for command in self.commands if hasattr(command, "txn_id")), None)
-        notes = [f"transaction {txn_id}"] if isinstance(txn_id, str) and txn_id not in asked else []
+        if isinstance(txn_id, str) and txn_id not in text:
+            notes.append(f"transaction {txn_id}")
         if len(batch) > 1:
             notes.append(f"message {batch.index(self) + 1} of {len(batch)}")
-        with suppress(*Question.INVALID):
-            asked += f" as {self.question.actor}"
-        if notes:
-            asked += f" ({', '.join(notes)})"
 
+        with suppress(*Question.INVALID):
+            text += f" as {self.question.actor}"
+        if notes:
+            text += f" ({', '.join(notes)})"
+        return shortened(text)
+
+    def _describe_response(self, has_ended: bool) -> str:
         body = self.response
-        result = [str(body.get("status", "no response" if has_ended else "pending")), str(body.get("reason") or "")]
-        result += [f"{key} {body[key]}" for key in ("seq", "as_of") if key in body]
-        return f"{shortened(asked)} -> {' '.join(filter(None, result))}"
+        if "status" not in body:
+            return "no response" if has_ended else "pending"
+
+        words = [str(body["status"])]
+        if body.get("reason"):
+            words.append(str(body["reason"]))
+        words += [f"{key} {body[key]}" for key in ("seq", "as_of") if key in body]
+        return " ".join(words)
 
 
 P = TypeVar("P", bound=Part)
@@ -89,17 +105,21 @@ P = TypeVar("P", bound=Part)
 
 def parts_asked_by(q: Question) -> list[tuple[Any, ...]]:
     """Return the commands of each part of a request. A query or an invalid write has one part without any."""
-    with suppress(*Question.INVALID):
-        if q.operation.endpoint in api_model.WRITES and q.session_id >= 0:  # an unknown token raises
-            return api_model.commands_of(q) or [()]
-    return [()]
+    if q.operation.endpoint not in api_model.WRITES:
+        return [()]
+    try:
+        _ = q.session_id  # raises for an unknown token
+        return api_model.commands_of(q) or [()]
+    except Question.INVALID:
+        return [()]
 
 
-def set_responses(parts: Sequence[Part], found: Json) -> None:
+def set_responses(parts: Sequence[Part], response: Json) -> None:
     """Give each part of a request its share of the response, which is the body and "status"."""
-    for part, response in zip(parts, found.get("outcomes") or [found] * len(parts), strict=False):
-        part.response = response
-        part.outcome = _outcome_of(response)
+    shares = response.get("outcomes") or [response] * len(parts)
+    for part, share in zip(parts, shares, strict=False):
+        part.response = share
+        part.outcome = _outcome_of(share)
 
 
 def _outcome_of(response: Json) -> Outcome:
@@ -117,7 +137,8 @@ def _key(command: Any) -> Hashable:
     """Return fields that a request shares with its writes, and with few others."""
     if hasattr(command, "txn_id"):
         return type(command), command.txn_id
-    return type(command), *(getattr(command, name, None) for name in ("actor", "chat_id", "seq", "session_id"))
+    subject = [getattr(command, name, None) for name in ("actor", "chat_id", "seq", "session_id")]
+    return type(command), *subject
 
 
 def _keys_of_requests(write: CommittedWrite) -> tuple[Hashable, Hashable]:
@@ -143,6 +164,7 @@ class Ledger(Generic[P]):
     def add_write(self, write: CommittedWrite) -> None:
         for key in _keys_of_requests(write):
             self._committed[key].append(write)
+
         if isinstance(write.reply, account.SessionOpened):
             self.sessions |= {session.session_id: session for session in self._log.states[write.log_index].sessions}
         elif isinstance(write.reply, chat.UserCreated):
@@ -152,8 +174,8 @@ class Ledger(Generic[P]):
         """If a write stores a password hash, note the passwords of the requests that may have caused it."""
         if isinstance(write.command, _SET_A_PASSWORD):
             questions = [part.question for part in self.askers(write) if may_be_cause(part)]
-            given = {q.body.get(api_model.NEW_PASSWORDS[q.operation.endpoint]) for q in questions}
-            self._passwords.setdefault(write.command.password, given)
+            passwords = {q.body.get(api_model.NEW_PASSWORDS[q.operation.endpoint]) for q in questions}
+            self._passwords.setdefault(write.command.password, passwords)
 
     def write_requests(self) -> Iterator[P]:
         return chain.from_iterable(self._asked.values())
@@ -169,13 +191,17 @@ class Ledger(Generic[P]):
 
     def writes_of(self, part: P) -> list[CommittedWrite]:
         """Return the writes that a request asks for."""
-        return [one for asked in part.commands for one in self.writes_like(asked) if self._asks_for(part, one)]
+        writes: list[CommittedWrite] = []
+        for command in part.commands:
+            writes += [write for write in self.writes_like(command) if self._asks_for(part, write)]
+        return writes
 
     def earlier_attempts(self, part: P) -> list[P]:
         """Return the earlier requests with the same transaction id."""
         if not part.has_txn_id:
             return []
         command = part.commands[0]
+        # The first field is the actor. A registration has none, and begins with its transaction id.
         same = (other for other in self._asked[_key(command)] if other.commands[0][0] == command[0])
         return [other for other in same if other.begin_s < part.begin_s]
 
@@ -187,11 +213,18 @@ class Ledger(Generic[P]):
             return False
         if isinstance(command, account.LogIn) and self._usernames.get(command.user_id) != q.body.get("username"):
             return False
+
         unstamped = command._replace(proposed_id=0)
-        if not any(type(asked) is type(command) and asked == unstamped for asked in part.commands):
+        if not any(type(requested) is type(command) and requested == unstamped for requested in part.commands):
             return False
+        return self._has_password_for(q, command)
+
+    def _has_password_for(self, q: Question, command: Any) -> bool:
+        """Return whether a request has the password of the hash that a command was checked against, if any."""
         key = api_model.CHECKED_PASSWORDS.get(q.operation.endpoint)
-        hashed = key and (command.before if isinstance(command, account.SetPassword) else command.password)
+        if key is None:
+            return True
+        hashed = command.before if isinstance(command, account.SetPassword) else command.password
         return not hashed or q.body.get(key, "") in self._passwords.get(hashed, ())
 
     def is_early_refusal(self, part: P, state: account.State) -> bool:
@@ -199,44 +232,59 @@ class Ledger(Generic[P]):
         return any(matches(part.response, refusal) for refusal in self._early_refusals(part.question, state))
 
     def _early_refusals(self, q: Question, state: account.State) -> Iterator[Json]:
-        name = q.operation.endpoint
-        checks: list[Any] = [account.FindSession(0)] if q.session_id else []
-        if name not in api_model.CHECKED_PASSWORDS:
-            answers = (ask(q, state, check) for check in checks)
-            yield from (answer for answer in answers if answer.get("reason") == "session-ended")
-            return
+        if q.operation.endpoint in api_model.CHECKED_PASSWORDS:
+            yield from self._password_refusals(q, state)
+        elif q.session_id:
+            answer = ask(q, state, account.FindSession(0))  # any query shows whether the session has ended
+            if answer.get("reason") == "session-ended":
+                yield answer
 
-        if name == "log_in":
+    def _password_refusals(self, q: Question, state: account.State) -> Iterator[Json]:
+        """Yield the refusals that a node may give while it looks up an account and verifies its password."""
+        is_login = q.operation.endpoint == "log_in"
+        lookups: list[Any] = []
+        if q.session_id:
+            lookups.append(account.FindSession(0))
+        if is_login:
             user_id = next((user.user_id for user in state.chat.users if user.username == q.body["username"]), 0)
         else:
             user_id = q.actor
-            checks += [chat.LookUpUsers(user_id, ()), account.FindAccount(self._usernames.get(user_id, ""))]
+            lookups += [chat.LookUpUsers(user_id, ()), account.FindAccount(self._usernames.get(user_id, ""))]
+
+        # A user without a password cannot log in, but needs none for anything else.
         hashed = password_of(state, user_id)
-        given = q.body.get(api_model.CHECKED_PASSWORDS[name], "")
-        if self._passwords.get(hashed) != {given} and (hashed or name == "log_in"):
+        password = q.body.get(api_model.CHECKED_PASSWORDS[q.operation.endpoint], "")
+        is_certainly_right = self._passwords.get(hashed) == {password}
+        if not is_certainly_right and (hashed or is_login):
             yield problem("wrong-credentials")
-        answers = (ask(q, state, check) for check in checks)
-        yield from (answer for answer in answers if "type" in answer)
+
+        for lookup in lookups:
+            answer = ask(q, state, lookup)
+            if "type" in answer:
+                yield answer
 
     def explain_query(self, part: P, low: int, high: int) -> tuple[str, str, list[CommittedWrite]]:
         """Return the class, description and causes of a response that fits no index from ``low`` to ``high``."""
-        found = part.response
+        response = part.response
         states = self._log.states
         chat_id = part.question.path.get("chat")
-        allowed = partial(api_model.responses_to_query, part.question, found=found)
-        wanted = found | next(allowed(states.between(low, high)))
+        allowed_in = partial(api_model.responses_to_query, part.question, found=response)
+        expected = response | next(allowed_in(states.between(low, high)))
 
         for index in indices_before(low):
-            if any(matches(found, one) for one in allowed([states[index]])):
+            if any(matches(response, allowed) for allowed in allowed_in([states[index]])):
                 causes = self._log.writes_at(index + 1, chat_id)[:1]
-                text = f"{contrast(found, wanted)[0]}: it misses {causes[0]}, committed before the request"
-                return "stale-read", text, causes
-        return "query-response", *self._log.explain(found, wanted, high, lambda one: next(allowed([one])), chat_id)
+                difference, _ = contrast(response, expected)
+                return "stale-read", f"{difference}: it misses {causes[0]}, committed before the request", causes
+
+        text, causes = self._log.explain(response, expected, high, lambda state: next(allowed_in([state])), chat_id)
+        return "query-response", text, causes
 
     def explain_unwanted(self, write: CommittedWrite, askers: Sequence[P]) -> tuple[str, str, Sequence[P]]:
         """Return the class, description and evidence of a write that none of its ``askers`` allows."""
         if askers:
             return "false-not-done", f"{write} is committed, but its client was told that it had failed", askers[-2:]
+
         similar = self._asked.get(_key(write.command), [])
         detail = f"entry {write.log_index} commits {shortened(write.command)}, which no client had asked for"
         if similar and not write.session_id and all(part.question.session_id for part in similar):

@@ -54,12 +54,13 @@ def _distinct_entries(copies: Iterable[Path]) -> Iterator[Entry]:
         with path.open("rb") as lines:
             for line in lines:
                 digest = hashlib.sha256(line.strip()).digest()
-                if digest not in seen:
-                    seen.add(digest)
-                    with suppress(
-                        msgspec.DecodeError
-                    ):  # the node was killed in this write, before it applied the entry
-                        yield msgspec.json.decode(line, type=Entry)
+                if digest in seen:
+                    continue
+                seen.add(digest)
+
+                # A line is incomplete if the node was killed while writing it, before it applied the entry.
+                with suppress(msgspec.DecodeError):
+                    yield msgspec.json.decode(line, type=Entry)
 
 
 def record_of(entry: Entry) -> EntryRecord:
@@ -86,7 +87,8 @@ def commands_of(entry: EntryRecord) -> list[LoggedCommand]:
         if kind is None or "proposed_id" not in kind._fields:
             raise UnusableFile(f"{LOG_FILE}, entry {entry.index}: {record.type!r} is not a command")
         try:
-            command = msgspec.convert(list(kind(**record.fields)), kind)
+            unchecked = kind(**record.fields)
+            command = msgspec.convert(list(unchecked), kind)  # checks the types of the fields
         except (TypeError, msgspec.ValidationError) as error:
             raise UnusableFile(f"{LOG_FILE}, entry {entry.index}: invalid {record.type}: {error}") from None
         commands.append(LoggedCommand(record.session_id, command, record.step_limit, record.rules_version))

@@ -27,6 +27,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate
+from typing import NamedTuple
 
 import httpx2
 import msgspec
@@ -67,6 +68,14 @@ class _Part(Part):
         return Operation(self.line, record.node, record.begin_ns, record.end_ns, text)
 
 
+class _Rise(NamedTuple):
+    """A request whose end raised the floor of later requests."""
+
+    time_ns: int
+    floor: int
+    part: _Part
+
+
 class Violation(Exception):
     """The log does not explain the requests. ``evidence`` is as in ``linearizability.Result``."""
 
@@ -102,7 +111,7 @@ class OrderCheck:
         self._recorded_users: set[int] = set()
         self._looked_up: set[tuple[int, int]] = set()  # session and node
         self._taken: set[int] = set()  # positions of writes
-        self._floors: list[tuple[int, int, _Part]] = []  # each rise: the time, the index and the request
+        self._floors: list[_Rise] = []
 
     def run(
         self, entries: Sequence[EntryRecord], requests: Sequence[RequestRecord], *, has_last_activity: bool = True
@@ -112,13 +121,14 @@ class OrderCheck:
         self._replay(entries)
 
         # Queries are most of the data, so each is decoded only when its turn comes.
-        numbered = list(enumerate(requests, FIRST_LINE))
-        writes = {line: self._decode(line, record) for line, record in numbered if record.method != "GET"}
+        by_line = dict(enumerate(requests, FIRST_LINE))
+        writes = {line: self._decode(line, record) for line, record in by_line.items() if record.method != "GET"}
         self._pair(part for parts in writes.values() for part in parts)
 
-        for line, record in sorted(numbered, key=lambda item: item[1].end_ns):
+        for line in sorted(by_line, key=lambda line: by_line[line].end_ns):
+            record = by_line[line]
             for part in writes.get(line) or self._decode(line, record):
-                if part.outcome in ANSWERED and record.status != 304:
+                if part.outcome in ANSWERED and record.status != 304:  # "not modified" has no body to check
                     self._place(part)
 
         for write in self._log.writes:
@@ -129,14 +139,17 @@ class OrderCheck:
     # --- preparation -------------------------------------------------------------------------------------------------
 
     def _replay(self, entries: Sequence[EntryRecord]) -> None:
+        previous: EntryRecord | None = None
         for expected, entry in enumerate(entries, 1):
             self._tick()
-            if entry.index == expected - 1 > 0 and entry != entries[expected - 2]:
+            if previous is not None and entry.index == previous.index and entry != previous:
                 raise Violation("diverged", f"nodes applied different entries at index {entry.index}")
             if entry.index != expected:
                 raise UnusableFile(f"{LOG_FILE} has entry {entry.index} in place of entry {expected}")
+
             for write in self._log.append(commands_of(entry)):
                 self._ledger.add_write(write)
+            previous = entry
 
     def _decode(self, line: int, record: RequestRecord) -> list[_Part]:
         self._tick()
@@ -147,14 +160,16 @@ class OrderCheck:
                 raise ValueError("the API has no such route")
             question = Question(request, operation, path, self._ledger.sessions)
             question.has_last_activity = self._has_last_activity
+
+            begin_s = record.begin_ns / 1e9
+            outcome: Outcome = "unknown" if record.was_sent else "not done"
             parts: list[_Part] = []
-            for asked in parts_asked_by(question):
-                outcome: Outcome = "unknown" if record.was_sent else "not done"
-                parts.append(
-                    _Part(question, record.begin_ns / 1e9, asked, outcome, record=record, line=line, batch=parts)
-                )
+            for commands in parts_asked_by(question):
+                parts.append(_Part(question, begin_s, commands, outcome, record=record, line=line, batch=parts))
+
             if record.status:
-                _respond(parts, msgspec.json.decode(record.response, type=Json) | {"status": record.status})
+                body = msgspec.json.decode(record.response, type=Json)
+                _respond(parts, body | {"status": record.status})
         except (*Question.INVALID, httpx2.InvalidURL) as error:
             raise UnusableFile(f"{REQUESTS_FILE}, line {line}: {error}") from None
         return parts
@@ -170,6 +185,7 @@ class OrderCheck:
             self._ledger.learn_password(write, partial(_Part.allows, write=write))
             askers = self._ledger.askers(write)
             self._askers.append(askers)
+
             first_ns = min((part.record.begin_ns for part in askers), default=-math.inf)
             requested_ns[write.log_index] = max(requested_ns[write.log_index], first_ns)
             if askers and isinstance(write.reply, chat.UserCreated):
@@ -179,15 +195,20 @@ class OrderCheck:
     # --- answered requests -------------------------------------------------------------------------------------------
 
     def _floor_at(self, time_ns: float) -> int:
-        rises = bisect_left(self._floors, time_ns, key=lambda rise: rise[0])
-        return self._floors[rises - 1][1] if rises else 0
+        """Return the highest index of any request that had ended before this time."""
+        rises = bisect_left(self._floors, time_ns, key=lambda rise: rise.time_ns)
+        if not rises:
+            return 0
+        return self._floors[rises - 1].floor
 
     def _place(self, part: _Part) -> None:
         """Give an answered request its index."""
         _check_status(part)
         record = part.record
         low = self._floor_at(record.begin_ns)
-        high = max(bisect_right(self._possible_from_ns, record.end_ns) - 1, low)
+        last_requested = bisect_right(self._possible_from_ns, record.end_ns) - 1
+        high = max(last_requested, low)
+
         try:
             index = self._place_write(part, low, high) if part.commands else self._place_query(part, low, high)
         except Violation:
@@ -200,10 +221,11 @@ class OrderCheck:
             return
 
         if index > self._floor_at(math.inf):
-            self._floors.append((record.end_ns, index, part))
+            self._floors.append(_Rise(record.end_ns, index, part))
         self._count(part)
 
     def _place_query(self, part: _Part, low: int, high: int) -> int:
+        """Return the lowest index whose state gives the response, or 0 for a stale read, which raises no floor."""
         q = part.question
         states = []
         for index in range(low, high + 1):
@@ -214,29 +236,33 @@ class OrderCheck:
             return 0
 
         anomaly, text, causes = self._ledger.explain_query(part, low, high)
-        asked = f"{q.operation.method} {q.operation.path}"
-        raise Violation(anomaly, f"node {part.record.node} answers {asked} with {text}", [*self._causers(causes), part])
+        route = f"{q.operation.method} {q.operation.path}"
+        raise Violation(anomaly, f"node {part.record.node} answers {route} with {text}", [*self._causers(causes), part])
 
     def _fits(self, part: _Part, states: Sequence[account.State]) -> bool:
         self._tick()
         allowed = api_model.responses_at_last(part.question, states, part.response)
-        return any(matches(part.response, wanted) for wanted in allowed)
+        return any(matches(part.response, expected) for expected in allowed)
 
     def _place_write(self, part: _Part, low: int, high: int) -> int:
-        found = part.response_with_digests()
-        asked = sorted(self._ledger.writes_of(part), key=lambda write: write.position)
-        final = [write for write in asked if not isinstance(write.reply, account.DoneInPart)]
+        """Return the lowest index with a command, or a refusal before the log, that gives the response."""
+        response = part.response_with_digests()
+        requested = sorted(self._ledger.writes_of(part), key=lambda write: write.position)
+        final = [write for write in requested if not isinstance(write.reply, account.DoneInPart)]
         free = [write for write in final if part.has_txn_id or write.position not in self._taken]
-        matching = [write for write in free if matches(found, api_model.response_to_write(part.question, write))]
-        after = _position_of_predecessor(part)
-        write = next((one for one in matching if low < one.log_index <= high and one.position > after), None)
+
+        matching = [write for write in free if matches(response, api_model.response_to_write(part.question, write))]
+        in_time = [write for write in free if low < write.log_index <= high]
+        predecessor = _position_of_predecessor(part)
+        write = next((write for write in in_time if write in matching and write.position > predecessor), None)
 
         if part.outcome == "refused":
-            for index in range(low, write.log_index if write else high + 1):
+            end = write.log_index if write else high + 1
+            for index in range(low, end):
                 if self._ledger.is_early_refusal(part, self._log.states[index]):
                     return index
         if write is None:
-            raise self._wrong_write(part, [one for one in free if low < one.log_index <= high], matching, low, high)
+            raise self._wrong_write(part, in_time, matching, low, high)
 
         self._taken.add(write.position)
         part.write = write
@@ -251,6 +277,7 @@ class OrderCheck:
         if q.session_id and (q.session_id, part.record.node) not in self._looked_up:
             self._looked_up.add((q.session_id, part.record.node))
             kinds.add(account.FindSession)  # a node looks a token up once, and then caches it
+
         self.responses += 1
         self.coverage.add(kinds, is_rejected=part.outcome == "refused", is_under_fault=self._meets_fault(part.record))
 
@@ -265,11 +292,7 @@ class OrderCheck:
             self.guest_writes.append(write)
             return
         if self._is_by_node(write):
-            # It has no interval of its own, so that of the first request to see it counts.
-            rise = bisect_left(self._floors, write.log_index, key=lambda rise: rise[1])
-            is_under_fault = any(self._meets_fault(first.record) for _, _, first in self._floors[rise : rise + 1])
-            is_rejected = isinstance(write.reply, chat.Rejected)
-            self.coverage.add([type(write.command)], is_rejected=is_rejected, is_under_fault=is_under_fault)
+            self._count_write_of_node(write)
             return
 
         in_time = [part for part in self._askers[write.position] if self._precedes(part.record.begin_ns, write)]
@@ -284,8 +307,17 @@ class OrderCheck:
             raise Violation(
                 "repeated-write", f"{write} takes effect more often than clients asked for it", allowing[-2:]
             )
+
         # A request of unknown outcome can also explain any later write, so it is used last.
-        min(causes, key=lambda part: part.write.position if part.write else math.inf).has_effect = True
+        cause = min(causes, key=lambda part: part.write.position if part.write else math.inf)
+        cause.has_effect = True
+
+    def _count_write_of_node(self, write: CommittedWrite) -> None:
+        # It has no interval of its own, so that of the first request to see it counts.
+        first = bisect_left(self._floors, write.log_index, key=lambda rise: rise.floor)
+        is_under_fault = first < len(self._floors) and self._meets_fault(self._floors[first].part.record)
+        is_rejected = isinstance(write.reply, chat.Rejected)
+        self.coverage.add([type(write.command)], is_rejected=is_rejected, is_under_fault=is_under_fault)
 
     def _precedes(self, time_ns: float, write: CommittedWrite) -> bool:
         return self._floor_at(time_ns) < write.log_index
@@ -301,6 +333,7 @@ class OrderCheck:
             return self._log.states[write.log_index - 1].needs_sessions
         if not isinstance(command, account.UseSession):
             return False
+
         if command.session_id == NEVER_AN_ID:  # it only advances log time
             return True
         # A subscription may have presented the token, and those are not recorded.
@@ -330,14 +363,15 @@ class OrderCheck:
         causers = []
         for write in writes:
             askers = self._askers[write.position]
-            causers += [part for part in askers if part.write is write] or askers[:1]
+            reporters = [part for part in askers if part.write is write]
+            causers += reporters or askers[:1]
         return causers
 
     def _wrong_write(
         self, part: _Part, in_time: Sequence[CommittedWrite], matching: Sequence[CommittedWrite], low: int, high: int
     ) -> Violation:
         """Explain a response to a write, given its commands between ``low`` and ``high`` and those with its reply."""
-        found = part.response_with_digests()
+        response = part.response_with_digests()
         answers = f"node {part.record.node} answers {name_of(part.commands[0])} with"
         if in_time and in_time[0] in matching:
             return Violation("batch-order", f"{in_time[0]} is committed before an earlier message of its batch", [part])
@@ -345,30 +379,34 @@ class OrderCheck:
             write = in_time[0]
 
             def answer(state: account.State) -> Json:
-                reply = execute(state, write.session_id, write.command, write.step_limit, write.rules_version)[1]
+                _, reply = execute(state, write.session_id, write.command, write.step_limit, write.rules_version)
                 return api_model.response_to_write(part.question, write._replace(reply=reply))
 
-            wanted = found | api_model.response_to_write(part.question, write)
-            text, causes = self._log.explain(found, wanted, write.log_index - 1, answer)
+            expected = response | api_model.response_to_write(part.question, write)
+            text, causes = self._log.explain(response, expected, write.log_index - 1, answer)
             return Violation("write-response", f"{answers} {text}", [*self._causers(causes), part])
 
-        own = [write for write in matching if self._askers[write.position] == [part]]
-        if not own:
-            return Violation(
-                "uncommitted-write", f"{answers} {outcome_of(found)}, but the log lacks that write", [part]
-            )
-        if own[0].log_index <= low:
-            earlier = next(other for _, index, other in self._floors if index == low)
-            reason = f"{own[0]} was requested after another request had seen entry {low}"
+        exclusive = [write for write in matching if self._askers[write.position] == [part]]
+        if exclusive:
+            return self._misplaced_write(part, exclusive[0], low, high)
+        return Violation("uncommitted-write", f"{answers} {outcome_of(response)}, but the log lacks that write", [part])
+
+    def _misplaced_write(self, part: _Part, write: CommittedWrite, low: int, high: int) -> Violation:
+        """Explain a request whose command is in the log, but not between ``low`` and ``high``."""
+        if write.log_index <= low:
+            earlier = next(rise.part for rise in self._floors if rise.floor == low)
+            reason = f"{write} was requested after another request had seen entry {low}"
             return Violation("order-inverted", reason, [earlier, part])
-        reason = f"{own[0]} was answered before entry {high + 1} was requested"
-        return Violation("order-inverted", reason, [part, *self._causers(self._log.writes_at(high + 1)[-1:])])
+
+        later = self._causers(self._log.writes_at(high + 1)[-1:])
+        reason = f"{write} was answered before entry {high + 1} was requested"
+        return Violation("order-inverted", reason, [part, *later])
 
 
-def _respond(parts: Sequence[_Part], found: Json) -> None:
-    set_responses(parts, found)
-    if parts[0].commands and len(found.get("outcomes", parts)) != len(parts):
-        raise Violation("write-response", f"{len(parts)} messages get {len(found['outcomes'])} outcomes", parts[:1])
+def _respond(parts: Sequence[_Part], response: Json) -> None:
+    set_responses(parts, response)
+    if parts[0].commands and len(response.get("outcomes", parts)) != len(parts):
+        raise Violation("write-response", f"{len(parts)} messages get {len(response['outcomes'])} outcomes", parts[:1])
 
 
 def _check_status(part: _Part) -> None:
@@ -384,7 +422,8 @@ def _check_status(part: _Part) -> None:
 def _position_of_predecessor(part: _Part) -> int:
     """Return the position of the last earlier message of a batch to the same chat, or -1."""
     earlier = (other.write for other in part.batch if other.write is not None)
-    return max((one.position for one in earlier if one.command.chat_id == part.commands[0].chat_id), default=-1)
+    positions = [write.position for write in earlier if write.command.chat_id == part.commands[0].chat_id]
+    return max(positions, default=-1)
 
 
 def _may_have_caused(part: _Part, write: CommittedWrite) -> bool:

@@ -37,18 +37,19 @@ def check_run(
     if not any((folder / name).exists() for name in (REQUESTS_FILE, LOG_FILE, "params.json")):
         return replace(searched, warnings=(*searched.warnings, ALONE))
 
-    guests_since_ns = next((one.time for one in history.observations if one.f == GUESTS_MARK), math.inf)
+    guests_since_ns = next((mark.time for mark in history.observations if mark.f == GUESTS_MARK), math.inf)
     if searched.verdict is Verdict.INVALID and _precedes(searched, guests_since_ns):
         return searched
 
     limits = Limits(time.monotonic, deadline_s, max_bytes=None)
     limits.started_s -= searched.seconds  # one deadline covers both checks
     check = OrderCheck(limits.tick, _fault_intervals(history), guests_since_ns)
-    replayed = _replay(check, folder, run_id, Result(Verdict.UNKNOWN, searched.model, searched.operations, 0.0))
-
+    undecided = Result(Verdict.UNKNOWN, searched.model, searched.operations, 0.0)
+    replayed = _replay(check, folder, run_id, undecided)
     if replayed.verdict is not Verdict.VALID:
         return replace(replayed, seconds=limits.elapsed_s())
 
+    # The history lacks the writes of guests, so its search may have failed only because of them.
     if searched.verdict is not Verdict.VALID and check.guest_writes:
         remaining_s = None if deadline_s is None else max(deadline_s - limits.elapsed_s(), 0)
         searched = _search_without_guests(model, history, searched, check.guest_writes, remaining_s)
@@ -90,9 +91,13 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
         return replace(unknown, reason=f"{NO_VERDICT}{error}. Restore the file, or repeat the run")
     except Exhausted as error:
         return replace(unknown, reason=f"{NO_VERDICT}{error} in the replay of {LOG_FILE}. Use a longer --deadline")
-    except Violation as found:
+    except Violation as violation:
         result = replace(
-            unknown, verdict=Verdict.INVALID, reason=str(found), anomaly=found.anomaly, evidence=found.evidence
+            unknown,
+            verdict=Verdict.INVALID,
+            reason=str(violation),
+            anomaly=violation.anomaly,
+            evidence=violation.evidence,
         )
     else:
         if not check.responses:
@@ -101,6 +106,7 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
 
     if entries.is_unchanged and requests.is_unchanged:
         return result
+
     changed = f"{REQUESTS_FILE if entries.is_unchanged else LOG_FILE} was changed after the run"
     if result.verdict is Verdict.INVALID:
         return replace(result, reason=f"{result.reason} ({changed})")
@@ -109,7 +115,7 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
 
 def _summary(check: OrderCheck) -> str:
     counts = check.coverage.counts
-    covered = sum(row["checked"] > 0 for row in counts.values())
+    covered = len([row for row in counts.values() if row["checked"]])
     text = (
         f"the committed log, replayed on the specification, explains {plural(check.responses, 'response')} "
         f"to {covered} of {len(counts)} commands and queries"

@@ -55,12 +55,16 @@ class Contents(NamedTuple, Generic[R]):
 
 def concealed(secret: str) -> str:
     """Return the stand-in for a secret. An empty one, which means "none", stays empty."""
-    return secret and digest_of(secret)[:SECRET_CHARACTERS]
+    if not secret:
+        return ""
+    return digest_of(secret)[:SECRET_CHARACTERS]
 
 
 def concealed_digest(digest: str) -> str:
     """Given the digest of a secret, return the digest of its stand-in."""
-    return digest and digest_of(digest[:SECRET_CHARACTERS])
+    if not digest:
+        return ""
+    return digest_of(digest[:SECRET_CHARACTERS])
 
 
 class RecordWriter:
@@ -89,6 +93,7 @@ def read_records(path: Path, run_id: object, kind: type[R]) -> Contents[R]:
         raise UnusableFile(f"{path} cannot be read: {error.strerror}") from None
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         raise UnusableFile(f"{path} is encoded in UTF-16; expected UTF-8")
+
     numbered = enumerate(content.removeprefix(codecs.BOM_UTF8).splitlines(), 1)
     lines = [(number, line.strip()) for number, line in numbered if line.strip()]
     if not lines:

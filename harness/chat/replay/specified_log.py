@@ -56,7 +56,8 @@ def execute(
     state: State, session_id: int, command: Any, step_limit: int = 0, rules_version: int = 0
 ) -> tuple[State, Any]:
     """Run a command on the specification. Return the new state, and the reply as the caller sees it."""
-    command = InSession(session_id, command) if session_id else command
+    if session_id:
+        command = InSession(session_id, command)
     state, reply = accounts.apply(state, command, step_limit, rules_version)
     return state, accounts.visible_reply(state, command, reply)
 
@@ -65,6 +66,7 @@ def commands_in(entry: Entry) -> list[LoggedCommand]:
     """Decode a log entry into the specification's types. Raises ``UnusableEntry``."""
     if entry.kind != NORMAL or not entry.payload:
         return []
+
     batch = writes_of(entry)
     commands = []
     for wrapped in batch.commands:
@@ -88,12 +90,14 @@ class States:
         self._count = 1
 
     def __getitem__(self, index: int) -> State:
-        number, offset = divmod(range(self._count)[index], BLOCK_ENTRIES)
+        index = range(self._count)[index]  # resolves a negative index, and checks the bounds
+        number, offset = divmod(index, BLOCK_ENTRIES)
+
         block = self._block(number)
         while len(block) <= offset:
             state = block[-1]
             for write in self._writes_by_index[number * BLOCK_ENTRIES + len(block)]:
-                state = _apply(state, write, write.stored)[0]
+                state, _, _ = _apply(state, write, write.stored)
             block.append(state)
         return block[offset]
 
@@ -109,14 +113,19 @@ class States:
         self._count += 1
         if offset == 0:
             self._firsts.append(state)
-        elif len(block := self._block(number)) == offset:
+            return
+
+        block = self._block(number)
+        if len(block) == offset:  # otherwise the block was evicted, and is replayed on demand
             block.append(state)
 
     def _block(self, number: int) -> list[State]:
+        """Return the states of a block that are in memory, and mark the block as the most recently used."""
         block = self._blocks.pop(number, None) or [self._firsts[number]]
         self._blocks[number] = block
         if len(self._blocks) > CACHED_BLOCKS:
-            del self._blocks[next(iter(self._blocks))]
+            least_recent = next(iter(self._blocks))
+            del self._blocks[least_recent]
         return block
 
 
@@ -166,17 +175,20 @@ class SpecifiedLog:
 
     def writes_at(self, index: int, chat_id: object = 0) -> list[CommittedWrite]:
         """Return the commands of an entry; only those to the given chat if it has any."""
-        writes = self._writes_by_index[index] if index <= self.last_index else []
-        return [one for one in writes if str(getattr(one.command, "chat_id", "")) == str(chat_id)] or writes
+        if index > self.last_index:
+            return []
+        writes = self._writes_by_index[index]
+        to_chat = [write for write in writes if str(getattr(write.command, "chat_id", "")) == str(chat_id)]
+        return to_chat or writes
 
     def explain(
-        self, found: Any, wanted: Any, index: int, answer: Callable[[State], Any], chat_id: object = 0
+        self, actual: Any, expected: Any, index: int, answer: Callable[[State], Any], chat_id: object = 0
     ) -> tuple[str, list[CommittedWrite]]:
-        """Describe how ``found`` differs from the specification's ``answer`` at an index, which is ``wanted``.
+        """Describe how ``actual`` differs from the specification's ``answer`` at an index, which is ``expected``.
 
         Also return the write, if any, that last changed that part of the answer; in a batch, one to ``chat_id``.
         """
-        text, show = contrast(found, wanted)
+        text, show = contrast(actual, expected)
         shown = show(answer(self.states[index]))
         for earlier in indices_before(index):
             if show(answer(self.states[earlier])) != shown:
@@ -187,7 +199,8 @@ class SpecifiedLog:
 
 def indices_before(index: int) -> range:
     """Return the indices at which to look for the cause of a wrong response, the nearest first."""
-    return range(index)[::-1][:MAX_LOOK_BACK]
+    nearest_first = range(index - 1, -1, -1)
+    return nearest_first[:MAX_LOOK_BACK]
 
 
 def _apply(
@@ -199,7 +212,9 @@ def _apply(
     """
     arguments = write.session_id, write.command, write.step_limit, write.rules_version
     if not isinstance(write.command, chat.WriteOnChat | PersonalWrite):
-        return *execute(state, *arguments), ()
+        after, reply = execute(state, *arguments)
+        return after, reply, ()
+
     after, reply = execute(_with_responses(state, stored), *arguments)
     return _with_responses(after, state.chat.responses), reply, after.chat.responses
 

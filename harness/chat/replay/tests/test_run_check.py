@@ -50,6 +50,7 @@ def forge(folder, change):
         writer.close()
 
 
+@pytest.mark.long
 def test_last_activity_is_required_except_in_files_of_version_1(folder):
     def drop_activity(_log, requests):
         for number in (READ_BEFORE, READ_AFTER, READ_AGAIN):
@@ -126,6 +127,7 @@ def appended(kind, **values):
     return lambda log, _: log.append({"term": 1, "commands": [{"type": kind, "fields": values}]})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "change",
     [
@@ -169,6 +171,7 @@ VIOLATIONS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", VIOLATIONS)
 def test_log_that_does_not_explain_the_requests_is_invalid(folder, name):
     forge(folder, VIOLATIONS[name])
@@ -188,6 +191,7 @@ DAMAGE = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", [LOG_FILE, REQUESTS_FILE])
 def test_damaged_or_missing_file_gives_unknown_and_is_named(folder, name):
     intact = (folder / name).read_bytes()
@@ -201,6 +205,7 @@ def test_damaged_or_missing_file_gives_unknown_and_is_named(folder, name):
     assert f"{name} cannot be read" in checked(folder).reason
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "change",
     [
@@ -224,6 +229,7 @@ def test_files_saved_with_bom_and_crlf_stay_valid(folder):
     assert checked(folder).verdict == "valid"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("second_copy", "verdict", "reason"),
     [
@@ -252,6 +258,7 @@ def command_result(history, capsys, **options):
     return code, json.loads(capsys.readouterr().out)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("follow", [False, True])
 def test_check_command_repeats_the_verdict(folder, capsys, follow):
     code, printed = command_result(folder / "history.jsonl", capsys, follow=follow)
@@ -285,6 +292,7 @@ def test_run_folder_in_place_of_its_history_is_a_usage_error_that_names_the_file
 GUEST_REQUEST = b"POST /v1/users HTTP/1.1\r\nUser-Agent: a browser\r\n\r\n"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("seen", "acts_as_client", "verdict"),
     [
@@ -349,6 +357,7 @@ def test_wrong_response_is_not_blamed_on_the_message_of_a_guest(tmp_path):
     assert checked(tmp_path).anomaly == "query-response"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", ["chats/{chat}", "users/me"])
 @pytest.mark.parametrize(
     "change",

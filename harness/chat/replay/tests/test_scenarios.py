@@ -25,6 +25,7 @@ def test_every_command_and_query_of_the_specification_is_accepted_and_checked(tm
     assert accepted == {kind.__name__ for kind in get_args(account_types.Command)} - {"InSession"}
 
 
+@pytest.mark.long
 def test_run_without_logins_checks_all_but_the_bootstrap(tmp_path):
     record(tmp_path, play_scenarios)
     coverage = checked(tmp_path).coverage
@@ -33,6 +34,7 @@ def test_run_without_logins_checks_all_but_the_bootstrap(tmp_path):
     assert unmet == ["not checked: AskForSessions, OfferClaim"]
 
 
+@pytest.mark.long
 def test_evicted_states_are_replayed_with_the_same_result(tmp_path, monkeypatch):
     record(tmp_path, play_scenarios)
     monkeypatch.setattr(specified_log, "BLOCK_ENTRIES", 7)
@@ -40,6 +42,7 @@ def test_evicted_states_are_replayed_with_the_same_result(tmp_path, monkeypatch)
     assert checked(tmp_path).verdict == "valid"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("bug", "explanation"),
     [
@@ -62,6 +65,7 @@ def test_injected_bug_is_invalid_with_its_cause_and_two_requests(tmp_path, bug, 
     assert len(result.evidence) == 2
 
 
+@pytest.mark.long
 def test_erased_reaction_that_stays_in_the_timeline_is_invalid(tmp_path, monkeypatch):
     monkeypatch.setattr(reactions, "remove", lambda *_: None)
     record(tmp_path, play_scenarios)
@@ -70,6 +74,7 @@ def test_erased_reaction_that_stays_in_the_timeline_is_invalid(tmp_path, monkeyp
     assert re.search("timeline.*reactions", result.reason)
 
 
+@pytest.mark.long
 def test_write_that_loses_its_session_is_explained_as_such(tmp_path):
     with injected(BUGS["late-log-out"]):
         record(tmp_path, play_scenarios, needs_login=True)
