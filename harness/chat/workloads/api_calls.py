@@ -62,17 +62,24 @@ TIMELINE: Final = f"GET {CHAT}/timeline"
 
 async def _reset_with_code(client: Client, a: Arguments) -> None:
     """Issue a password reset code, and try to use it twice."""
-    code, user = (await client.issue_reset_code(a.user)).code, await client.user(a.user)
+    issued = await client.issue_reset_code(a.user)
+    username = await _username_of(client, a)
     for _ in range(2):
-        await client.redeem_reset_code(user.username if user else a.username, code, a.new_password)
+        await client.redeem_reset_code(username, issued.code, a.new_password)
 
 
 async def _reset_after_demotion(client: Client, a: Arguments) -> None:
     """Issue a reset code, demote its user, who may also be its issuer, and try to use the code."""
     issued = await client.issue_reset_code(a.user)
-    user = await client.user(a.user)
+    username = await _username_of(client, a)
     await client.set_administrator(a.user, False)
-    await client.redeem_reset_code(user.username if user else a.username, issued.code, a.new_password)
+    await client.redeem_reset_code(username, issued.code, a.new_password)
+
+
+async def _username_of(client: Client, a: Arguments) -> str:
+    """Look up the name of ``a.user``. If its account is closed, return the caller's."""
+    user = await client.user(a.user)
+    return user.username if user else a.username
 
 
 async def _delete_by_seq(client: Client, a: Arguments) -> object:
@@ -124,7 +131,9 @@ CALLS: Final[dict[str, Call]] = {
     "open_registration": Call("DELETE /v1/registration/closed", lambda c, _: c.set_registration(True), "registration"),
     "registration": Call("GET /v1/registration", lambda c, _: c.is_registration_open()),
     "administrators": Call("GET /v1/administrators", lambda c, a: c.administrators(limit=a.limit)),
-    "user_directory": Call("GET /v1/directory/users", lambda c, a: c.user_directory("e" * a.flag, limit=a.limit)),
+    "user_directory": Call(
+        "GET /v1/directory/users", lambda c, a: c.user_directory("e" if a.flag else "", limit=a.limit)
+    ),
     "chat_directory": Call("GET /v1/directory/chats", lambda c, a: c.chat_directory(limit=a.limit)),
     "users": Call("GET /v1/users", lambda c, a: c.users([a.user, a.chat], consistency=a.consistency)),
     "find_user": Call("GET /v1/users", lambda c, a: c.find_user(a.username, consistency=a.consistency)),
@@ -141,7 +150,7 @@ CALLS: Final[dict[str, Call]] = {
     "chat": Call(f"GET {CHAT}", lambda c, a: c.chat(a.chat, consistency=a.consistency)),
     "delete_chat": Call(f"DELETE {CHAT}", lambda c, a: c.delete_chat(a.chat), "read"),
     "rename": Call(f"PUT {CHAT}/name", lambda c, a: c.rename(a.chat, a.word, **a.txn), "chats"),
-    "set_topic": Call(f"PUT {CHAT}/topic", lambda c, a: c.set_topic(a.chat, a.word * a.flag, **a.txn), "chat"),
+    "set_topic": Call(f"PUT {CHAT}/topic", lambda c, a: c.set_topic(a.chat, a.word if a.flag else "", **a.txn), "chat"),
     "make_private": Call(f"PUT {CHAT}/private", lambda c, a: c.make_private(a.chat, **a.txn), "chat_directory"),
     "invite": Call(f"PUT {CHAT}/invitations/{{user}}", lambda c, a: c.invite(a.chat, a.user, **a.txn), "invited"),
     "invited": Call(f"GET {CHAT}/invitations", lambda c, a: c.invited(a.chat, limit=a.limit)),

@@ -89,6 +89,9 @@ MIX: Final = {
 """The actions of a client and their default weights. Their order determines what a seed draws."""
 
 BATCH_SIZES = (1, 2, 2, 3, 3, 4, 4, 5, 6, 8, 12, 40)
+BATCH_MIX: Final = {"new": 12, "foreign": 1, "duplicate": 1, "retry": 2, "reuse": 1}
+"""The kinds of messages in a batch, and their weights."""
+
 BURST_SIZES = (2, 3, 4, 6, 10)
 
 TEXT_ENDINGS = (" @user-0", " @user-1, hi", " café \u2028 世界 \U0001f600", ' "a" \\ b\n', " long" * 40, " lông" * 780)
@@ -139,14 +142,19 @@ class ClientState:
 
     def new_message(self, chat: str) -> Value:
         """Return a ``send`` request with a unique text. Some transaction ids need escaping in a path."""
-        txn_id = self.next_txn() + ("/%?" if self.rng.random() < 0.1 else "")
+        txn_id = self.next_txn()
+        if self.rng.random() < 0.1:
+            txn_id += "/%?"
         ending = self.rng.choice(TEXT_ENDINGS) if self.rng.random() < 0.15 else ""
         return self.request("send", chat=chat, txn_id=txn_id, text=f"message {txn_id}{ending}")
 
     def reused_txn_id(self) -> Value | None:
         """Return a ``send`` request with a new text and the transaction id of an acknowledged one, if there is any."""
         acknowledged = [request for request, was_ok in self.recent if was_ok]
-        return {**self.rng.choice(acknowledged), "text": f"other text {self.next_txn()}"} if acknowledged else None
+        if not acknowledged:
+            return None
+        original = self.rng.choice(acknowledged)
+        return {**original, "text": f"other text {self.next_txn()}"}
 
     def note_sent(self, request: Value, completion: Completion) -> None:
         self.recent.append((request, completion.outcome == "ok"))
@@ -208,9 +216,11 @@ class ChatWorkload:
                     await self._register(person)
             else:
                 await self._for_each_client(self._register)
+
             for number in range(self._params.chats):
                 owner = self.people[number % len(self.people)]
-                self._add_chat(owner, await self._retry(owner, "create_chat", "chat_created", name=f"chat-{number}"))
+                created = await self._retry(owner, "create_chat", "chat_created", name=f"chat-{number}")
+                self._add_chat(owner, created)
             await self._for_each_client(self._join_homes)
         if scope.cancelled_caught:
             raise SetUpFailed(f"users and chats could not be created within {SET_UP_TIMEOUT_S:g} s")
@@ -292,19 +302,23 @@ class ChatWorkload:
 
     async def _run_client(self, person: ClientState) -> None:
         mean_s = 1 / self._params.rate_per_client
-        actions, weights = [self._actions()[name] for name in self.mix], [*self.mix.values()]
+        actions = [self._actions()[name] for name in self.mix]
+        weights = [*self.mix.values()]
         action = actions[-1 - person.lane % len(actions)]  # try the rarest kinds once before any fault
         next_at = trio.current_time() + person.rng.uniform(0, mean_s)
+
         while not self._stopping:
             await trio.sleep_until(next_at)
             if self._stopping:
                 return
-            next_at = trio.current_time() + min(person.rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
+            pause_s = min(person.rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
+            next_at = trio.current_time() + pause_s  # before the action, so that its duration does not lower the rate
             await action(person)
-            action = person.rng.choices(actions, weights)[0]
+            (action,) = person.rng.choices(actions, weights)
 
     async def _run_pinned_writer(self, node: int, slot: int) -> None:
-        person, rng = self.people[node - 1], substream(self._params.seed, "pinned", node, slot)
+        person = self.people[node - 1]
+        rng = substream(self._params.seed, "pinned", node, slot)
 
         async def send() -> bool:
             txn_id = person.next_txn()
@@ -320,36 +334,43 @@ class ChatWorkload:
         await self._post(person, self._foreign_chat(person))
 
     def _foreign_chat(self, person: ClientState) -> str:
-        return person.rng.choice([*(chat for chat in self.chats if chat not in person.member_of), NO_SUCH_CHAT])
+        foreign = [chat for chat in self.chats if chat not in person.member_of]
+        return person.rng.choice([*foreign, NO_SUCH_CHAT])
 
     async def _post(self, person: ClientState, chat: str) -> None:
         request = person.new_message(chat)
-        person.note_sent(request, await self._call(person, "send", **request))
+        completion = await self._call(person, "send", **request)
+        person.note_sent(request, completion)
 
     async def _send_batch(self, person: ClientState) -> None:
-        rng, requests, new = person.rng, list[Value](), list[int]()
+        rng = person.rng
+        requests: list[Value] = []
+        new_positions: list[int] = []
         for position in range(rng.choice(BATCH_SIZES)):
-            kind = rng.choices(("new", "foreign", "duplicate", "retry", "reuse"), (12, 1, 1, 2, 1))[0]
+            (kind,) = rng.choices(list(BATCH_MIX), list(BATCH_MIX.values()))
             if kind == "duplicate" and requests:
                 requests.append(rng.choice(requests))
             elif kind == "retry" and person.recent:
-                requests.append(rng.choice(person.recent)[0])
+                earlier, _ = rng.choice(person.recent)
+                requests.append(earlier)
             elif kind == "reuse" and (reused := person.reused_txn_id()):
                 requests.append(reused)
             else:
                 chat = self._foreign_chat(person) if kind == "foreign" else rng.choice(sorted(person.member_of))
                 requests.append(person.new_message(chat))
-                new.append(position)
+                new_positions.append(position)
+
         node = rng.choice((None, rng.choice(self.nodes)))
         completions = await person.caller.call_batch("send", requests, node=node, timeout_s=self.timeout_s)
-        for position in new:
+        for position in new_positions:
             person.note_sent(requests[position], completions[position])
 
     async def _burst(self, person: ClientState) -> None:
         """Make several requests at once, so that nodes group their entries, forwarded commands and reads."""
-        actions = (self._send, self._read_new, self._send_batch, self._resend)
+        weights = {self._send: 6, self._read_new: 4, self._send_batch: 1, self._resend: 1}
+        size = person.rng.choice(BURST_SIZES)
         async with trio.open_nursery() as nursery:
-            for action in person.rng.choices(actions, (6, 4, 1, 1), k=person.rng.choice(BURST_SIZES)):
+            for action in person.rng.choices(list(weights), list(weights.values()), k=size):
                 nursery.start_soon(action, person)
 
     async def _send_and_read(self, person: ClientState) -> None:
@@ -373,20 +394,38 @@ class ChatWorkload:
 
     async def _manage(self, person: ClientState) -> None:
         """Change another user's role or membership, or a chat's description, preferably in the client's own chats."""
-        extra = self.chats[self._params.chats :] or self.chats
         others = [other for other in self.people if other is not person]
-        joined = [chat for chat in extra if chat in person.member_of]
-        shared = [chat for chat in joined if any(chat in other.member_of for other in others)]
-        own = [chat for chat in shared if self.owners[chat] is person]
-        chat = person.rng.choice((person.rng.random() < 0.5 and own) or joined or extra)
+        chat = self._chat_to_manage(person, others)
         if person.rng.random() < 0.2:
             await self._describe(person, chat)
             return
-        other = person.rng.choice([other for other in others if chat in other.member_of] or others or [person])
-        never = ("remove", "owner")[self.chats.index(chat) // 2 % 2]
-        kinds = [kind for kind in MANAGE if kind not in (never, "ban", "unban")]  # those are in ``scenarios``
-        kind = person.rng.choice(kinds + kinds.count("remove") * ["remove"] * 2)
-        await self._call(person, "manage", chat=chat, kind=kind, user_id=other.user_id)
+
+        members = [other for other in others if chat in other.member_of]
+        target = person.rng.choice(members or others or [person])
+        kind = person.rng.choice(self._manage_kinds(chat))
+        await self._call(person, "manage", chat=chat, kind=kind, user_id=target.user_id)
+
+    def _chat_to_manage(self, person: ClientState, others: list[ClientState]) -> str:
+        extra = self.chats[self._params.chats :] or self.chats
+        joined = [chat for chat in extra if chat in person.member_of]
+        shared = [chat for chat in joined if any(chat in other.member_of for other in others)]
+        owned = [chat for chat in shared if self.owners[chat] is person]
+
+        prefers_owned = person.rng.random() < 0.5
+        if prefers_owned and owned:
+            return person.rng.choice(owned)
+        return person.rng.choice(joined or extra)
+
+    def _manage_kinds(self, chat: str) -> list[str]:
+        """Return the actions on a user to draw from. No chat has both transfers and removals, so its creator stays."""
+        kinds = [kind for kind in MANAGE if kind not in ("ban", "unban")]  # those are in ``scenarios``
+        allows_transfer = self.chats.index(chat) % 4 < 2
+        if allows_transfer:
+            kinds.remove("remove")
+        else:
+            kinds.remove("owner")
+            kinds += ["remove", "remove"]  # three times as likely as the others
+        return kinds
 
     async def _describe(self, person: ClientState, chat: str) -> None:
         txn_id = person.next_txn()
@@ -437,26 +476,34 @@ class ChatWorkload:
     async def _join(self, person: ClientState) -> None:
         foreign = [chat for chat in self.chats if chat not in person.member_of]
         chat = person.rng.choice(foreign or self.chats)
-        if chat in self.chats[self._params.chats :] and person.rng.random() < 0.25:
+        is_extra = chat in self.chats[self._params.chats :]  # only those have invitations
+        if is_extra and person.rng.random() < 0.25:
             await self._call(person, "decline", chat=chat)
-        elif (await self._call(person, "join", chat=chat)).reply_type in {"posted", "unchanged"}:
+            return
+
+        completion = await self._call(person, "join", chat=chat)
+        if completion.reply_type in {"posted", "unchanged"}:
             person.member_of.add(chat)
 
     async def _leave(self, person: ClientState) -> None:
         homes = set(person.homes)
-        if leavable := sorted(person.member_of - homes) or [chat for chat in self.chats if chat not in homes]:
+        joined = sorted(person.member_of - homes)
+        leavable = joined or [chat for chat in self.chats if chat not in homes]
+        if leavable:
             chat = person.rng.choice(leavable)
             person.member_of.discard(chat)  # it may leave at any time after the call, even if the outcome is unknown
             await self._call(person, "leave", chat=chat)
 
     async def _create_user(self, person: ClientState) -> None:
         is_first = len(self._usernames) == len(self.people)
-        if self._params.secured and not is_first and person.rng.randrange(REGISTERED_ONE_IN):
+        if self._params.secured and not is_first and person.rng.randrange(REGISTERED_ONE_IN) != 0:
             await self._look_up(person)
             return
+
         txn_id = person.next_txn()
-        taken = person.rng.random() < 0.25
-        username = f"user-{person.rng.randrange(len(self.people))}" if taken else f"extra-{txn_id}"
+        username = f"extra-{txn_id}"
+        if person.rng.random() < 0.25:  # a name that is taken
+            username = f"user-{person.rng.randrange(len(self.people))}"
         self._usernames.append(username)
         completion = await self._call(person, "create_user", username=username, txn_id=txn_id)
         if completion.reply_type == "user_created":
@@ -466,6 +513,7 @@ class ChatWorkload:
         if self._extra_chats >= MAX_EXTRA_CHATS:
             await self._list_chats(person)
             return
+
         self._extra_chats += 1
         txn_id = person.next_txn()
         completion = await self._call(person, "create_chat", txn_id=txn_id, name=f"extra-{txn_id}")
@@ -477,7 +525,8 @@ class ChatWorkload:
 
     async def _open_direct(self, person: ClientState) -> None:
         """Write to another client in a direct chat; the two clients of a pair write to each other."""
-        other = self.people[(person.lane ^ 1) % len(self.people)]
+        partner_lane = person.lane ^ 1  # pairs 0 with 1, 2 with 3, and so on
+        other = self.people[partner_lane % len(self.people)]
         completion = await self._call(person, "open_direct", user_id=other.user_id)
         if completion.reply_type not in {"chat_created", "chat_found"}:
             return
@@ -495,6 +544,7 @@ class ChatWorkload:
         await self._call(person, "make_private", chat=chat)
         others = [user_id for user_id in self._user_ids if user_id != person.user_id] or [NO_SUCH_USER]
         await self._call(person, "decline", chat=chat)  # a member has no invitation
+
         for kind in ("ban", "unban"):
             await self._call(person, "manage", chat=chat, kind=kind, user_id=NO_SUCH_USER)
             await self._call(person, "invite", chat=chat, user_id=NO_SUCH_USER)
@@ -517,11 +567,11 @@ class ChatWorkload:
         """Retry a write and a read on each node until both succeed. Return an error message, or an empty string."""
         probes = {"write": self._probe_write, "read": self._probe_read}
         with self._move_on_after(PROGRESS_TIMEOUT_S):
-            for node, what in product(self.nodes, probes):
-                while not await probes[what](self.people[0], node):  # noqa: ASYNC110 - no event to wait on
+            for node, kind in product(self.nodes, probes):
+                while not await probes[kind](self.people[0], node):  # noqa: ASYNC110 - no event to wait on
                     await trio.sleep(RETRY_PAUSE_S)
             return ""
-        return f"no {what} through node {node} succeeded within {PROGRESS_TIMEOUT_S:g} s after all faults healed"
+        return f"no {kind} through node {node} succeeded within {PROGRESS_TIMEOUT_S:g} s after all faults healed"
 
     async def _probe_write(self, person: ClientState, node: int) -> bool:
         txn_id = person.next_txn()
@@ -539,8 +589,12 @@ class ChatWorkload:
 
         async def read_own(person: ClientState) -> None:
             for chat in self.chats:
-                if self.owners[chat] is person and (error := await self._read_chat(person, chat)):
+                if self.owners[chat] is not person:
+                    continue
+                error = await self._read_chat(person, chat)
+                if error:
                     failed.append(error)
+
             completion = await self._final_call(person, "find_user", username=f"user-{person.lane}")
             if completion.reply_type != "users":
                 failed.append(f"the final look-up of user-{person.lane} failed: {completion.value}")
@@ -563,9 +617,11 @@ class ChatWorkload:
             if not items or items[-1]["seq"] >= completion.reply["as_of"]:
                 break
             after = int(items[-1]["seq"])
+
         completion = await self._final_call(person, "list_members", chat=chat)
         if completion.reply_type != "members":
             return f"the final list of members of chat {chat} failed: {completion.value}"
+
         completion = await self._final_call(person, "look_up_users", user_ids=completion.reply["user_ids"])
         if completion.reply_type != "users":
             return f"the final look-up of the members of chat {chat} failed: {completion.value}"

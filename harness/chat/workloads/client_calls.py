@@ -74,7 +74,8 @@ class Service:
         self.tls = tls
         rng = None if seed is None else substream(seed, "clients")
         self._new_client = partial(new_client, credentials=credentials, tls=tls, rng=rng)
-        self._transports, self._lanes = transports, lanes
+        self._transports = transports
+        self._lanes = lanes
         self.callers: list[ServiceCaller] = []
         self.http = open_http(attempt_timeout_s, transports[0], tls=tls)
         """For requests that ``Client`` has no method for."""
@@ -82,16 +83,19 @@ class Service:
 
     def connect(self, urls: dict[int, str], attempt_timeout_s: float, timeout_s: float) -> None:
         """Give every lane new API clients for these nodes. Clients that were handed out keep their settings."""
-        self.urls, transports = urls, self._transports
-        new = partial(self._new_client, timeout_s=timeout_s, attempt_timeout_s=attempt_timeout_s)
-        pinned = [{node: new({node: url}, transport=host) for node, url in urls.items()} for host in transports]
+        self.urls = urls
+        transports = self._transports
+        new_client = partial(self._new_client, timeout_s=timeout_s, attempt_timeout_s=attempt_timeout_s)
+        pinned = [{node: new_client({node: url}, transport=host) for node, url in urls.items()} for host in transports]
         self.through = pinned[0]  # pinned to one node
+
         for lane in range(self._lanes):
             host = lane % len(transports)
-            client = new(rotated(urls, lane), follow_leader=lane % 2 == 0, transport=transports[host])
+            client = new_client(rotated(urls, lane), follow_leader=lane % 2 == 0, transport=transports[host])
             if lane == len(self.callers):
                 self.callers.append(ServiceCaller(client, pinned[host]))
-            self.callers[lane].client, self.callers[lane].through = client, pinned[host]
+            self.callers[lane].client = client
+            self.callers[lane].through = pinned[host]
 
     async def __aenter__(self) -> Self:
         return self
@@ -145,7 +149,8 @@ class ServiceCaller:
 
     async def register(self, request: Value, password: str, *, timeout_s: float) -> Completion:
         """Run ``create_user`` with a password. Registration needs no session."""
-        username, txn_id = request["username"], request["txn_id"]
+        username = request["username"]
+        txn_id = request["txn_id"]
 
         async def registered() -> Answer:
             try:
@@ -155,21 +160,26 @@ class ServiceCaller:
                 return Answer(refused.reply, refused.attempts, refused.node)
             except trio.TooSlowError:
                 raise OutcomeUnknown(f"no response within {timeout_s:g} s", attempts=1, node=0) from None
-            return Answer(user, 1, 0)
+            return Answer(user, attempts=1, node=0)
 
         return await _completion(request, registered)
 
 
 async def _send_batch(client: Client, requests: Sequence[Value], timeout_s: float) -> Completion:
     """Send the messages of one user's ``send`` operations as a batch. It is *ok* if any of them is."""
+    sender = client.in_session(client.token, int(requests[0]["actor"]))
+    messages = [(int(request["chat"]), request["text"]) for request in requests]
+    txn_ids = [request["txn_id"] for request in requests]
+
     unanswered = OutcomeUnknown(f"no response within {timeout_s:g} s", attempts=1, node=0)
     outcomes: list[SendOutcome] = [unanswered] * len(requests)
     with trio.move_on_after(timeout_s + ATTEMPT_MIN_S):  # a client with this timeout gets to report its own outcome
-        outcomes = await client.in_session(client.token, int(requests[0]["actor"])).send_many(
-            [(int(one["chat"]), one["text"]) for one in requests], txn_ids=[one["txn_id"] for one in requests]
-        )
+        outcomes = await sender.send_many(messages, txn_ids=txn_ids)
+
     parts = [_completion_of(request, outcome) for request, outcome in zip(requests, outcomes, strict=True)]
-    return Completion("ok" if any(part.outcome == "ok" for part in parts) else "info", {"parts": parts})
+    if any(part.outcome == "ok" for part in parts):
+        return Completion("ok", {"parts": parts})
+    return Completion("info", {"parts": parts})
 
 
 async def _completion(request: Value, call: Callable[[], Awaitable[Answer]]) -> Completion:
@@ -190,18 +200,24 @@ def _completion_of(request: Value, outcome: Answer | SendOutcome) -> Completion:
             return failed("fail", request, f"http-{outcome.status}", str(outcome), outcome.attempts, outcome.node)
         case RequestRejected() if masks_stored_response(outcome.reply):  # the history's model has no sessions
             return failed("fail", request, outcome.reply.reason, "", outcome.attempts, outcome.node)
-    answer = Answer(outcome, 1, 0) if isinstance(outcome, commands.Posted) else outcome
+
+    answer = Answer(outcome, attempts=1, node=0) if isinstance(outcome, commands.Posted) else outcome
     reply = answer.reply
     if isinstance(reply, commands.Messages):
         reply = commands.Messages(tuple(map(as_logged, reply.items)), reply.as_of)
+
     value = {"request": request, "reply": history_records.reply_record(reply), "attempts": answer.attempts}
-    return Completion("ok", value | ({"node": answer.node} if answer.node else {}))
+    if answer.node:
+        value["node"] = answer.node
+    return Completion("ok", value)
 
 
 def failed(outcome: EndType, request: Value, error: str, detail: str, attempts: int, node: int) -> Completion:
     """Return the outcome to record in the history for an operation that got no response."""
     value: dict[str, Any] = {"request": request, "error": error, "detail": detail, "attempts": attempts}
-    return Completion(outcome, value | ({"node": node} if node else {}))
+    if node:
+        value["node"] = node
+    return Completion(outcome, value)
 
 
 def rotated(urls: dict[int, str], steps: int) -> dict[int, str]:

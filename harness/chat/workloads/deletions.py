@@ -65,12 +65,12 @@ class Deletions:
 
     async def delete_chat(self, owner: int) -> None:
         """Create and delete a chat, then ask nodes for it. Raises one of ``CLIENT_ERRORS``."""
-        _, client = self._any(owner)
+        _, client = self._on_random_node(owner)
         chat = (await client.create_chat("a chat to be deleted")).chat_id
         await client.send(chat, "a text to be deleted")
-        _, client = self._any(owner)
+        _, client = self._on_random_node(owner)
         await client.read(chat)  # so that a node has it in its cache
-        node, client = self._any(owner)
+        node, client = self._on_random_node(owner)
         await client.delete_chat(chat)
 
         async def catch_up(client: Client) -> None:
@@ -79,7 +79,9 @@ class Deletions:
                 violation = f"chat {chat} was delivered after node {node} had acknowledged its deletion"
                 self._log.violation = self._log.violation or violation
 
-        await self._probe(lambda one: one.as_user(owner).read(chat), lambda one: one.as_user(owner).chats(), catch_up)
+        await self._probe(
+            lambda probed: probed.as_user(owner).read(chat), lambda probed: probed.as_user(owner).chats(), catch_up
+        )
 
     async def close_account(self, username: str, anywhere: Client, paused: Pausable | None = None) -> None:
         """Register a user through the client ``anywhere``, close the account, and ask nodes for it.
@@ -87,6 +89,7 @@ class Deletions:
         user = (await anywhere.create_user(username, password=PASSWORD)).user_id
         session = await anywhere.log_in(username, PASSWORD)
         chat = (await session.create_chat("a chat of somebody who leaves")).chat_id
+
         with ExitStack() as stack:
             if paused is not None:
                 stack.callback(paused.resume)
@@ -94,13 +97,13 @@ class Deletions:
             await session.close_account(PASSWORD)
 
         await self._probe(
-            lambda one: one.in_session(self._token).find_user(username),
-            lambda one: one.in_session(session.token).chats(consistency="stale"),
-            lambda one: one.as_user(user).read(chat),
+            lambda probed: probed.in_session(self._token).find_user(username),
+            lambda probed: probed.in_session(session.token).chats(consistency="stale"),
+            lambda probed: probed.as_user(user).read(chat),
             first=paused,
         )
 
-    def _any(self, user_id: int) -> tuple[int, Client]:
+    def _on_random_node(self, user_id: int) -> tuple[int, Client]:
         node, client = self._caller.random_node(self._rng)
         return node, client.as_user(user_id)
 

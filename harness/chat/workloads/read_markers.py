@@ -43,10 +43,11 @@ class MarkerLog:
         """Ask every node for all read markers. Client errors propagate."""
         for client, user_id in product(clients.values(), sorted(self.users)):
             after = 0
-            while items := (await client.as_user(user_id).own_chats(after=after, limit=PAGE)).items:
-                if len(items) < PAGE:
+            while True:
+                page = await client.as_user(user_id).own_chats(after=after, limit=PAGE)
+                if len(page.items) < PAGE:
                     break
-                after = items[-1].chat_id
+                after = page.items[-1].chat_id
 
 
 class MarkerCaller:
@@ -60,7 +61,8 @@ class MarkerCaller:
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
         completion = await self._caller.call(f, request, node=node, timeout_s=timeout_s)
-        if completion.reply_type == "messages" and completion.reply["items"] and self._rng.randrange(MOVED_ONE_IN) == 0:
+        has_read = completion.reply_type == "messages" and completion.reply["items"]
+        if has_read and self._rng.randrange(MOVED_ONE_IN) == 0:
             _, client = self._service.random_node(self._rng)
             last = int(completion.reply["items"][-1]["seq"])
             with suppress(*CLIENT_ERRORS), trio.move_on_after(MOVE_TIMEOUT_S):  # it may have left, or no node may lead

@@ -27,9 +27,8 @@ from harness.chat.workloads.subscribers import (
     connect_to,
     describe_delivery,
 )
-from harness.chat.workloads.subscription import Observer
+from harness.chat.workloads.subscription import Observer, SubscriptionEnded
 from harness.chat.workloads.visitors import Visitor
-from harness.chat.workloads.websocket_client import SocketClosed
 from harness.randomness import substream
 from impl.client.client import Client
 from impl.client.credentials import session_of
@@ -103,12 +102,12 @@ class SessionSubscriber(Subscriber):
         try:
             if self._session is None:
                 self._session = await self._open_session()
-            if self.rng.randrange(ENDED_ONE_IN):
+            if self.rng.randrange(ENDED_ONE_IN) != 0:
                 await super().subscribe_for(transport, seconds, move_on_after)
             else:
                 await self._revoke_while_subscribed(transport, seconds, move_on_after)
-        except SocketClosed as closed:
-            if str(closed) == "session-ended":  # by the user's other clients
+        except SubscriptionEnded as ended:
+            if ended.reason == "session-ended":  # by the user's other clients
                 self._session = None
             raise
         except (OutcomeUnknown, RequestInvalid, RequestRejected):
@@ -117,21 +116,25 @@ class SessionSubscriber(Subscriber):
 
     async def _revoke_while_subscribed(self, transport: str, seconds: float, move_on_after: TimeLimit) -> None:
         """Revoke the session while subscribed, and check for messages posted after the revocation."""
-        before, newest = len(self.received), None
+        received_before = len(self.received)
+        newest_id = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._subscribe_forever, transport)
             await trio.sleep(self.rng.uniform(0, seconds))
             with move_on_after(END_TIMEOUT_S), suppress(*CLIENT_ERRORS):
                 await self.sessions.end(self.reader)
-                newest = await self.sessions.newest()
-            if newest is not None:  # otherwise the outcome of the revocation is unknown
+                newest_id = await self.sessions.newest()
+            if newest_id is not None:  # otherwise the outcome of the revocation is unknown
                 with move_on_after(AFTER_END_S):
                     await trio.sleep_forever()
             nursery.cancel_scope.cancel()
+
         self._session = None
-        if newest is not None:
+        if newest_id is not None:
             self.sessions_ended += 1
-            late = next((event for event in self.received[before:] if event.message.message_id > newest), None)
+            late = next(
+                (event for event in self.received[received_before:] if event.message.message_id > newest_id), None
+            )
             if late is not None and not self.violation:
                 delivery = describe_delivery(self.user_id, late)
                 self.violation = f"{delivery} in a session that had ended before the message was posted"
@@ -163,19 +166,24 @@ class VisitorSubscriber(Subscriber):
         """Leave and rejoin a chat in which another visitor posts, so that membership changes race with deliveries."""
         await super().act()
         while self.neighbor.chats and self.is_acting:
-            chat_id, is_member = self.rng.choice(self.neighbor.chats), True
-            for _ in range(4):
-                await trio.sleep(self.rng.uniform(0, MEMBERSHIP_S if self.behavior.stall_s else 4 * MEMBERSHIP_S))
+            chat_id = self.rng.choice(self.neighbor.chats)
+            for is_member in (True, False, True, False):
+                longest_s = MEMBERSHIP_S if self.behavior.stall_s else 4 * MEMBERSHIP_S
+                await trio.sleep(self.rng.uniform(0, longest_s))
+
                 neighbor = self.client.in_session(self.neighbor.session, self.neighbor.user_id)
                 with suppress(*CLIENT_ERRORS):
                     await neighbor.send_many([(chat_id, "tea")] * self.rng.choice((1, 3, 8)))
-                    await (self.reader.leave if is_member else self.reader.join)(chat_id)
-                is_member = not is_member
+                    if is_member:
+                        await self.reader.leave(chat_id)
+                    else:
+                        await self.reader.join(chat_id)
 
 
 def draw_behaviors(rng: random.Random) -> tuple[Behavior, ...]:
     """Return the behaviors of a random number of subscribers, some of which may share a user."""
-    return tuple(draw_behavior(rng) for _ in range(rng.choice((0, 1, 2, 3, 3, 4))))
+    count = rng.choice((0, 1, 2, 3, 3, 4))
+    return tuple(draw_behavior(rng) for _ in range(count))
 
 
 def draw_behavior(rng: random.Random) -> Behavior:
@@ -207,12 +215,20 @@ def subscribers_of(
 ) -> list[Subscriber]:
     """Return a subscriber for each behavior. With ``in_sessions``, those without API tokens log in."""
     subscribers: list[Subscriber] = []
-    urls, connect = [*service.urls.values()], partial(connect_to, tls=service.tls)
+    urls = [*service.urls.values()]
+    connect = partial(connect_to, tls=service.tls)
+
     for number, behavior in enumerate(behaviors):
-        person, rng = people[behavior.lane % len(people)], substream(seed, "listener", number)
-        visitor = visitors[behavior.lane % len(visitors)] if behavior.visitor and visitors else None
-        client = service.client_of(person.lane, str((visitor or person).user_id))
-        common = client, rng, urls, connect, number, msgspec.structs.replace(behavior, visitor=bool(visitor)), observe
+        person = people[behavior.lane % len(people)]
+        rng = substream(seed, "listener", number)
+        visitor = None
+        if behavior.visitor and visitors:
+            visitor = visitors[behavior.lane % len(visitors)]
+        behavior = msgspec.structs.replace(behavior, visitor=visitor is not None)
+        user = visitor or person
+        client = service.client_of(person.lane, str(user.user_id))
+
+        common = (client, rng, urls, connect, number, behavior, observe)  # the fields of every ``Subscriber``
         if visitor:
             neighbor = visitors[(behavior.lane + 1) % len(visitors)]
             subscribers.append(VisitorSubscriber(*common, visitor=visitor, neighbor=neighbor))

@@ -28,7 +28,8 @@ from impl.client.client import Client
 from impl.client.credentials import session_of
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 
-OWNER, MEMBER, OTHER = CAST = ("actor-1", "actor-2", "actor-3")
+CAST: Final = ("actor-1", "actor-2", "actor-3")
+OWNER, MEMBER, OTHER = CAST
 ADMIN: Final = "admin"  # if the cluster requires no login it has no administrator, and this is ``OWNER``
 NEWCOMER: Final = "newcomer"  # the user whom the scenario created last, in its newest session
 OLD_DEVICE: Final = "old device"  # that user in the session before
@@ -170,12 +171,21 @@ class Scenarios:
         client = self.service.client(0)
         try:
             for name in CAST:
-                created = await client.create_user(name, password=PASSWORD if self.needs_login else None)
-                self.cast[name] = await self._log_in(name) if self.needs_login else Identity(created.user_id)
+                if self.needs_login:
+                    await client.create_user(name, password=PASSWORD)
+                    self.cast[name] = await self._log_in(name)
+                else:
+                    created = await client.create_user(name)
+                    self.cast[name] = Identity(created.user_id)
+
             owner = self.cast[OWNER]
-            self.cast[ADMIN] = await self._log_in(ADMINISTRATOR) if self.needs_login else owner
+            self.cast[ADMIN] = owner
+            if self.needs_login:
+                self.cast[ADMIN] = await self._log_in(ADMINISTRATOR)
+
             for _ in range(SLEEPING_TOKENS):
-                self.sleepers.append(owner._replace(token=await _acting(client, owner).make_token(SLEEPER)))
+                token = await _acting(client, owner).make_token(SLEEPER)
+                self.sleepers.append(owner._replace(token=token))
         except CLIENT_ERRORS as error:
             raise SetUpFailed(f"the users of the scenarios could not be created: {error}") from error
 
@@ -219,9 +229,12 @@ class _Player:
         rng = self._rng
         while True:
             rounds, position = divmod(self._done, len(self._steps))
-            await trio.sleep(rng.uniform(0, 2 * STEP_PAUSE_S) if position else rounds * ROUND_PAUSE_S)
+            if position == 0:
+                await trio.sleep(rounds * ROUND_PAUSE_S)
+            else:
+                await trio.sleep(rng.uniform(0, 2 * STEP_PAUSE_S))
             if rounds and rng.random() < RANDOM_CALL_SHARE:
-                await self._try_on_any_node(Step(rng.choice(CAST), rng.choice(RANDOM_CALLS), rng.choice(CAST)))
+                await self._try_on_any_node(Step(rng.choice(CAST), rng.choice(RANDOM_CALLS), user=rng.choice(CAST)))
 
             step = self._steps[position]
             await self._complete(step, [caller.client for caller in self._scenarios.service.callers])

@@ -85,23 +85,29 @@ async def require_login(
             if created.reply_type != "user_created":
                 raise SetUpFailed(f"the user {name!r} could not be created: {created.value}")
             session = await client.log_in(name, PASSWORD)
-            users.append(int(created.reply["user_id"]))
-            accounts.tokens[users[-1]] = session.token
-        first = client.as_user(users[0])
-        for claim in claims:
-            with suppress(RequestRejected):
-                await first.claim_administration(claim)
-                break
-        else:  # this is rejected if the cluster has a claim
-            await first.set_administrator(users[0])
+            user_id = int(created.reply["user_id"])
+            users.append(user_id)
+            accounts.tokens[user_id] = session.token
+
+        administrator, *idle_users = users
+        await _become_administrator(client.as_user(administrator), administrator, claims)
         for node in nodes.values():
             while not (await node.status()).needs_sessions:  # noqa: ASYNC110 - no event to wait on
                 await trio.sleep(POLL_S)
     except CLIENT_ERRORS as error:
         raise SetUpFailed(f"could not enable authentication: {error}") from error
-    del accounts.tokens[users[0]]  # so that there is always a user to impersonate without a token
+
+    del accounts.tokens[administrator]  # so that there is always a user to impersonate without a token
     accounts.login_required = True
-    return users[1:]
+    return idle_users
+
+
+async def _become_administrator(client: Client, user_id: int, claims: Sequence[str]) -> None:
+    for claim in claims:
+        with suppress(RequestRejected):
+            await client.claim_administration(claim)
+            return
+    await client.set_administrator(user_id)  # this is rejected if the cluster has a claim
 
 
 class Event(msgspec.Struct, frozen=True):
@@ -127,6 +133,7 @@ class SessionLog:
         """Describe the first request accepted with an ended session or without a token; empty if there is none."""
         if self.accepted_without_token:
             return self.accepted_without_token
+
         ends = {event.session_id: event for event in self.events if event.what == "ended"}
         for use in self.events:
             end = ends.get(use.session_id)
@@ -166,31 +173,40 @@ class SessionCaller:
         self._changing = trio.Lock()  # concurrent operations must not log in, or end a session, at the same time
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
-        deadline = trio.current_time() + timeout_s
-        if f == "create_user" and not self._username:
+        if f == "create_user" and not self._username:  # a client first creates its own user
             self._username = str(request["username"])
         if f == "create_user" and self._accounts is not None:
             return await self._register(request, timeout_s, self._accounts)
-        if "actor" not in request and self._accounts is None:
-            completion = await self._caller.call(f, request, node=node, timeout_s=timeout_s)
-            if completion.reply_type == "user_created" and request["username"] != self._username:
-                self._idle_users.append(int(completion.reply["user_id"]))
-            return completion
+        if "actor" in request or self._accounts is not None:
+            return await self._call_in_session(f, request, node, timeout_s)
+
+        completion = await self._caller.call(f, request, node=node, timeout_s=timeout_s)
+        if completion.reply_type == "user_created" and request["username"] != self._username:
+            self._idle_users.append(int(completion.reply["user_id"]))
+        return completion
+
+    async def _call_in_session(self, f: str, request: Value, node: int | None, timeout_s: float) -> Completion:
+        deadline = trio.current_time() + timeout_s
         try:
             with trio.fail_after(timeout_s):
                 async with self._changing:
                     client = await self._prepare_session(int(request.get("actor", 0)))
         except (trio.TooSlowError, *CLIENT_ERRORS) as error:
-            return failed("fail", request, "no-session", f"{type(error).__name__}: {error}", 0, 0)
+            return failed("fail", request, "no-session", f"{type(error).__name__}: {error}", attempts=0, node=0)
+
         began_s = trio.current_time()
         if began_s >= deadline:
-            return failed("fail", request, "no-session", "no time was left for the request", 0, 0)
+            return failed("fail", request, "no-session", "no time was left for the request", attempts=0, node=0)
         completion = await self._caller.call(f, request, node=node, timeout_s=deadline - began_s, token=client.token)
-        if (reason := completion.reply.get("reason")) in ("session-ended", "session-needed"):
+
+        reason = completion.reply.get("reason")
+        if reason in ("session-ended", "session-needed"):
             if self._client is not client:  # a concurrent call has replaced the session, and ended this one
-                return await self.call(f, request, node=node, timeout_s=max(deadline - trio.current_time(), 0))
+                remaining_s = max(deadline - trio.current_time(), 0)
+                return await self._call_in_session(f, request, node, remaining_s)
             self._client = None  # a user with many sessions loses the oldest: the next call logs in again
-            return failed("fail", request, str(reason), "", 0, 0)
+            return failed("fail", request, str(reason), "", attempts=0, node=0)
+
         if completion.outcome == "ok":
             self._note("used", client, began_s, int(completion.value.get("node", 0)))
         return completion
@@ -203,7 +219,8 @@ class SessionCaller:
         elif self._accounts is not None and self._accounts.login_required and not self._log.without_token:
             await self._act_without_token(self._accounts)  # even the shortest run has one
         elif self._rng.randrange(LOGGED_IN_ONE_IN) == 0:
-            old, client = client, await self._open_session()
+            old = client
+            client = await self._open_session()
             await self._end(old, client)
         elif self._rng.randrange(CHANGED_ONE_IN) == 0:
             await self._use_api_token(client)
@@ -231,7 +248,8 @@ class SessionCaller:
 
     async def _open_session(self) -> Client:
         _, pinned = self._caller.random_node(self._rng)
-        self._client = client = await pinned.log_in(self._username, PASSWORD)
+        client = await pinned.log_in(self._username, PASSWORD)
+        self._client = client
         if self._accounts is not None:
             assert client.user_id is not None
             self._accounts.tokens[client.user_id] = client.token
@@ -243,6 +261,7 @@ class SessionCaller:
             await self._act_without_token(self._accounts)
         _, pinned = self._caller.random_node(self._rng, session.token)
         token = await pinned.make_token("a program", scope=self._rng.choice(("read", "write")))
+
         node, api_client = self._caller.random_node(self._rng, token)
         began_s = trio.current_time()
         await api_client.chats()
@@ -255,6 +274,7 @@ class SessionCaller:
         began_s = trio.current_time()
         await pinned.end_session(session_of(old.token))
         self._note("ended", old, began_s, node)
+
         for _ in range(PROBES):
             node, probe = self._caller.random_node(self._rng, old.token)
             began_s = trio.current_time()
@@ -268,9 +288,11 @@ class SessionCaller:
         users = sorted(accounts.registered - accounts.tokens.keys())
         if not users:
             return
+
         user_id = self._rng.choice(users)
         node, client = self._caller.random_node(self._rng)
         impostor = client.as_user(user_id)
+
         self._log.without_token += 1
         with suppress(*CLIENT_ERRORS), trio.move_on_after(PROBE_S):
             if self._rng.randrange(2):

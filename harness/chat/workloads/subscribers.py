@@ -62,9 +62,12 @@ Logs = Mapping[int, Sequence[Message]]
 
 async def connect_to(url: str, tls: ssl.SSLContext | None = None) -> trio.abc.Stream:
     """Connect to a node's URL, over TLS if ``tls`` is given."""
-    host, port = parse_bind(url.partition("://")[2])
+    _, _, address = url.partition("://")
+    host, port = parse_bind(address)
     stream = await trio.open_tcp_stream(host, port)
-    return stream if tls is None else trio.SSLStream(stream, tls, server_hostname=host, https_compatible=True)
+    if tls is None:
+        return stream
+    return trio.SSLStream(stream, tls, server_hostname=host, https_compatible=True)
 
 
 class Behavior(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -138,7 +141,8 @@ class Subscriber:
     def choose_chat(self) -> None:
         """Choose the chat to follow next, if any, giving rarely used chats the same chance as busy ones."""
         if self.behavior.one_chat:
-            self.only_chat = self.rng.choice([0, *sorted({event.chat_id for event in self.received})])
+            chats = sorted({event.chat_id for event in self.received})
+            self.only_chat = self.rng.choice([0, *chats])
 
     async def subscribe_for(self, transport: str, seconds: float, move_on_after: TimeLimit) -> None:
         """Run ``subscribe`` for at most ``seconds``."""
@@ -147,12 +151,8 @@ class Subscriber:
 
     async def subscribe(self, transport: str) -> None:
         """Receive messages over one of ``TRANSPORTS`` until disconnected. Raises one of ``CONNECTION_ERRORS``."""
-        behavior, rng = self.behavior, self.rng
-        since = None if behavior.start == "now" else self.position
-        if behavior.start == "earlier" and self.received:
-            since = rng.choice(self.received[-REWIND_EVENTS:]).message.message_id - rng.randrange(2)
-        urls = self.urls[behavior.node - 1 : behavior.node] or self.urls
-        url = "" if behavior.uses_library and transport == "events" else rng.choice(urls)
+        since = self._choose_position()
+        url = self._choose_url(transport)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.act)
             try:
@@ -162,13 +162,41 @@ class Subscriber:
             nursery.cancel_scope.cancel()
         raise lost
 
+    def _choose_position(self) -> int | None:
+        """Return the position from which the next connection resumes; None for the present."""
+        if self.behavior.start == "now":
+            return None
+        if self.behavior.start == "earlier" and self.received:
+            event = self.rng.choice(self.received[-REWIND_EVENTS:])
+            return event.message.message_id - self.rng.randrange(2)  # just after it, or just before
+        return self.position
+
+    def _choose_url(self, transport: str) -> str:
+        """Return the URL of the node to connect to; empty if the client library chooses."""
+        if self.behavior.uses_library and transport == "events":
+            return ""
+        pinned = [url for node, url in enumerate(self.urls, 1) if node == self.behavior.node]
+        return self.rng.choice(pinned or self.urls)
+
     async def _connect(self, transport: str, url: str, since: int | None) -> None:
-        options = self.only_chat, self.behavior.presence, self.behavior.stall_s
-        async with await self.connect(url) if url else nullcontext() as stream:
+        behavior = self.behavior  # ``settle`` may replace it during the connection
+        connection = await self.connect(url) if url else nullcontext()
+        async with connection as stream:
             while True:  # only polls return, and they share the connection
-                subscription = Subscription(self.reader, transport, url, since, self.rng, self._record, *options)
+                subscription = Subscription(
+                    client=self.reader,
+                    transport=transport,
+                    url=url,
+                    since=since,
+                    rng=self.rng,
+                    observe=self._record,
+                    only_chat=self.only_chat,
+                    wants_presence=behavior.presence,
+                    stall_s=behavior.stall_s,
+                )
                 self.subscriptions.append(subscription)
                 await subscription.run(stream)
+
                 since = self.position
                 await trio.sleep(self.rng.uniform(0, POLL_PAUSE_S))
 
@@ -191,20 +219,25 @@ class Subscriber:
         """Stop stalling and changing chats, for the final checks."""
         self.is_acting = False
         self.behavior = msgspec.structs.replace(self.behavior, stall_s=0.0, node=0)
-        for subscription in self.subscriptions[-1:]:
-            subscription.stall_s = 0.0
+        if self.subscriptions:
+            self.subscriptions[-1].stall_s = 0.0
 
     def first_error(self, logs: Logs) -> str:
         """Describe the first wrong delivery, or return an empty string."""
         if self.behavior.start == "last":
             return delivery_error(self.received, self.user_id, logs) or self.violation
-        starts = [
-            (one.events, one.events[0].message.message_id - 1 if one.since is None else one.since)
-            for one in self.subscriptions
-            if one.events
-        ]
-        errors = (delivery_error(events, self.user_id, logs, since) for events, since in starts)
-        return next(filter(None, errors), self.violation)
+
+        # Its subscriptions overlap or leave gaps, so each is checked by itself.
+        for subscription in self.subscriptions:
+            if not subscription.events:
+                continue
+            since = subscription.since
+            if since is None:
+                since = subscription.events[0].message.message_id - 1
+            error = delivery_error(subscription.events, self.user_id, logs, since)
+            if error:
+                return error
+        return self.violation
 
 
 class Subscribers:
@@ -212,7 +245,8 @@ class Subscribers:
 
     def __init__(self, subscribers: Sequence[Subscriber], move_on_after: TimeLimit = trio.move_on_after) -> None:
         self._subscribers = subscribers
-        self._compared = [one for one in subscribers if not one.behavior.visitor]  # visitors delete their chats
+        # Visitors delete their chats, which leaves no log to compare with.
+        self._compared = [subscriber for subscriber in subscribers if not subscriber.behavior.visitor]
         self._move_on_after = move_on_after
         self.violation = ""
         """Describes the first delivery violation; empty if there is none."""
@@ -220,7 +254,10 @@ class Subscribers:
     @property
     def received_by(self) -> dict[str, int]:
         """The total number of messages received, by transport."""
-        return {transport: sum(one.received_by[transport] for one in self._subscribers) for transport in TRANSPORTS}
+        totals: Counter[str] = Counter()
+        for subscriber in self._subscribers:
+            totals += subscriber.received_by
+        return {transport: totals[transport] for transport in TRANSPORTS}
 
     @property
     def wants_presence(self) -> bool:
@@ -243,21 +280,32 @@ class Subscribers:
     async def compare(self, members: Mapping[int, Client]) -> str:
         """Wait for the subscribers to catch up, and set ``violation`` if their messages differ from the chats' logs.
         Return an error message on timeout, or an empty string."""
-        logs = {}
         self.settle()
-        missing = "the logs of all chats were not read"
+        logs: Logs = {}
+        missing = "the logs of all chats were not read"  # what is still awaited when the time runs out
         with self._move_on_after(CATCH_UP_S):
-            readers = dict(members)
-            for subscriber in self._compared:  # finds chats whose creation had an unknown outcome
-                readers |= {chat.chat_id: subscriber.client for chat in (await subscriber.client.chats()).items}
-            logs = {chat_id: await log_of(chat_id, client) for chat_id, client in readers.items()}
+            logs = await self._read_logs(members)
             missing = ""
-            for subscriber in [one for one in self._compared if one.behavior.start == "last"]:
+            for subscriber in self._compared:
+                if subscriber.behavior.start != "last":  # it may skip messages
+                    continue
                 while missing := missing_delivery(subscriber.received, subscriber.user_id, logs):  # noqa: ASYNC110 - no event to wait on
                     await trio.sleep(POLL_PAUSE_S)
+
         if logs:
-            self.violation = next(filter(None, (one.first_error(logs) for one in self._compared)), "")
-        return f"{missing} within {CATCH_UP_S:g} s after all faults healed" if missing else ""
+            errors = (subscriber.first_error(logs) for subscriber in self._compared)
+            self.violation = next(filter(None, errors), "")
+        if missing:
+            return f"{missing} within {CATCH_UP_S:g} s after all faults healed"
+        return ""
+
+    async def _read_logs(self, members: Mapping[int, Client]) -> Logs:
+        """Read each chat through its client in ``members``, and all other chats of the subscribers."""
+        readers = dict(members)
+        for subscriber in self._compared:  # finds chats whose creation had an unknown outcome
+            chats = await subscriber.client.chats()
+            readers |= {chat.chat_id: subscriber.client for chat in chats.items}
+        return {chat_id: await log_of(chat_id, client) for chat_id, client in readers.items()}
 
     def write(self, path: Path) -> None:
         """Write the received messages as JSON Lines, each with its user and chat."""
@@ -291,7 +339,8 @@ def memberships_of(user_id: int, log: Sequence[Message]) -> list[Membership]:
     """Return a user's membership intervals in a chat."""
     intervals: list[Membership] = []
     for message in log:
-        if user_id in affected_members(SpecMessage(*msgspec.structs.astuple(message)[: len(SpecMessage._fields)])):
+        entry = SpecMessage(message.seq, message.message_id, message.kind, message.author, message.txn_id, message.text)
+        if user_id in affected_members(entry):
             if intervals and not intervals[-1].is_over:
                 intervals[-1] = Membership(intervals[-1].first, message.seq, is_over=True)
             else:
@@ -314,26 +363,43 @@ def describe_delivery(user_id: int, event: Event) -> str:
     return f"user {user_id} received message {event.message.seq} of chat {event.chat_id}"
 
 
+def _is_in_log(message: Message, log: Sequence[Message]) -> bool:
+    """Return whether the log has a delivered message, whose text may have been deleted since."""
+    if not 1 <= message.seq <= len(log):
+        return False
+    logged = log[message.seq - 1]
+    if logged == message:
+        return True
+    if message.kind not in DELETABLE_KINDS:
+        return False
+    return logged == msgspec.structs.replace(message, text=without_text(message.kind, message.text))
+
+
 def delivery_error(received: Sequence[Event], user_id: int, logs: Logs, position: int = 0) -> str:
     """Describe the first wrong delivery after ``position``, or return "". Messages that have not arrived yet are not
     errors."""
     intervals = {chat_id: memberships_of(user_id, log) for chat_id, log in logs.items()}
     newest = {chat_id: bisect_right(log, position, key=attrgetter("message_id")) for chat_id, log in logs.items()}
+
     for event in received:
-        chat_id, message, name = event.chat_id, event.message, describe_delivery(user_id, event)
-        possible = [message]
-        if message.kind in DELETABLE_KINDS:
-            possible.append(msgspec.structs.replace(message, text=without_text(message.kind, message.text)))
-        if not any(found in possible for found in logs.get(chat_id, ())[message.seq - 1 : message.seq]):
-            return f"{name}, which does not match the log"
+        chat_id = event.chat_id
+        message = event.message
+        delivery = describe_delivery(user_id, event)
+        if not _is_in_log(message, logs.get(chat_id, ())):
+            return f"{delivery}, which does not match the log"
         if message.message_id <= position:
-            return f"{name} twice or out of order"
-        interval = next((one for one in intervals[chat_id] if one.first <= message.seq <= one.last), None)
+            return f"{delivery} twice or out of order"
+
+        interval = next((span for span in intervals[chat_id] if span.first <= message.seq <= span.last), None)
         if interval is None:
-            return f"{name}, which was posted while the user was not a member"
+            return f"{delivery}, which was posted while the user was not a member"
+
+        # A user who left while disconnected receives only the departure, so a gap may precede that.
         before = newest.get(chat_id, 0)
         is_departure = interval.is_over and message.seq == interval.last
         if message.seq != max(before + 1, interval.first) and not is_departure:
-            return f"{name} after message {before}: those in between were lost"
-        newest[chat_id], position = message.seq, message.message_id
+            return f"{delivery} after message {before}: those in between were lost"
+
+        newest[chat_id] = message.seq
+        position = message.message_id
     return ""

@@ -54,6 +54,14 @@ class End(NamedTuple):
     reason: str
 
 
+class SubscriptionEnded(SocketClosed):
+    """Raised after an ``End``. ``reason`` is the node's code, such as "session-ended"."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(reason)
+        self.reason = reason
+
+
 Notice: TypeAlias = Literal["requested", "accepted", "closed"] | Page | Gap | ChatPresence | End
 """A step of a subscription."""
 
@@ -90,18 +98,25 @@ class Subscription:
         elif isinstance(notice, ChatPresence):
             self.presence[notice.chat_id] = notice
         elif isinstance(notice, End):
-            raise SocketClosed(notice.reason)
+            raise SubscriptionEnded(notice.reason)
 
     def _refused(self, status: int) -> None:
         self._notify(End(REFUSALS.get(status, f"status {status}")))
 
     def _target(self, **more: object) -> str:
-        named = {"since": self.since, "chat": self.only_chat or None, "people": "true" if self.wants_presence else None}
-        query = "&".join(f"{name}={value}" for name, value in (named | more).items() if value is not None)
+        """Return the path and query of the request. ``more`` overrides parameters, and None omits one."""
+        defaults = {
+            "since": self.since,
+            "chat": self.only_chat or None,
+            "people": "true" if self.wants_presence else None,
+        }
+        query = "&".join(f"{name}={value}" for name, value in (defaults | more).items() if value is not None)
         return f"/v1/{self.transport}?{query}"
 
     def _stall_s(self) -> float:
-        return self.rng.uniform(0, self.stall_s) if self.rng.random() < STALL_RATE else 0.0
+        if self.rng.random() < STALL_RATE:
+            return self.rng.uniform(0, self.stall_s)
+        return 0.0
 
     async def run(self, stream: trio.abc.Stream | None) -> None:
         """Subscribe over a connection, or through the client library if there is none. A poll returns."""
@@ -110,8 +125,10 @@ class Subscription:
             if stream is None:
                 await self._use_library()
             else:
-                self._stream, self._buffer = stream, b""
-                await {"events": self._read_events, "sync": self._poll, "socket": self._read_frames}[self.transport]()
+                self._stream = stream
+                self._buffer = b""
+                readers = {"events": self._read_events, "sync": self._poll, "socket": self._read_frames}
+                await readers[self.transport]()
         finally:
             self._notify("closed")
 
@@ -129,23 +146,26 @@ class Subscription:
             self.reading_since = math.inf
 
     async def _read_more(self) -> None:
-        if not (data := await self.receive_some(READ_BYTES)):
+        data = await self.receive_some(READ_BYTES)
+        if not data:
             raise SocketClosed("the connection was closed")
         self._buffer += data
 
     async def _read_until(self, end: bytes) -> bytes:
         while end not in self._buffer:
             await self._read_more()
-        found, self._buffer = self._buffer.split(end, 1)
-        return found
+        data, self._buffer = self._buffer.split(end, 1)
+        return data
 
     async def _get(self, target: str, headers: dict[str, str]) -> dict[bytes, bytes]:
         """Send a request, and return the headers of a successful response."""
         headers = {"Host": "node", **credential_headers(self.client.user_id or 0, self.client.token), **headers}
         lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         await self.send_all(f"GET {target} HTTP/1.1\r\n{lines}\r\n".encode("ascii"))
+
         head = await self._read_until(b"\r\n\r\n")
-        if (status := int(head.split()[1])) != 200:
+        status = int(head.split()[1])
+        if status != 200:
             self._refused(status)
         self._notify("accepted")
         return _fields(head.lower())
@@ -172,22 +192,34 @@ class Subscription:
             headers = await self._get(self._target(since=0), {"Last-Event-ID": str(self.since)})
         else:
             headers = await self._get(self._target(), {})
+
         body = ChunkedBody() if b"transfer-encoding" in headers else Body(sys.maxsize)  # older nodes send no chunks
         while True:
-            fields = _fields(await self._read_event(body))
-            name, position, data = fields.get(b"event"), int(fields.get(b"id", 0)), fields.get(b"data", b"")
-            if name == b"people":
-                self._notify(msgspec.json.decode(data, type=ChatPresence, strict=False))
-            elif name == b"gap":
-                self._notify(Gap(int(msgspec.json.decode(data)["after"]), position))
-                raise SocketClosed("gap")  # the next subscription fetches the skipped messages
-            elif data:
-                self._notify(Page(() if name else (_as_logged(event_of(data)),), position))
-                if name == b"end":
-                    self._notify(End(msgspec.json.decode(data)["reason"]))
+            event = await self._read_event(body)
+            self._report_event(_fields(event))
+
+    def _report_event(self, fields: dict[bytes, Any]) -> None:
+        """Pass one server-sent event to the observer."""
+        name = fields.get(b"event")
+        position = int(fields.get(b"id", 0))
+        data = fields.get(b"data", b"")
+
+        if name == b"people":
+            self._notify(msgspec.json.decode(data, type=ChatPresence, strict=False))
+        elif name == b"gap":
+            self._notify(Gap(int(msgspec.json.decode(data)["after"]), position))
+            raise SocketClosed("gap")  # the next subscription fetches the skipped messages
+        elif data and not name:  # only messages have no name
+            event = _as_logged(event_of(data))
+            self._notify(Page((event,), position))
+        elif data:
+            self._notify(Page((), position))
+            if name == b"end":
+                self._notify(End(msgspec.json.decode(data)["reason"]))
 
     async def _read_frames(self) -> None:
-        socket, self.credits = Socket(self), 0
+        socket = Socket(self)
+        self.credits = 0
         try:
             await socket.open(self.client.user_id or 0, self._target(), token=self.client.token)
         except SocketClosed:
@@ -195,6 +227,7 @@ class Subscription:
                 self._refused(socket.status)
             raise
         self._notify("accepted")
+
         while True:
             for _ in range(self.rng.choice((1, 1, 2))):  # credits add up
                 granted = self.rng.randint(1, CREDITS)
@@ -202,6 +235,8 @@ class Subscription:
                 await socket.send_json({"credits": granted})
             while self.credits > 0:
                 await self._read_frame(socket)
+
+            # Keep reading for a while without credits, to catch a node that sends anyway.
             with trio.move_on_after(self.rng.uniform(0, WITHOUT_CREDITS_S + self.stall_s / 2)):
                 while self.credits == 0:
                     await self._read_frame(socket)
@@ -210,9 +245,11 @@ class Subscription:
         try:
             frame = await socket.receive_text()
         except SocketClosed as closed:
-            self._notify(End(str(closed)))
+            self._notify(End(str(closed)))  # raises
+
         if frame.startswith(b'{"people"'):
-            for presence in msgspec.json.decode(frame, type=dict[str, list[ChatPresence]], strict=False)["people"]:
+            decoded = msgspec.json.decode(frame, type=dict[str, list[ChatPresence]], strict=False)
+            for presence in decoded["people"]:
                 self._notify(presence)
         else:
             page = _page_of(frame)

@@ -1,6 +1,5 @@
 """Assembles the client side of a chat run, real or simulated: the workload, sessions, read markers, subscribers and
-visitors
-or scenarios.
+visitors or scenarios.
 
 The oracle checks the history, and ``harness.chat.replay`` every command and query. Side checks cover the rest:
 subscriptions, which must deliver each message once and nothing after a revocation or deletion, stale reads without a
@@ -74,9 +73,11 @@ class ChatUsers:
         self.workload = ChatWorkload(params or self._params, self._recorder, self._caller, self._move_on_after)
         self._announce("setting up users and chats")
         await self.workload.set_up()
+
         if self.accounts is not None:
             self._announce("enabling authentication")
-            caller, client = self.workload.people[0].caller, service.client(0)
+            caller = self.workload.people[0].caller
+            client = service.client(0)
             with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
                 self.deletions.idle_users += await require_login(
                     caller, client, service.through, self.accounts, claims()
@@ -120,7 +121,8 @@ class ChatUsers:
 
     def _caller(self, lane: int) -> Caller:
         """Return the object that makes one client's calls, moves its read markers and, if enabled, logs it in."""
-        seed, plain = self._params.seed, self.service.caller_of(lane)
+        seed = self._params.seed
+        plain = self.service.caller_of(lane)
         caller: Caller = plain
         if self._params.sessions:
             rng = substream(seed, "sessions", lane)
@@ -129,8 +131,15 @@ class ChatUsers:
 
     def subscribe(self, nursery: trio.Nursery, behaviors: Sequence[Behavior], observe: Observer = ignore) -> None:
         """Start a subscriber for each behavior. They run until the end of ``check_recovery``."""
-        people, params = (self.workload.people, self.visitors.people if self.visitors else ()), self._params
-        created = subscribers_of(*people, behaviors, self.service, params.seed, observe, in_sessions=params.sessions)
+        created = subscribers_of(
+            people=self.workload.people,
+            visitors=self.visitors.people if self.visitors else (),
+            behaviors=behaviors,
+            service=self.service,
+            seed=self._params.seed,
+            observe=observe,
+            in_sessions=self._params.sessions,
+        )
         self.subscribers = Subscribers(created, self._move_on_after)
 
         async def run() -> None:
@@ -143,22 +152,33 @@ class ChatUsers:
         """After all faults have healed, check that the cluster serves, that these nodes list the read markers, and that
         the subscribers catch up. Return an error message, or an empty string."""
         self._announce("healed; waiting for progress")
-        missing = await self.workload.wait_for_progress()
+        no_progress = await self.workload.wait_for_progress()
+
+        # Read even without progress, because a cluster that responds at all can still show lost data.
         self._announce("reading every chat to its end")
         unread = await self.workload.read_everything()
-        missing = missing or unread or await self._read_markers(members)
-        if not missing:
-            self._announce("checking delivered messages")
-            owners = self.workload.owners.items()
-            readers = {int(chat): self.service.client_of(one.lane, one.user_id) for chat, one in owners}
-            missing = await self.subscribers.compare(readers)
+
+        error = no_progress or unread
+        if not error:
+            error = await self._read_markers(members)
+        if not error:
+            error = await self._compare_deliveries()
         self._subscribing.cancel()
-        if self.scenarios is not None and not missing:
+        if error:
+            return error
+
+        if self.scenarios is not None:
             with self._move_on_after(FINAL_READ_TIMEOUT_S):  # the verdict names what was left out
                 await self.scenarios.finish()
-        if self.visitors is not None and not missing:
+        if self.visitors is not None:
             await self.visitors.finish()
-        return missing
+        return ""
+
+    async def _compare_deliveries(self) -> str:
+        self._announce("checking delivered messages")
+        owners = self.workload.owners.items()
+        readers = {int(chat): self.service.client_of(owner.lane, owner.user_id) for chat, owner in owners}
+        return await self.subscribers.compare(readers)
 
     async def _read_markers(self, members: Iterable[int]) -> str:
         try:
@@ -171,7 +191,11 @@ class ChatUsers:
         """Close ``count`` new accounts, each while one of ``followers`` is paused, and verify that they are gone."""
         self._announce("closing accounts")
         rng = substream(self._params.seed, "closing accounts")
-        token = "" if self.accounts is None else self.accounts.tokens[int(self.workload.people[0].user_id)]
+        token = ""
+        if self.accounts is not None:
+            first_user = int(self.workload.people[0].user_id)
+            token = self.accounts.tokens[first_user]
+
         deletions = Deletions(self.service.caller_of(0), self.deletions, rng, token)
         for number in range(count):
             paused = rng.choice(followers) if followers else None

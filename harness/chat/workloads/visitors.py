@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import chain, cycle, islice
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple
 
 import httpx2
 import trio
@@ -22,13 +22,16 @@ from harness.chat.workloads.api_calls import ADMINISTRATIVE, CALLS, CLOSING, REV
 from harness.chat.workloads.chat import NO_SUCH_USER
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
 from harness.chat.workloads.sessions import ADMINISTRATOR
+from harness.chat.workloads.websocket_client import credential_headers
 from harness.run.recorded_calls import SetUpFailed
 from harness.run.recorder import Recorder
 from impl.api.parameters import CONSISTENCIES
 from impl.chat import commands
 from impl.client.client import Client
-from impl.client.credentials import session_of, user_header
+from impl.client.credentials import session_of
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected
+from impl.http import problems
+from impl.node import reasons
 
 NAMES: Final = ("ann", "bob", "eve")
 """The first owns the first chat and, if the cluster requires a login, is an administrator."""
@@ -37,22 +40,39 @@ PASSWORDS: Final = (PASSWORD, "another phrase for a visitor")
 WORDS: Final = ("tea", "kettle", "steam")
 TEXTS: Final = ("tea, @ann?", "@bob @eve the kettle is on", "Steam \\ TEA ☕", "@eve: kettle, steam and tea")
 
-FIRST_CHAT: Final = ((0, "create_chat"), (1, "join"), (2, "join"), (1, "send"))
-PRIVATE_CHAT: Final = ((1, "create_chat"), (1, "make_private"), (2, "join"))
-END_OF_CHAT: Final = ((1, "delete"), (1, "leave"), (0, "give_role"), (0, "remove"), (0, "delete_chat"))
-"""Visitors' numbers and their calls. With random arguments, the latter calls seldom succeed."""
+ANN, BOB, EVE = range(len(NAMES))
+
+
+class Step(NamedTuple):
+    """A call of a script. ``actor`` and ``subject``, whom the call is about, are numbers of visitors."""
+
+    actor: int
+    call: str
+    subject: int = EVE
+
+
+FIRST_CHAT: Final = (Step(ANN, "create_chat"), Step(BOB, "join"), Step(EVE, "join"), Step(BOB, "send"))
+PRIVATE_CHAT: Final = (Step(BOB, "create_chat"), Step(BOB, "make_private"), Step(EVE, "join"))
+END_OF_CHAT: Final = (
+    Step(BOB, "delete"),
+    Step(BOB, "leave"),
+    Step(ANN, "give_role"),
+    Step(ANN, "remove"),
+    Step(ANN, "delete_chat"),
+)
+"""Scripts of calls. With random arguments, the latter calls seldom succeed."""
 
 BANNED_INVITER: Final = (
-    (0, "create_private"),
-    (0, "invite"),
-    (2, "join"),
-    (2, "invite", 1),
-    (0, "ban"),
-    (1, "invitations"),
-    (1, "join"),
+    Step(ANN, "create_private"),
+    Step(ANN, "invite"),
+    Step(EVE, "join"),
+    Step(EVE, "invite", subject=BOB),
+    Step(ANN, "ban"),
+    Step(BOB, "invitations"),
+    Step(BOB, "join"),
 )
-DEMOTED_ISSUER: Final = ((0, "reset_after_demotion", 0),)
-"""Grants that end with the grantor's rights. A third item is the number of the visitor whom the call is about."""
+DEMOTED_ISSUER: Final = (Step(ANN, "reset_after_demotion", subject=ANN),)
+"""Grants that end with the grantor's rights."""
 
 BURST: Final = {"send": 2, "send_many": 4, "read": 4, "leave": 2, "join": 2, "delete": 1, "create_chat": 2}
 """The weights of the calls in a burst."""
@@ -78,8 +98,7 @@ STATUSES: Final = {"/livez": {200}, "/readyz": {200, 503}, "/metrics": {200}, "/
 """The statuses of plain requests, by the end of their path. Other paths may have any but 500."""
 
 FREE_PATHS: Final = ("/livez", "/readyz")
-QUOTA_REFUSALS: Final = {429: b"too-many-requests", 503: b"overloaded"}
-"""By status, a part of the body with which the caller's quota may refuse any path that is not free."""
+"""The paths that do not count toward the caller's quota."""
 
 
 @dataclass
@@ -110,7 +129,8 @@ class Visitors:
         called before each that is in ``UNRECORDABLE``."""
         self._service = service
         self._rng = rng
-        self._weights, self._rate = weights, rate
+        self._weights = weights
+        self._rate = rate
         self._before_unrecordable = before_unrecordable
         self._unanswered = rng.sample([*weights], len(weights))  # the calls that have not had a response yet
         self._visitors: list[Visitor] = []
@@ -129,40 +149,60 @@ class Visitors:
 
     async def set_up(self, recorder: Recorder, *, needs_login: bool) -> None:
         """Register the visitors, as operations of the history, and give them two chats. Raises ``SetUpFailed``."""
-        self._needs_login, caller = needs_login, self._service.caller_of(0)
+        self._needs_login = needs_login
+        caller = self._service.caller_of(0)
         for number, name in enumerate(NAMES):
-            request, process = {"username": name, "txn_id": name}, (FIRST_PROCESS + number) * recorder.lanes
+            request = {"username": name, "txn_id": name}
+            process = (FIRST_PROCESS + number) * recorder.lanes
             recorder.invoke(process, "create_user", request)
             created = await caller.register(request, PASSWORD, timeout_s=SET_UP_TIMEOUT_S)
             recorder.complete(process, created.outcome, created.value)
             if created.reply_type != "user_created":
                 raise SetUpFailed(f"the user {name!r} could not be created: {created.value}")
             self._visitors.append(Visitor(name, int(created.reply["user_id"])))
+
         with suppress(*CLIENT_ERRORS):  # visitors make do with whatever exists
             if needs_login:
-                await (await caller.client.log_in(ADMINISTRATOR, PASSWORD)).set_administrator(self._visitors[0].user_id)
+                administrator = await caller.client.log_in(ADMINISTRATOR, PASSWORD)
+                await administrator.set_administrator(self._visitors[ANN].user_id)
             await self._follow(FIRST_CHAT + PRIVATE_CHAT)
 
-    async def _follow(self, script: Sequence[tuple[int, str] | tuple[int, str, int]]) -> None:
-        """Make calls in order, each about the newest chat, its last message and, by default, the last visitor."""
-        for number, name, *subject in script:
-            visitor, chat = self._visitors[number], next(reversed(self._lengths), 1)
+    def _newest_chat(self) -> int:
+        return next(reversed(self._lengths), 1)
+
+    async def _follow(self, script: Sequence[Step]) -> None:
+        """Make calls in order, each about the newest chat and its last message."""
+        for step in script:
+            visitor = self._visitors[step.actor]
+            chat = self._newest_chat()
             client = await self._own_client(visitor, self._service.client(0))
-            arguments = replace(self._arguments(visitor), chat=chat, seq=self._lengths.get(chat, 1), txn={})
-            arguments = replace(arguments, user=self._visitors[subject[0] if subject else -1].user_id, role="moderator")
-            await self._call(name, visitor, client, arguments)
+            arguments = replace(
+                self._arguments(visitor),
+                chat=chat,
+                seq=self._lengths.get(chat, 1),
+                user=self._visitors[step.subject].user_id,
+                role="moderator",
+                txn={},
+            )
+            await self._call(step.call, visitor, client, arguments)
 
     async def run(self) -> None:
         """Start calls until ``stop`` is called, and then wait for them to end."""
-        names, weights = [*self._weights], [*self._weights.values()]
         async with trio.open_nursery() as nursery:
             with self._calling:
                 while True:
                     await trio.sleep(self._rng.expovariate(self._rate))
-                    for name in self._rng.choices(names, weights, k=self._rng.choice((1, 1, 1, 3))):
-                        if len(nursery.child_tasks) < MAX_OPEN_VISITS:
-                            is_new = self._unanswered and self._rng.random() < 0.7
-                            nursery.start_soon(self._visit, self._rng.choice(self._unanswered) if is_new else name)
+                    self._start_visits(nursery)
+
+    def _start_visits(self, nursery: trio.Nursery) -> None:
+        """Start one call, or a few at once. Calls that have not had a response yet are preferred."""
+        count = self._rng.choice((1, 1, 1, 3))
+        for name in self._rng.choices(list(self._weights), list(self._weights.values()), k=count):
+            if len(nursery.child_tasks) >= MAX_OPEN_VISITS:
+                return
+            if self._unanswered and self._rng.random() < 0.7:
+                name = self._rng.choice(self._unanswered)
+            nursery.start_soon(self._visit, name)
 
     def stop(self) -> None:
         self._calling.cancel()
@@ -172,76 +212,124 @@ class Visitors:
 
         After ``margin_s``, half of them begin at once, and often the last of this *volley* revokes the token. The
         others follow during ``duration_s`` and another margin."""
-        visitor, chat, token = rng.choice(self._visitors), next(iter(self._lengths), 1), ""
+        visitor = rng.choice(self._visitors)
+        chat = next(iter(self._lengths), 1)
+        revoked_s = rng.choice((VOLLEY_S, VOLLEY_S, rng.uniform(0, duration_s + margin_s)))
+        token = ""  # created below, while the calls wait for their time
 
         async def call(name: str, delay_s: float, actor: Visitor) -> None:
             await trio.sleep(margin_s + delay_s)
-            caller = rng.choice(self._service.callers)
-            client = caller.through[node] if name == "read" or rng.random() < 0.4 else caller.random_node(rng)[1]
-            client = caller.client if name != "read" and rng.random() < 0.25 else client
+            client = self._burst_client(name, node, rng)
             arguments = replace(self._arguments(actor), chat=chat, seq=self._lengths.get(chat, 1))
             if name in ("leave", "join"):
-                name = "leave" if chat in actor.chats and actor is not self._visitors[0] else "join"
+                name = self._membership_change(actor, chat)
+            if name == "end_session" and token:
+                arguments = replace(arguments, session=session_of(token))
+
+            suits_token = name == "read" or (name != "end_session" and delay_s < revoked_s)
             with suppress(*CLIENT_ERRORS):
-                if name == "end_session" and token:
-                    arguments = replace(arguments, session=session_of(token))
                 client = await self._own_client(actor, client)
-                if actor is visitor and token and name != "end_session" and (delay_s < revoked_s or name == "read"):
+                if token and suits_token and actor is visitor:
                     client = client.in_session(token, actor.user_id)
                 await self._call(name, actor, client, arguments)
 
-        revoked_s = rng.choice((VOLLEY_S, VOLLEY_S, rng.uniform(0, duration_s + margin_s)))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(call, "send_many", 0.0, visitor)
             nursery.start_soon(call, "end_session", revoked_s, visitor)
-            for number, name in enumerate(rng.choices([*BURST], [*BURST.values()], k=max(calls - 2, 0))):
-                delay_s = rng.uniform(0, duration_s + margin_s if number % 2 else VOLLEY_S)
-                nursery.start_soon(call, name, delay_s, rng.choice((visitor, *self._visitors)))
+            names = rng.choices(list(BURST), list(BURST.values()), k=max(calls - 2, 0))
+            for name, latest_s in zip(names, cycle((VOLLEY_S, duration_s + margin_s))):
+                delay_s = rng.uniform(0, latest_s)
+                actor = rng.choice((visitor, *self._visitors))
+                nursery.start_soon(call, name, delay_s, actor)
+
             with suppress(*CLIENT_ERRORS):
-                token = await (await self._own_client(visitor, self._service.client(0))).make_token("a", scope="write")
+                client = await self._own_client(visitor, self._service.client(0))
+                token = await client.make_token("a", scope="write")
                 await self._service.through[node].in_session(token, visitor.user_id).read(chat)  # fills its caches
+
+    def _burst_client(self, name: str, node: int, rng: Random) -> Client:
+        """Return a client that is pinned to ``node``. For a write, it may also use another node, or any."""
+        caller = rng.choice(self._service.callers)
+        if name == "read":
+            return caller.through[node]
+
+        if rng.random() < 0.4:
+            pinned = caller.through[node]
+        else:
+            _, pinned = caller.random_node(rng)
+        if rng.random() < 0.25:
+            return caller.client
+        return pinned
+
+    def _membership_change(self, visitor: Visitor, chat: int) -> str:
+        """Return "leave" for a member, and otherwise "join". The owner of the first chat never leaves."""
+        if chat in visitor.chats and visitor is not self._visitors[ANN]:
+            return "leave"
+        return "join"
 
     async def tour(self, rounds: int) -> None:
         """Make rounds of calls without pauses. Every other round has a theme, and the rest go through all calls."""
-        rng, people = self._rng, [*self._visitors]
+        rng = self._rng
+        people = [*self._visitors]
         if self._needs_login:
             people += [Visitor(ADMINISTRATOR, int(NO_SUCH_USER))] * 2  # its token identifies it
         others = [name for name in rng.sample([*CALLS], len(CALLS)) if name not in CLOSING]
-        themes, deck = cycle(rng.sample(THEMES, len(THEMES))), cycle(others)
+        themes = cycle(rng.sample(THEMES, len(THEMES)))
+        deck = cycle(others)
 
         async def work(names: Iterator[str], chat: int) -> None:
             for name in names:
                 is_privileged = name in (*ADMINISTRATIVE, "register")
+                actor = rng.choice(people if is_privileged else self._visitors)
                 with suppress(*CLIENT_ERRORS):
-                    await self._make_stop(name, rng.choice(people if is_privileged else self._visitors), chat)
+                    await self._make_stop(name, actor, chat)
 
         for number in range(rounds):
-            if not set.intersection(*({*visitor.chats} for visitor in self._visitors)):
-                with suppress(*CLIENT_ERRORS):
-                    await self._follow(FIRST_CHAT)
-            theme = () if number % 2 else next(themes)
-            names = islice(chain(theme, rng.choices(theme, k=ROUND_CALLS)) if theme else deck, ROUND_CALLS)
-            chat = max(self._lengths, key=lambda one: sum(one in each.chats for each in people), default=1)
+            await self._ensure_common_chat()
+            names: Iterator[str] = deck
+            if number % 2 == 0:
+                theme = next(themes)
+                names = chain(theme, rng.choices(theme, k=ROUND_CALLS))
+
+            # The workers share one iterator, so each call is made once.
+            names = islice(names, ROUND_CALLS)
+            chat = max(self._lengths, key=lambda chat: _member_count(chat, people), default=1)
             async with trio.open_nursery() as nursery:
                 for _ in range(rng.choice((1, 1, 2, 4))):
                     nursery.start_soon(work, names, chat)
-        await work(iter((*CLOSING, *rng.sample(others, ROUND_CALLS))), next(reversed(self._lengths), 1))
+
+        last_round = chain(CLOSING, rng.sample(others, ROUND_CALLS))
+        await work(last_round, self._newest_chat())
+
+    async def _ensure_common_chat(self) -> None:
+        """Create a chat with all visitors, unless they have one."""
+        memberships = [set(visitor.chats) for visitor in self._visitors]
+        if not set.intersection(*memberships):
+            with suppress(*CLIENT_ERRORS):
+                await self._follow(FIRST_CHAT)
 
     async def _make_stop(self, name: str, visitor: Visitor, chat: int) -> None:
         """Make one call of a tour, mostly about this chat and the caller's last text. Some reads are conditional."""
-        rng, (method, path) = self._rng, CALLS[name].route.split()
+        rng = self._rng
         if CALLS[name].shown_by == REVOKED or rng.random() < 0.1:
-            return await self._visit(name)
+            await self._visit(name)
+            return
+
         client = await self._own_client(visitor, rng.choice(self._service.callers).client)
         arguments = self._arguments(visitor)
         if rng.random() < 0.85:
-            author = visitor if chat in visitor.texts and rng.random() < 0.7 else rng.choice(self._visitors)
+            is_about_own_text = chat in visitor.texts and rng.random() < 0.7
+            author = visitor if is_about_own_text else rng.choice(self._visitors)
             arguments = replace(arguments, chat=chat, seq=author.texts.get(chat, arguments.seq))
         if name == "register" and rng.random() < 0.5:
             arguments = replace(arguments, word=f"guest{rng.randrange(100)}")
+
+        method, path = CALLS[name].route.split()
         if method == "GET" and rng.random() < 0.25:
-            return await self._get(client, (path + QUERY_STRINGS.get(path, "")).format_map(vars(arguments)))
-        return await self._call(name, visitor, client, arguments)
+            template = path + QUERY_STRINGS.get(path, "")
+            await self._get(client, template.format_map(vars(arguments)))
+        else:
+            await self._call(name, visitor, client, arguments)
 
     async def finish(self) -> None:
         """After all faults have healed, make the calls that lack a response, and those that need a privilege."""
@@ -250,41 +338,55 @@ class Visitors:
                 await self._follow(FIRST_CHAT + END_OF_CHAT)
         for name in [*self._unanswered]:
             await self._visit(name)
+
         for name, script in (("ban", BANNED_INVITER), ("reset_after_demotion", DEMOTED_ISSUER)):
             if name in self._weights:
                 with suppress(*CLIENT_ERRORS):
                     await self._follow(script)
+
         if self._needs_login:
             with suppress(*CLIENT_ERRORS):
-                client, visitor = await self._service.client(0).log_in(ADMINISTRATOR, PASSWORD), self._visitors[-1]
+                client = await self._service.client(0).log_in(ADMINISTRATOR, PASSWORD)
+                visitor = self._visitors[-1]
                 for name in ADMINISTRATIVE:
                     await self._call(name, visitor, client, self._arguments(visitor))
 
     async def _visit(self, name: str) -> None:
         """Make a call as a random visitor, often between two calls on another node that show its effect."""
-        rng, shown_by = self._rng, CALLS[name].shown_by
-        visitor = rng.choice([self._visitors[0], *self._visitors])
+        rng = self._rng
+        visitor = rng.choice([self._visitors[ANN], *self._visitors])
         caller = rng.choice(self._service.callers)
-        client, witness = rng.choice((caller.client, caller.random_node(rng)[1])), caller.random_node(rng)[1]
+        _, pinned = caller.random_node(rng)
+        client = rng.choice((caller.client, pinned))
+        _, witness = caller.random_node(rng)
+
         with suppress(*CLIENT_ERRORS):
             client = await self._own_client(visitor, client)
             if not visitor.chats and "{chat}" in CALLS[name].route:
                 await self._call(rng.choice(("join", "create_chat")), visitor, client, self._arguments(visitor))
+
             arguments = self._arguments(visitor)
             token = client.token
-            if shown_by == REVOKED or rng.random() < 0.1:
+            revokes = CALLS[name].shown_by == REVOKED
+            if revokes or rng.random() < 0.1:
                 token = await self._new_token(visitor, client, arguments.chat)
                 arguments = replace(arguments, session=session_of(token))
-            if shown_by == REVOKED:
+
+            if revokes:  # only the witness uses the token that ends
                 shown_by = rng.choice(("read", "read", "send", "send_many", "chats", "search", "poll"))
             else:
-                token = rng.choice((token, rng.choice(["", *visitor.tokens]))) if rng.random() < 0.4 else token
+                if rng.random() < 0.4:
+                    older_token = rng.choice(["", *visitor.tokens])
+                    token = rng.choice((token, older_token))
                 client = client.in_session(token, visitor.user_id)
-                shown_by = rng.choice((shown_by, ""))
+                shown_by = rng.choice((CALLS[name].shown_by, ""))
+
             witness = witness.in_session(token, visitor.user_id)
-            for step, through in ((shown_by, witness), (name, client), (shown_by, witness)):
-                if step:
-                    await self._call(step, visitor, through, arguments)
+            if shown_by:
+                await self._call(shown_by, visitor, witness, arguments)
+            await self._call(name, visitor, client, arguments)
+            if shown_by:
+                await self._call(shown_by, visitor, witness, arguments)
 
     async def _own_client(self, visitor: Visitor, client: Client) -> Client:
         """Return ``client`` acting as the visitor, who logs in first if that is required, and otherwise sometimes."""
@@ -295,18 +397,19 @@ class Visitors:
 
     async def _log_in(self, visitor: Visitor, client: Client) -> str:
         try:
-            token = (await client.log_in(visitor.name, visitor.password)).token
-        except RequestInvalid:  # the password was changed
-            visitor.password = PASSWORDS[visitor.password == PASSWORD]
+            session = await client.log_in(visitor.name, visitor.password)
+        except RequestInvalid:  # the password was changed, so the next login tries the other one
+            visitor.password = next(password for password in PASSWORDS if password != visitor.password)
             raise
-        visitor.tokens.append(token)
-        return token
+        visitor.tokens.append(session.token)
+        return session.token
 
     async def _new_token(self, visitor: Visitor, client: Client, chat: int) -> str:
         """Return the token of a further login session, or an API token with random limits."""
         rng = self._rng
         if rng.random() < 0.3:
             return await self._log_in(visitor, client)
+
         scope = rng.choice(("read", "write", "write", "post", "post", "webhook"))
         lasts_s = rng.choice((None, None, 1))
         only_chat = chat if scope == "webhook" else rng.choice((None, chat))
@@ -315,10 +418,16 @@ class Visitors:
         return token
 
     def _arguments(self, visitor: Visitor) -> Arguments:
-        rng, known = self._rng, [*self._lengths] or [1]
-        chat = rng.choice((rng.random() < 0.85 and visitor.chats) or known)
-        user, consistency = rng.choice(self._visitors).user_id, rng.choice(CONSISTENCIES)
-        after, limit = rng.choice((None, None, user, chat)), rng.choice((None, 1, 2))
+        rng = self._rng
+        if rng.random() < 0.85 and visitor.chats:
+            chat = rng.choice(visitor.chats)
+        else:
+            chat = rng.choice(list(self._lengths) or [1])
+        user = rng.choice(self._visitors).user_id
+        consistency = rng.choice(CONSISTENCIES)
+        after = rng.choice((None, None, user, chat))
+        limit = rng.choice((None, 1, 2))
+
         return Arguments(
             user=user,
             username=visitor.name,
@@ -344,30 +453,42 @@ class Visitors:
         ``NotDone`` or ``OutcomeUnknown``."""
         if name in UNRECORDABLE:
             self._before_unrecordable()
-        chat, result = arguments.chat, object()
+
         try:
             result = await CALLS[name].make(client, arguments)
         except RequestRejected as rejected:
-            if rejected.reply.reason == "session-ended" and client.token == visitor.session:
+            reason = rejected.reply.reason
+            if reason == "session-ended" and client.token == visitor.session:
                 visitor.session = ""
-            if rejected.reply.reason in ("not-a-member", "unknown-chat") and chat in visitor.chats:
-                visitor.chats.remove(chat)
+            if reason in ("not-a-member", "unknown-chat") and arguments.chat in visitor.chats:
+                visitor.chats.remove(arguments.chat)
         except RequestInvalid:
             pass
         except NotDone as error:
-            if len(client._nodes.urls) > 1 and error.reason != "overloaded":  # as at a rate limit
+            if len(client._nodes.urls) > 1 and error.reason != reasons.OVERLOADED:  # as at a rate limit
                 self.not_done = self.not_done or f"a visitor's {name} fails although there is no fault: {error}"
             raise
-        self._unanswered = [other for other in self._unanswered if other != name]
+        else:
+            self._remember(name, visitor, arguments, result)
+
+        if name in self._unanswered:
+            self._unanswered.remove(name)
+
+    def _remember(self, name: str, visitor: Visitor, arguments: Arguments, result: object) -> None:
+        """Note the effect of a successful call."""
+        chat = arguments.chat
         match result:
             case commands.ChatCreated() | commands.ChatFound():
                 self._lengths.setdefault(result.chat_id, 1)
                 visitor.chats.append(result.chat_id)
             case commands.Posted():
                 self._lengths[chat] = result.seq
-                visitor.chats = [one for one in visitor.chats if (name, one) != ("leave", chat)]
-                visitor.chats += [chat] * (name == "join")
-                visitor.texts |= {chat: result.seq} if name in ("send", "reply") else {}
+                if name == "leave":
+                    visitor.chats = [other for other in visitor.chats if other != chat]
+                elif name == "join":
+                    visitor.chats.append(chat)
+                elif name in ("send", "reply"):
+                    visitor.texts[chat] = result.seq
             case str():
                 visitor.tokens.append(result)
             case None if name == "set_password":
@@ -377,28 +498,63 @@ class Visitors:
         """Request a path with the client's credentials. If the response has an ``ETag``, request it again with one."""
         assert client.user_id is not None
         url = self._rng.choice([*self._service.urls.values()]) + path
-        headers = {"Authorization": f"Bearer {client.token}"} if client.token else user_header(client.user_id)
+        headers = credential_headers(client.user_id, client.token)
+
         with suppress(httpx2.RequestError):
             known = "*" if "openapi" in path else '"none"'  # the document is too large to transfer
             for _ in range(2):
-                response = await self._service.http.get(url, headers=headers | {"If-None-Match": known})
+                response = await self._service.http.get(url, headers={**headers, "If-None-Match": known})
                 self._check(path, response, known)
                 if response.status_code != 200 or "ETag" not in response.headers:
                     return
-                known = self._rng.choice((response.headers["ETag"], self._rng.choice([*self._bodies])))
+                any_etag = self._rng.choice(list(self._bodies))
+                known = self._rng.choice((response.headers["ETag"], any_etag))
 
     def _check(self, path: str, response: httpx2.Response, known: str) -> None:
         """Check the response to a plain request, whose ``If-None-Match`` was ``known``."""
-        status, etag = response.status_code, response.headers.get("ETag")
-        allowed = next((statuses | {304} for end, statuses in STATUSES.items() if path.endswith(end)), {status} - {500})
-        error = ""
-        is_at_connection_limit = status == 503 and b"connections open" in response.content
-        is_over_quota = status in QUOTA_REFUSALS and QUOTA_REFUSALS[status] in response.content
-        if status not in allowed and not is_at_connection_limit and (path.endswith(FREE_PATHS) or not is_over_quota):
-            error = "an unexpected status"
-        elif (status == 304) != (etag is not None and known in (etag, "*")):
-            error = f"the ETag {etag} for If-None-Match {known}"
-        if status == 200 and etag and self._bodies.setdefault(etag, response.content) != response.content:
-            error = f"the ETag {etag} of a different body"
+        error = self._error_in(path, response, known)
         if error and not self.violation:
-            self.violation = f"GET {response.url} returned {status} with {error}"
+            self.violation = f"GET {response.url} returned {response.status_code} with {error}"
+
+    def _error_in(self, path: str, response: httpx2.Response, known: str) -> str:
+        """Return what is wrong with a response, or an empty string. Remember the body of a new ``ETag``."""
+        if not _is_usual_status(path, response.status_code) and not _is_refused_by_limit(path, response):
+            return "an unexpected status"
+
+        etag = response.headers.get("ETag")
+        if response.status_code == 200 and etag:
+            first_body = self._bodies.setdefault(etag, response.content)
+            if first_body != response.content:
+                return f"the ETag {etag} of a different body"
+
+        is_known = etag is not None and known in (etag, "*")
+        is_not_modified = response.status_code == 304
+        if is_not_modified != is_known:
+            return f"the ETag {etag} for If-None-Match {known}"
+        return ""
+
+
+def _member_count(chat: int, visitors: Sequence[Visitor]) -> int:
+    return len([visitor for visitor in visitors if chat in visitor.chats])
+
+
+def _is_usual_status(path: str, status: int) -> bool:
+    for ending, statuses in STATUSES.items():
+        if path.endswith(ending):
+            return status in statuses or status == 304
+    return status != 500
+
+
+def _is_refused_by_limit(path: str, response: httpx2.Response) -> bool:
+    """Return whether a response is a refusal by the caller's quota or a connection limit, where that applies."""
+    try:
+        problem = dict(response.json())
+    except (ValueError, TypeError):
+        return False
+
+    is_overloaded = response.status_code == 503 and problem.get("reason") == reasons.OVERLOADED
+    if path.endswith(FREE_PATHS):  # only a connection limit applies, and unlike a quota it closes the connection
+        return is_overloaded and response.headers.get("Connection") == "close"
+
+    is_rate_limited = response.status_code == 429 and problem.get("type") == problems.TOO_MANY_REQUESTS.type
+    return is_overloaded or is_rate_limited

@@ -45,14 +45,21 @@ class ByteStream(Protocol):
 
 def credential_headers(user_id: int, token: str) -> Mapping[str, str]:
     """Return the header that carries ``token``, or that names the user if there is no token."""
-    return {"Authorization": f"Bearer {token}"} if token else user_header(user_id)
+    if token:
+        return {"Authorization": f"Bearer {token}"}
+    return user_header(user_id)
 
 
 def _with_fixed_mask(frame: bytes) -> bytes:
     """Return a client's frame with ``MASK`` in place of its own mask."""
-    start = {126: 4, 127: 10}.get(frame[1] & 0x7F, 2)
-    payload = XorMaskerSimple(bytearray(frame[start : start + 4])).process(bytearray(frame[start + 4 :]))
-    return frame[:start] + MASK + XorMaskerSimple(bytearray(MASK)).process(payload)
+    # The length codes 126 and 127 are followed by a length of 2 and 8 bytes (RFC 6455, section 5.2).
+    length_code = frame[1] & 0x7F
+    mask_start = {126: 4, 127: 10}.get(length_code, 2)
+    mask_end = mask_start + len(MASK)
+
+    own_mask = bytearray(frame[mask_start:mask_end])
+    payload = XorMaskerSimple(own_mask).process(bytearray(frame[mask_end:]))
+    return frame[:mask_start] + MASK + XorMaskerSimple(bytearray(MASK)).process(payload)
 
 
 class Socket:
@@ -71,16 +78,22 @@ class Socket:
         headers = {**HANDSHAKE_HEADERS, **credential_headers(user_id, token)}
         lines = [f"GET {path} HTTP/1.1", *map(": ".join, headers.items()), "", ""]
         await self._stream.send_all("\r\n".join(lines).encode("ascii"))
+
         data = b""
-        while b"\r\n\r\n" not in data and (more := await self._stream.receive_some(READ_BYTES)):
+        while b"\r\n\r\n" not in data:
+            more = await self._stream.receive_some(READ_BYTES)
+            if not more:
+                raise SocketClosed("no WebSocket was opened: no response")
             data += more
-        head, is_complete, frames = data.partition(b"\r\n\r\n")
-        status = int(head[9:12]) if is_complete else 0
+
+        head, _, frames = data.partition(b"\r\n\r\n")
+        status = int(head.split()[1])
         if status != 101:
             self.status = status
-            raise SocketClosed(f"no WebSocket was opened: {status or 'no response'}")
+            raise SocketClosed(f"no WebSocket was opened: {status}")
         if not all(re.search(pattern, head) for pattern in ACCEPTANCE):
             raise RemoteProtocolError(f"invalid response to the handshake: {head!r}")
+
         self.headers = re.findall(rb"\n([^:]+): ([^\r]*)", head)
         self._receive_data(frames)
 
@@ -104,7 +117,8 @@ class Socket:
             elif isinstance(event, TextMessage):
                 self._text += event.data
                 if event.message_finished:
-                    text, self._text = self._text, ""
+                    text = self._text
+                    self._text = ""
                     return text.encode("utf-8")
 
     async def next(self) -> Event:

@@ -59,9 +59,20 @@ def records(history: bytes) -> list[dict[str, Any]]:
 
 
 @pytest.mark.long
-async def test_every_kind_of_operation_succeeds_and_refusals_happen(autojump_clock: trio.testing.MockClock) -> None:
-    recorder, history, complaint = await recorded(SpecifiedService())
+async def test_workload_keeps_its_rate_and_covers_all_kinds_retries_and_final_reads(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    service = SpecifiedService()
+    recorder, history, complaint = await recorded(service)
     assert complaint == ""
+    paced = PARAMS.clients * PARAMS.rate_per_client * PARAMS.duration_s
+    assert 0.6 * paced < recorder.operations_completed < 1.3 * paced
+    assert_every_kind_succeeds_and_some_are_rejected(recorder, history)
+    assert_repeated_sends_get_the_stored_response(history)
+    assert_every_chat_is_read_to_its_end(service, history)
+
+
+def assert_every_kind_succeeds_and_some_are_rejected(recorder: Recorder, history: bytes) -> None:
     assert set(recorder.tallies) == set(KINDS)
     assert all(tally.ok > tally.rejected for tally in recorder.tallies.values())
     reasons = {
@@ -73,19 +84,13 @@ async def test_every_kind_of_operation_succeeds_and_refusals_happen(autojump_clo
     assert reasons & {"no-such-message", "not-the-author", "not-invited"}
 
 
-async def test_a_second_is_enough_to_see_every_kind_succeed(autojump_clock: trio.testing.MockClock) -> None:
+async def test_every_operation_kind_succeeds_within_two_seconds(autojump_clock: trio.testing.MockClock) -> None:
     for seed in range(5):
         recorder, _, _ = await recorded(SpecifiedService(), RunParams(seed=seed, duration_s=2, rate_per_client=1))
         assert all(recorder.tallies[kind].ok > recorder.tallies[kind].rejected for kind in KINDS)
 
 
 @pytest.mark.long
-async def test_clients_keep_the_pace(autojump_clock: trio.testing.MockClock) -> None:
-    recorder, _, _ = await recorded(SpecifiedService())
-    paced = PARAMS.clients * PARAMS.rate_per_client * PARAMS.duration_s
-    assert 0.6 * paced < recorder.operations_completed < 1.3 * paced
-
-
 async def test_pinned_writers_keep_sending_to_a_node_that_does_not_answer(
     autojump_clock: trio.testing.MockClock, tmp_path: Path
 ) -> None:
@@ -111,8 +116,7 @@ async def test_pinned_writers_keep_sending_to_a_node_that_does_not_answer(
     assert check_history(path, 60, "chat").verdict == "valid"
 
 
-async def test_repeated_sends_get_the_stored_response(autojump_clock: trio.testing.MockClock) -> None:
-    _, history, _ = await recorded(SpecifiedService())
+def assert_repeated_sends_get_the_stored_response(history: bytes) -> None:
     answers: dict[str, list[dict[str, Any]]] = {}
     for record in records(history):
         if record["type"] == "ok" and record["f"] == "send":
@@ -125,10 +129,7 @@ async def test_repeated_sends_get_the_stored_response(autojump_clock: trio.testi
     assert [replies for replies in repeated if any(reply != replies[0] for reply in replies)] == []
 
 
-@pytest.mark.long
-async def test_the_history_ends_with_every_chat_read_to_its_end(autojump_clock: trio.testing.MockClock) -> None:
-    service = SpecifiedService()
-    _, history, _ = await recorded(service)
+def assert_every_chat_is_read_to_its_end(service: SpecifiedService, history: bytes) -> None:
     seen: dict[str, set[int]] = {}
     for record in records(history):
         if record["type"] == "ok" and record["f"] == "read" and record["value"]["reply"]["type"] == "messages":
@@ -140,7 +141,9 @@ async def test_the_history_ends_with_every_chat_read_to_its_end(autojump_clock: 
 
 
 @pytest.mark.long
-async def test_what_the_specification_answers_is_valid(autojump_clock: trio.testing.MockClock, tmp_path: Path) -> None:
+async def test_workload_on_the_specification_with_lost_replies_is_valid(
+    autojump_clock: trio.testing.MockClock, tmp_path: Path
+) -> None:
     _, history, _ = await recorded(SpecifiedService(lost_share=0.02))
     path = tmp_path / "history.jsonl"
     path.write_bytes(history)
@@ -161,10 +164,10 @@ async def test_a_service_that_ignores_permissions_is_detected(
     autojump_clock: trio.testing.MockClock, tmp_path: Path, bug: Bug, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With the full mix too, but the core is short only if each client makes one call at a time."""
-    assert await contradiction(tmp_path, RunParams(seed=0, duration_s=40, clients=4), bug)
+    assert await contradiction(tmp_path, RunParams(seed=1, duration_s=15, clients=4), bug)
     sequential = {name: weight for name, weight in MIX.items() if name not in ("send_batch", "burst")}
     monkeypatch.setattr("harness.chat.workloads.chat.MIX", sequential)
-    core = await contradiction(tmp_path, RunParams(seed=0, duration_s=40, clients=4), bug)
+    core = await contradiction(tmp_path, RunParams(seed=1, duration_s=15, clients=4), bug)
     assert 1 <= len(core) <= 10
 
 

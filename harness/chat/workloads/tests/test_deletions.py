@@ -64,7 +64,7 @@ async def deleted(service):
     return logs
 
 
-async def test_what_is_deleted_is_not_shown(service, autojump_clock):
+async def test_deletions_on_a_correct_service_cause_no_violation(service, autojump_clock):
     assert [log.violation for log in await deleted(service)] == ["", ""]
 
 

@@ -54,7 +54,7 @@ class Lying(httpx2.AsyncBaseTransport):
         (UNKNOWN, False, "info", "valid"),
     ],
 )
-async def test_a_service_that_denies_what_it_did_is_detected(
+async def test_service_that_denies_its_own_writes_is_detected(
     said: tuple[int, dict[str, Any]],
     does_it: bool,
     recorded: str,

@@ -84,6 +84,7 @@ async def chatted():
     return lane
 
 
+@pytest.mark.long
 async def test_clients_do_everything_in_sessions(quick, autojump_clock):
     lane = await chatted()
     assert (lane.log.violation(), lane.deleted.violation) == ("", "")
@@ -107,7 +108,8 @@ async def test_the_first_operation_after_logins_are_required_probes_without_a_to
     assert (lane.log.without_token, lane.log.violation()) == (1, "")
 
 
-async def test_a_node_that_takes_a_request_without_a_token_is_named(quick, monkeypatch, autojump_clock):
+@pytest.mark.long
+async def test_accepted_request_without_a_token_is_a_violation(quick, monkeypatch, autojump_clock):
     monkeypatch.setattr(account_rules, "check_caller", lambda *_: None)
     lane = await chatted()
     assert re.fullmatch("node [12] accepted a request without a token as user [0-9]+", lane.log.violation())

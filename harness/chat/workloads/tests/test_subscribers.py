@@ -66,7 +66,7 @@ LOG = [
         ([1], "not a member"),
     ],
 )
-def test_what_a_subscriber_received_is_compared_with_the_log(seqs, wrong):
+def test_deliveries_are_compared_with_the_log(seqs, wrong):
     found = delivery_error([Event(9, LOG[seq - 1]) for seq in seqs], 2, {9: LOG})
     assert wrong in found if wrong else not found
 
@@ -211,11 +211,13 @@ async def wrong_streams(folder, seed, disturb=disturb, move=in_public):
         ]
 
 
-async def test_nobody_misses_a_message_whatever_happens_to_the_nodes(tmp_path, virtual_clock):
+@pytest.mark.long
+async def test_subscribers_receive_every_message_under_node_faults(tmp_path, virtual_clock):
     assert await wrong_streams(tmp_path, 1) == []
 
 
-async def test_a_node_that_dies_before_notifying_its_subscribers_takes_no_message_with_it(tmp_path, virtual_clock):
+@pytest.mark.long
+async def test_crash_before_notifying_subscribers_loses_no_message(tmp_path, virtual_clock):
     assert await wrong_streams(tmp_path, 1, kill_before_delivery, in_private) == []
 
 
@@ -275,7 +277,7 @@ async def on_a_socket(seconds):
         return [event.message.text for event in listening.received], listening.violation
 
 
-async def test_a_web_socket_brings_no_message_without_a_credit(autojump_clock):
+async def test_websocket_delivers_no_message_without_a_credit(autojump_clock):
     texts, wrong = await on_a_socket(60)
     assert (texts[1:], wrong) == ([str(number) for number in range(30)], "")
     with injected(BUGS["credits-ignored"]):
@@ -327,7 +329,8 @@ async def in_sessions(seed):
         )
 
 
-async def test_a_session_that_has_ended_brings_no_later_message(monkeypatch, autojump_clock):
+@pytest.mark.long
+async def test_ended_session_receives_no_later_message(monkeypatch, autojump_clock):
     monkeypatch.setattr("harness.chat.workloads.subscribers.TRANSPORTS", ("socket",))  # the others need a network
     assert await in_sessions(1) == ("", "")
     with injected(BUGS["heard-after-log-out"]):
@@ -373,10 +376,12 @@ async def wrong_after_a_snapshot(folder):
         return delivery_error(received, chat.user, logs) or missing_delivery(received, chat.user, logs)
 
 
-async def test_a_snapshot_takes_no_message_from_a_subscriber(tmp_path, virtual_clock):
+@pytest.mark.long
+async def test_subscriber_loses_no_message_when_a_snapshot_is_installed(tmp_path, virtual_clock):
     assert not await wrong_after_a_snapshot(tmp_path)
 
 
+@pytest.mark.long
 async def test_a_subscriber_that_overlooks_a_snapshot_is_found(tmp_path, monkeypatch, virtual_clock):
     monkeypatch.setattr(Dispatcher, "resync", lambda self: None)
     assert "those in between were lost" in await wrong_after_a_snapshot(tmp_path)

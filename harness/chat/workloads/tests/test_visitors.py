@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from contextlib import suppress
 from random import Random
@@ -14,6 +15,9 @@ from harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
 from harness.chat.workloads.subscribers import TRANSPORTS
 from harness.chat.workloads.visitors import Visitor, Visitors
 from impl.api.openapi import OPERATIONS
+from impl.http.connection_limiter import NoFreeSlot
+from impl.http.problems import TOO_MANY_REQUESTS
+from impl.http.responses import final_response
 
 EXERCISED_ELSEWHERE = {
     *(f"GET /v1/{transport}" for transport in TRANSPORTS),
@@ -28,6 +32,11 @@ EXERCISED_ELSEWHERE = {
     "GET /v1/state-machine/digests",
 }
 """The routes of subscribers, of the simulated operator and of a plug-in's clients. Campaigns require them too."""
+
+
+OVERLOADED = json.dumps({"reason": "overloaded"})
+RATE_LIMITED = json.dumps({"type": TOO_MANY_REQUESTS.type})
+NO_LEADER = json.dumps({"reason": "no-leader", "detail": "the old one is overloaded, with 5 connections open"})
 
 
 async def call(name, respond):
@@ -78,11 +87,11 @@ async def test_each_call_requests_the_route_that_it_names():
         ("poll", [(200, "a", b"1"), (200, "a", b"2")], "200 with the ETag a of a different body"),
         ("poll", [(500, "", b"")], "500 with an unexpected status"),
         ("livez", [(503, "", b"")], "503 with an unexpected status"),
-        ("livez", [(503, "", b"The address has 5 connections open")], ""),
-        ("livez", [(429, "", b"too-many-requests")], "429 with an unexpected status"),
-        ("metrics", [(429, "", b"too-many-requests")], ""),
-        ("metrics", [(503, "", b"overloaded")], ""),
-        ("metrics", [(503, "", b"no-leader")], "503 with an unexpected status"),
+        ("livez", [(503, "", OVERLOADED)], "503 with an unexpected status"),
+        ("livez", [(429, "", RATE_LIMITED)], "429 with an unexpected status"),
+        ("metrics", [(429, "", RATE_LIMITED)], ""),
+        ("metrics", [(503, "", OVERLOADED)], ""),
+        ("metrics", [(503, "", NO_LEADER)], "503 with an unexpected status"),
         ("openapi", [(304, "a", b"")], ""),
     ],
 )
@@ -94,3 +103,14 @@ async def test_responses_to_plain_requests_are_checked(name, responses, error):
         return httpx2.Response(status, headers={"ETag": etag} if etag else {}, content=body)
 
     assert (await call(name, respond)).partition(" returned ")[2] == error
+
+
+async def test_refusal_at_a_connection_limit_is_accepted_with_any_wording():
+    refusal = final_response(NoFreeSlot("Full").problem(), b"GET /livez HTTP/1.1\r\n\r\n", lambda: 0.0)
+    head, _, body = refusal.partition(b"\r\n\r\n")
+    status_line, *lines = head.splitlines()
+    headers = [tuple(line.split(b": ", 1)) for line in lines]
+    response = httpx2.Response(int(status_line.split()[1]), headers=headers, content=body)
+
+    assert response.status_code == 503
+    assert await call("livez", lambda _: response) == ""
