@@ -120,7 +120,8 @@ def prepare_node(
     home: Path, node_id: int, http: Address, peer: Address, config: dict[str, Any], log: Path | None = None
 ) -> Node:
     """Write a node's config file in ``home``, with the extra keys in ``config``, and return the node."""
-    config_path, data_dir = home / f"{node_id}.toml", home / f"{node_id}.data"
+    config_path = home / f"{node_id}.toml"
+    data_dir = home / f"{node_id}.data"
     own = {
         "node_id": node_id,
         "data_dir": str(data_dir.resolve()),
@@ -128,7 +129,8 @@ def prepare_node(
         "peer": format_address(peer),
     }
     config_path.write_text(tomli_w.dumps(own | config))
-    return Node(node_id, http, peer, config_path, log or home / f"{node_id}.log", data_dir, node_command(config_path))
+    log = log or home / f"{node_id}.log"
+    return Node(node_id, http, peer, config_path, log, data_dir=data_dir, command=node_command(config_path))
 
 
 def prepare_direct(

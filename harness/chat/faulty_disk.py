@@ -66,7 +66,8 @@ class Faults:
         try:
             stat = os.stat(self._path)
         except FileNotFoundError:
-            self._version, self._state = None, HEALTHY_DISK
+            self._version = None
+            self._state = HEALTHY_DISK
             return
         version = (stat.st_ino, stat.st_mtime_ns)
         if version != self._version:
@@ -95,7 +96,8 @@ class FaultyConnection(sqlite3.Connection):
 
     def __init__(self, is_full: Callable[[], bool], random: Random | None, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self._is_full, self._random = is_full, random
+        self._is_full = is_full
+        self._random = random
         self._changes_before = 0  # the current transaction
 
     def execute(self, sql: str, parameters: Any = (), /) -> sqlite3.Cursor:
@@ -109,14 +111,28 @@ class FaultyConnection(sqlite3.Connection):
     def _check_space(self, sql: str) -> None:
         if not self.in_transaction:
             self._changes_before = self.total_changes
-        elif self.total_changes > self._changes_before and self._is_full() and not sql.startswith("ROLLBACK"):
-            draw = 0.0 if sql == "COMMIT" else self._random.random() if self._random else 1.0
-            if draw < SPILL_RATE / 2:
-                self.rollback()
-            if draw < SPILL_RATE:
-                error = sqlite3.OperationalError("database or disk is full")
-                error.sqlite_errorcode = sqlite3.SQLITE_FULL
-                raise error
+            return
+        has_changes = self.total_changes > self._changes_before
+        if not has_changes or not self._is_full() or sql.startswith("ROLLBACK"):
+            return
+
+        if sql == "COMMIT":
+            self.rollback()
+            raise _disk_full_error()
+        if self._random is None:
+            return
+
+        draw = self._random.random()
+        if draw < SPILL_RATE / 2:
+            self.rollback()
+        if draw < SPILL_RATE:
+            raise _disk_full_error()
+
+
+def _disk_full_error() -> sqlite3.OperationalError:
+    error = sqlite3.OperationalError("database or disk is full")
+    error.sqlite_errorcode = sqlite3.SQLITE_FULL
+    return error
 
 
 class FaultyFile(RealFile):

@@ -55,7 +55,8 @@ class KeyValueCaller:
     """A ``harness.run.recorded_calls.Caller`` for the key-value operations of ``docs/examples/kv.py``."""
 
     def __init__(self, service: Service, lane: int) -> None:
-        self._service, self._lane = service, lane
+        self._service = service
+        self._lane = lane
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
         """Run one operation. Ignores ``timeout_s``, which the clients already have."""
@@ -173,7 +174,8 @@ class PluginRun(ChatRun):
         return super().verdict_extras() | {"programs_killed": self.programs_killed, "pinned_writers": PINNED_WRITERS}
 
     async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
-        urls, timeout_s = cluster.client_urls(), params.operation_timeout_s
+        urls = cluster.client_urls()
+        timeout_s = params.operation_timeout_s
         attempt_timeout_s = ATTEMPT_TIMEOUT_S * self.time_scale
         async with (
             self.serving_web_ui(cluster),
@@ -184,14 +186,17 @@ class PluginRun(ChatRun):
                 params, self.recorder, caller_of, MIXES["kv"], self.machine.move_on_after, PINNED_WRITERS
             )
             await self.work(workload, cluster)
+
             workload.nodes = sorted(cluster.serving)
             self.enter("healed; waiting for progress")
             self.liveness = await workload.wait_for_progress()
+
             self.enter("reading every key")
             if self.liveness:
                 await workload.read_remaining_keys()
             else:
                 self.liveness = await workload.read_everything()
+
         self.enter("comparing the nodes")
         async with open_http(REQUEST_TIMEOUT_S) as http:
             try:

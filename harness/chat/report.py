@@ -126,10 +126,13 @@ class ChatRecording(RecordedRun):
         }
         distinct = sorted({message for messages in seen.values() for message in messages})
         number = {message: position for position, message in enumerate(distinct)}
-        return super().script_data() | {
-            "saw": {position: _runs([number[m] for m in messages]) for position, messages in seen.items() if messages},
-            "messages": [_message_row(message, self.names) for message in distinct],
-        }
+
+        saw = {}
+        for position, messages in seen.items():
+            if messages:
+                saw[position] = _runs([number[message] for message in messages])
+        rows = [_message_row(message, self.names) for message in distinct]
+        return super().script_data() | {"saw": saw, "messages": rows}
 
 
 def request(op: Operation) -> Mapping[str, Any]:
@@ -145,9 +148,11 @@ def reply(op: Operation) -> Mapping[str, Any]:
 
 def describe_request(op: Operation, names: Names) -> str | None:
     """Return a sentence such as ``alice sends “hello” to #general``, or None for an unknown kind of operation."""
-    kind, fields = op.input[0], request(op)
+    kind = op.input[0]
+    fields = request(op)
     actor = names.user(fields.get("actor"))
     chat = names.chat(fields.get("chat"))
+
     match kind:
         case "create_user":
             return f"create user “{short_text(fields.get('username'))}”"

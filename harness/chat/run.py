@@ -222,20 +222,24 @@ class ChatRun(Run[Cluster]):
                 (cluster.nodes[min(cluster.serving)].data_dir / CLAIM_REQUEST_FILE).touch()
             await users.add_scenarios()
             self._setup_file.unlink()
+
             users.workload.pinned_writers = PINNED_WRITERS if params.faults else 0
             if self.params.sessions:
                 await users.add_visitors({name: 1 for name in CALLS if name not in UNRECORDABLE}, VISITS_PER_S)
+
             async with self._open_to_guests(self.recording, cluster), trio.open_nursery() as nursery:
                 users.subscribe(nursery, SUBSCRIBERS)
                 await self.work(users, cluster)
                 unequal = await self._compare_after_damage(cluster)
-                serving = users.workload.nodes = sorted(cluster.serving)
+                serving = sorted(cluster.serving)
+                users.workload.nodes = serving
                 self.liveness = await users.check_recovery(serving) or unequal
+
             if self.params.sessions:
                 assert self.observer is not None
                 views = self.observer.views
                 followers = [cluster.nodes[node_id] for node_id in serving if views[node_id].role == "follower"]
-                has_spare = len(serving) - 1 > len(cluster.nodes) // 2
+                has_spare = len(serving) - 1 > len(cluster.nodes) // 2  # a majority remains during a pause
                 await users.close_accounts(CLOSED_ACCOUNTS, followers if has_spare else [])
             await self.after_workload()
         self._divergence = unexplained_divergence(cluster.nodes.values())

@@ -92,7 +92,8 @@ class Chat(System):
 
     def supervised_node(self, site: Site) -> Node:
         """Write the node's config file, in which every other node is reached through a proxy."""
-        settings, home = self.settings, self._home(site)
+        settings = self.settings
+        home = self._home(site)
         home.mkdir(exist_ok=True)
         data_dir = home / f"{site.node}.data"
         if not settings.folder_per_node:
@@ -106,20 +107,25 @@ class Chat(System):
             "cluster": settings.cluster,
             "peers": {str(j): format_address((HOST, peer_port(other))) for j, other in site.sites.items()},
             "peer_urls": {str(j): _url(other.advertise, scheme) for j, other in site.sites.items()},
-            **(OPTIONS if settings.bug in ("", AFTER_SNAPSHOTS) else {}),
-            **settings.options,
-            **(self._certify(site.node, site.directory.parent / "certificates") if settings.secured else {}),
         }
+        if settings.bug in ("", AFTER_SNAPSHOTS):
+            config |= OPTIONS
+        config |= settings.options
+        if settings.secured:
+            config |= self._certify(site.node, site.directory.parent / "certificates")
+
         if site.trace is not None:
             config["trace_file"] = str(site.trace)
         socket_path = os.fsencode(address_of(data_dir / STATE_FILE))
         is_out_of_process = site.node == settings.out_of_process_node and len(socket_path) <= SOCKET_PATH_BYTES
         if is_out_of_process:
             config["chat_process"] = "child"
-        http, peer = (HOST, site.bind["http"]), (HOST, site.bind["peer"])
+        http = (HOST, site.bind["http"])
+        peer = (HOST, site.bind["peer"])
         node = prepare_node(home, site.node, http, peer, config, site.log)
         node.segment_bytes = SEGMENT_BYTES
-        node.command, node.is_out_of_process = list(self.commands(site)[0]), is_out_of_process
+        node.command = list(self.commands(site)[0])
+        node.is_out_of_process = is_out_of_process
         return node
 
     def _certify(self, node_id: int, folder: Path) -> dict[str, str]:

@@ -130,12 +130,14 @@ class BulkWriter:
                 raise BulkWriteFailed(f"unexpected response to a read of chat {lane.chat_id}: {page}")
             if not page.items:
                 break
+
             for message in page.items:
                 if message.seq <= after:
                     return f"chat {lane.chat_id} returned message {message.seq} after message {after}"
                 after = message.seq
                 if message.kind != "text":
                     continue
+
                 expected = missing.pop(message.seq, None)
                 if expected is None and message.txn_id == lane.next_message()[0]:
                     continue  # in flight when filling was canceled, so it may or may not have committed
@@ -144,6 +146,7 @@ class BulkWriter:
                 if expected != fingerprint(message.txn_id, message.text):
                     return f"message {message.seq} of chat {lane.chat_id} differs from the acknowledged one"
                 self.audited += 1
+
         if missing:
             return f"{len(missing)} acknowledged messages of chat {lane.chat_id} are lost, the first is {min(missing)}"
         return ""

@@ -23,6 +23,7 @@ from harness.chat.day.params import DayParams
 from harness.cluster.disk_control import DiskState
 from impl.cli.members import Group, member_of
 from impl.client.operator import NodeApi, OperatorError
+from impl.runtime import log_events
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 
 INITIAL_MEMBERS = (1, 2, 3)
@@ -215,4 +216,4 @@ def reports_disk_full(log: Path, offset: int) -> bool:
     """Return whether the node's log reports a full disk after ``offset``."""
     with log.open("rb") as file:
         file.seek(offset)
-        return b"disk full" in file.read()
+        return log_events.DISK_FULL.encode() in file.read()

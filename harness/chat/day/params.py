@@ -19,7 +19,8 @@ messages of 16 kB."""
 PAUSE_S = 5.0
 """How long each cluster state is held for clients to observe, at scale 1."""
 
-MIN_SCALE, MAX_SCALE = 0.02, 20.0
+MIN_SCALE = 0.02
+MAX_SCALE = 20.0
 
 
 class DayParams(RunParams):

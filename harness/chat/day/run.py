@@ -116,7 +116,8 @@ class DayRun(ChatRun):
             message = f"no write succeeded for {gap_s:.1f} s, at most {allowed_s:g} s are allowed"
             too_long.append(f"{outcome.name}: {message}")
             if outcome.passed:
-                outcome.passed, outcome.why = False, message
+                outcome.passed = False
+                outcome.why = message
         found.liveness = "; ".join(filter(None, [found.liveness, *too_long]))
         return found
 
@@ -136,26 +137,32 @@ class DayRun(ChatRun):
 
     async def _execute(self, phase: Phase, maintenance: Maintenance) -> bool:
         """Execute one phase and return whether it passed."""
-        began, begin_s = trio.current_time(), self.recorder.now_ns() / 1e9
+        began = trio.current_time()
+        begin_s = self.recorder.now_ns() / 1e9
         value = {"kind": phase.name, "nodes": [], "description": phase.name}
         if phase.family:
             self.faults[phase.family] += 1
             self.recorder.nemesis(phase.family, {"phase": "start", **value})
-        why, facts = "", {}
+
+        error = ""
+        facts = {}
         try:
             with self.machine.move_on_after(phase.timeout_s * max(1.0, self.params.duration_scale)) as scope:
                 facts = await phase.execute(maintenance)
                 await maintenance.wait_until_healthy()
             if scope.cancelled_caught:
-                why = f"not done within {phase.timeout_s:g} s; last error: {maintenance.operator.last_error}"
+                error = f"not done within {phase.timeout_s:g} s; last error: {maintenance.operator.last_error}"
         except* (NodeFailed, BulkWriteFailed) as failures:
-            why = "; ".join(str(failure) for failure in leaf_exceptions(failures))
+            error = "; ".join(str(failure) for failure in leaf_exceptions(failures))
         if phase.family:
             self.recorder.nemesis(phase.family, {"phase": "end", **value})
+
         duration_s = trio.current_time() - began
-        self.outcomes.append(PhaseOutcome(phase.name, begin_s, round(duration_s, 3), not why, why, 0.0, facts))
-        if why:
-            self.problems.append(f"{phase.name}: {why}")
+        self.outcomes.append(
+            PhaseOutcome(phase.name, begin_s, round(duration_s, 3), passed=not error, why=error, facts=facts)
+        )
+        if error:
+            self.problems.append(f"{phase.name}: {error}")
             return False
         self._note(f"done in {duration_s:.1f} s: {phase.name}", HEALED_COLOR)
         return True
@@ -163,12 +170,14 @@ class DayRun(ChatRun):
 
 def successful_writes(history: Path) -> list[float]:
     """Return the sorted completion times of successful writes, in seconds since the start of the run."""
-    return sorted(
-        op.ret / 1e9
-        for op in jsonl.read(history).operations
-        if op.outcome is Outcome.OK and op.ret is not None
-        if op.input[0] not in QUERIES and op.output["type"] != "rejected"
-    )
+    times_s = []
+    for op in jsonl.read(history).operations:
+        if op.outcome is not Outcome.OK or op.ret is None:
+            continue
+        f, _ = op.input
+        if f not in QUERIES and op.output["type"] != "rejected":
+            times_s.append(op.ret / 1e9)
+    return sorted(times_s)
 
 
 def longest_gap_s(writes: Sequence[float], begin_s: float, end_s: float) -> float:

@@ -114,6 +114,10 @@ def _without_proxies(folder: Path) -> Cluster:
         path = folder / f"afterwards-{node_id}.toml"
         others = {other: address for other, address in dial.items() if other != str(node_id)}
         path.write_text(tomli_w.dumps({**config, "dial": others, "peer_urls": urls}))
-        http, peer, data_dir = parse_bind(config["http"]), parse_bind(config["peer"]), Path(config["data_dir"])
-        nodes[node_id] = Node(node_id, http, peer, path, path.with_suffix(".log"), data_dir, node_command(path))
+        http = parse_bind(config["http"])
+        peer = parse_bind(config["peer"])
+        data_dir = Path(config["data_dir"])
+        nodes[node_id] = Node(
+            node_id, http, peer, path, path.with_suffix(".log"), data_dir=data_dir, command=node_command(path)
+        )
     return Cluster(nodes)

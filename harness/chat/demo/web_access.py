@@ -102,15 +102,14 @@ class RedirectServer(Link):
     async def _reachable(self) -> int:
         """Wait for a responsive node that clients can reach and return it, preferring the leader."""
         while True:
-            links = self._cluster.links.client
-            reachable = [
-                node
-                for node, view in self._observer.views.items()
-                if view.responsive
-                and self._cluster.nodes[node].state == "up"
-                and all(valve.is_open for valve in links[node].valves.values())
-            ]
+            reachable = [node for node in self._observer.views if self._is_reachable(node)]
             if reachable:
                 leader = self._observer.leader()
                 return leader if leader in reachable else reachable[0]
             await trio.sleep(WAIT_S)
+
+    def _is_reachable(self, node: int) -> bool:
+        if not self._observer.views[node].responsive or self._cluster.nodes[node].state != "up":
+            return False
+        link = self._cluster.links.client[node]
+        return all(valve.is_open for valve in link.valves.values())

@@ -52,7 +52,7 @@ def process_state(node: Node) -> str:
     return Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()[0]
 
 
-async def test_start_kill_and_start_again(node_that: Callable[[str], Node]) -> None:
+async def test_killed_node_can_be_restarted(node_that: Callable[[str], Node]) -> None:
     node = node_that("good")
     await node.start()
     first = node.process
@@ -141,10 +141,9 @@ async def crash(node: Node) -> None:
             await trio.sleep(0.01)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ENDS)
-async def test_a_crash_is_not_hidden_by_an_end_that_comes_right_after_it(
-    end: str, node_that: Callable[[str], Node]
-) -> None:
+async def test_crash_just_before_a_stop_or_kill_is_reported(end: str, node_that: Callable[[str], Node]) -> None:
     node = node_that("good")
     cluster_under_test = Cluster({1: node}, Links(dedicated_routes({1: NOWHERE}, {1: NOWHERE})))
     await node.start()
@@ -173,7 +172,7 @@ async def test_a_crash_that_is_quicker_than_the_kill_is_seen(
     assert "node 1 exited unexpectedly (exit code 3)" in disorder
 
 
-async def test_a_node_that_cannot_start_is_quoted(node_that: Callable[[str], Node]) -> None:
+async def test_failed_start_is_reported_with_the_nodes_output(node_that: Callable[[str], Node]) -> None:
     node = node_that("broken")
     with pytest.raises(NodeFailed, match=r"node 1 exited unexpectedly \(exit code 1\)(.|\n)*4711 is in use"):
         await node.start()
@@ -208,6 +207,7 @@ async def test_a_node_that_ends_by_itself_is_noticed_once(node_that: Callable[[s
     assert "exit code 1" in crashes[0]
 
 
+@pytest.mark.long
 async def test_all_failures_of_a_start_are_reported(node_that: Callable[[str], Node]) -> None:
     nodes = {1: node_that("broken"), 2: node_that("good"), 3: node_that("broken")}
     cluster_under_test = Cluster(
@@ -237,7 +237,7 @@ async def test_configs_point_at_proxies_and_the_node_accepts_them(tmp_path: Path
         assert (config.node_id, config.voters) == (node.node_id, (1, 2, 3))
 
 
-def test_what_would_override_the_config_files_is_kept_from_the_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nodes_do_not_inherit_configuration_variables(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TELEGRAFT_HTTP", "127.0.0.1:1")
     monkeypatch.setenv("HOME", "/home/somebody")
     environment = node_environment()
@@ -262,7 +262,7 @@ def test_an_injected_bug_changes_the_program_and_nothing_else() -> None:
         (b'["event", "ready"]\n', False),
     ],
 )
-def test_ready_lines(line: bytes, ready: bool) -> None:
+def test_only_ready_lines_are_recognized_as_ready(line: bytes, ready: bool) -> None:
     assert is_ready_line(line) is ready
 
 

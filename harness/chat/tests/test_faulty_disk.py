@@ -79,7 +79,7 @@ def test_a_full_disk_rejects_allocations_and_changes_nothing(
     file.close()
 
 
-def test_what_a_faulty_disk_holds_is_read_like_any_other(tmp_path: Path, disk: FaultyDisk) -> None:
+def test_faulty_disk_serves_reads_normally(tmp_path: Path, disk: FaultyDisk) -> None:
     path = tmp_path / "log"
     file = disk.open_file(path, create=True)
     file.write(0, b"0123456789")
@@ -122,7 +122,7 @@ def test_a_hung_disk_does_not_hang_forever(
     assert faulty_disk.HANG_MAX_S <= clock.now_s <= faulty_disk.HANG_MAX_S + 1
 
 
-def test_what_one_fault_does_to_a_disk_stays_while_another_heals(control: DiskControl) -> None:
+def test_healing_one_disk_fault_keeps_the_others(control: DiskControl) -> None:
     control.hold("a", DiskState(slow_ms=40))
     control.hold("b", DiskState(full=True, slow_ms=150))
     assert control.state == DiskState(full=True, slow_ms=150)

@@ -18,7 +18,7 @@ from impl.raft.messages import NORMAL, Entry
 from impl.tests.cleanup import closed_after_test
 
 
-def test_it_applies_nothing_answers_from_what_it_has_and_goes_on(tmp_path):
+def test_state_machine_on_a_full_disk_serves_reads_and_resumes_later(tmp_path):
     control, now_s = DiskControl(tmp_path / "1.disk"), [0.0]
     ann = Entry(1, 1, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)), NORMAL)
     control.hold("test", DiskState(full=True))

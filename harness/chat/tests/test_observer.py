@@ -50,7 +50,7 @@ def test_changes_are_counted_in_the_order_of_terms_and_the_highest_term_leads() 
     assert watching.leader() == 3
 
 
-def test_two_leaders_of_one_term_do_not_go_unnoticed() -> None:
+def test_two_leaders_of_one_term_are_reported() -> None:
     watching, _ = observer()
     says(watching, 1, "leader", 2)
     assert watching.split_terms == []

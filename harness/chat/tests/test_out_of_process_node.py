@@ -25,7 +25,7 @@ def short():
 
 
 @pytest.mark.parametrize(("below", "expected"), [(".", {3}), ("long" * 20, set())])
-async def test_one_node_has_it_if_the_path_of_its_socket_is_short_enough(below, expected, short):
+async def test_one_node_is_out_of_process_if_its_socket_path_fits(below, expected, short):
     cluster = await prepare(short / below, nodes=3, name="demo", out_of_process_node=3)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cluster.links.serve)

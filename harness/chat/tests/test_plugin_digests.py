@@ -18,6 +18,7 @@ from impl.client.operator import NodeApi
 NODES = (1, 2, 3)
 
 
+@pytest.mark.long
 async def test_a_difference_that_all_nodes_have_forgotten_is_kept():
     last = 0
 
@@ -38,7 +39,7 @@ async def test_a_difference_that_all_nodes_have_forgotten_is_kept():
     assert difference(digests.first) == "At log entry 10 nodes 1, 2 and node 3 differ. The command: command 10"
 
 
-def test_a_node_that_was_away_is_compared_with_what_the_others_did_meanwhile():
+def test_late_digests_of_a_node_are_compared_with_the_stored_ones():
     digests = Digests(NODES)
     for node, digest in ((1, "a"), (2, "b")):
         digests.add(node, {7: ("a", "seven"), 40: (digest, "forty")})
@@ -59,17 +60,18 @@ def test_the_digests_kept_per_node_are_limited():
 
 
 @pytest.mark.long
-async def test_a_random_number_is_found_while_clients_are_at_work(tmp_path, monkeypatch):
+async def test_nondeterministic_plugin_is_detected_during_the_run(tmp_path, monkeypatch):
     async def forgotten(api):
         return Comparison(0)
 
     monkeypatch.setattr("harness.chat.plugin_run.ask", forgotten)  # at the end of the run
+    monkeypatch.setattr("harness.chat.plugin_run.BETWEEN_COMPARISONS_S", 0.5)
     put = '            state[key] = value\n            return True\n        case {"compare"'
     program = tmp_path / "kv.py"
     assert put in KV.read_text()
     drawn = put.replace("return", "state['drawn'] = __import__('random').random()\n            return")
     program.write_text(KV.read_text().replace(put, drawn))
-    params = CustomParams(seed=1, duration_s=8, faults=(), state_machine=str(program))
+    params = CustomParams(seed=1, duration_s=3, faults=(), state_machine=str(program))
     record = (await run(params, tmp_path, Display(), PluginRun, report=False)).record
     assert (record["verdict"], record["class"], record["history_verdict"]) == ("invalid", "not-deterministic", "valid")
     assert record["reason"].startswith("At log entry ")

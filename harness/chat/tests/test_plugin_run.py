@@ -70,6 +70,7 @@ async def judged(program, seed, folder):
     return check_history(folder / "history.jsonl", 60.0, params.model_name)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 async def test_the_history_shows_whether_a_store_is_correct(bug, tmp_path, autojump_clock):
     program = tmp_path / "kv.py"
@@ -84,7 +85,7 @@ async def test_the_history_shows_whether_a_store_is_correct(bug, tmp_path, autoj
 
 
 @pytest.mark.long
-def test_a_short_run_with_real_nodes(tmp_path: Path):
+def test_short_plugin_run_on_real_nodes_has_a_valid_history(tmp_path: Path):
     options = ["--state-machine", str(KV), "--model", "kv", "--duration", "4", "--seed", "1", "--out", str(tmp_path)]
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
@@ -103,7 +104,7 @@ def findings(**found) -> Findings:
     return Findings(history_check, operations, {}, 1, faults_under_load=1, succeeded_under_faults=200, **found)
 
 
-def test_a_run_needs_operations_of_its_own_kinds_and_nodes_that_do_the_same():
+def test_plugin_run_is_valid_only_with_all_operation_kinds_and_equal_replicas():
     found = findings()
     assert decide(found, sanity_rows(PARAMS, found)) == ("valid", "all is explained")
     differing = findings(workload_violations={"not-deterministic": "At log entry 7 nodes 1 and 2 differ"})
@@ -113,7 +114,7 @@ def test_a_run_needs_operations_of_its_own_kinds_and_nodes_that_do_the_same():
     assert decide(found, sanity_rows(PARAMS, found))[0] == "unknown"
 
 
-def test_the_folder_of_such_a_run_says_how_to_repeat_it(tmp_path: Path):
+def test_plugin_run_folder_has_its_replay_commands(tmp_path: Path):
     folder = create(tmp_path, PARAMS, draw_schedule(PARAMS))
     assert load_params(folder.path) == PARAMS
     replay = (folder.path / "replay.txt").read_text()

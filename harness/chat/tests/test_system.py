@@ -56,7 +56,7 @@ async def test_with_a_generic_workload_each_node_has_its_files_in_its_own_folder
         "--faults disk-slow --system chat --trace",
     ],
 )
-def test_a_short_run_finds_nothing(arguments, tmp_path):
+def test_short_run_under_faults_has_no_violation(arguments, tmp_path):
     record = harness_run(f"--duration 6 {arguments}", tmp_path)
     assert (record["history_verdict"], record["violations"]) == ("valid", {}), record["reason"]
     assert record["crashes"] == record["problems"] == record["faults_missed"] == []

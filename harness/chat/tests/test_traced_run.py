@@ -63,7 +63,7 @@ def trace(run_dir: Path) -> Recorded:
 
 
 @pytest.mark.slow
-def test_what_real_nodes_do_under_faults_is_valid(run_dir: Path) -> None:
+def test_traces_of_real_nodes_under_faults_are_valid(run_dir: Path) -> None:
     result = validate([run_dir])
     assert result.verdict == "valid", result.why
     assert result.explained == result.records > 1000

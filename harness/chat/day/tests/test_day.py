@@ -46,7 +46,7 @@ ENDS: tuple[tuple[str, EndType, Value], ...] = (
 )
 
 
-def test_only_writes_that_were_done_count(tmp_path: Path) -> None:
+def test_write_times_include_only_successful_writes(tmp_path: Path) -> None:
     stream = io.BytesIO()
     recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
     for f, outcome, value in ENDS:
@@ -77,13 +77,13 @@ def checked_day(
     return run.verdict_extras(), word, reason
 
 
-def test_writes_that_go_on_all_day_give_a_valid_verdict(tmp_path: Path) -> None:
+def test_day_with_continuous_writes_is_valid(tmp_path: Path) -> None:
     told, word, _ = checked_day(tmp_path, [1.0, 10.5, 20.0, 29.0, 35.0])
     assert word == "valid"
     assert [(phase["passed"], phase["longest_write_gap_s"]) for phase in told["phases"]] == [(True, 9.5), (True, 5.0)]
 
 
-def test_a_gap_between_writes_that_is_too_long_is_a_lack_of_progress_in_the_verdict(tmp_path: Path) -> None:
+def test_long_write_gap_is_reported_as_lack_of_progress(tmp_path: Path) -> None:
     told, word, reason = checked_day(tmp_path, [1.0, 12.5, 20.0, 29.0, 35.0])
     assert word == "unknown"
     assert EXIT_CODES[word] == 3
@@ -186,7 +186,7 @@ async def test_the_audit_finds_every_acknowledged_message() -> None:
 
 
 @pytest.mark.parametrize("harm", ["lost", "changed", "doubled", "unasked"])
-async def test_the_audit_finds_what_is_wrong(harm: str) -> None:
+async def test_audit_reports_messages_that_differ_from_the_acknowledged_ones(harm: str) -> None:
     bulk_writer, client = await filled()
     number, chat = max(client.chats.items(), key=lambda item: len(item[1]))
     last = chat[-1]
@@ -202,6 +202,6 @@ async def test_the_audit_finds_what_is_wrong(harm: str) -> None:
     assert f"chat {number}" in wrong
 
 
-def test_the_command_that_replays_a_day_names_what_is_not_default() -> None:
+def test_replay_command_lists_the_non_default_options() -> None:
     assert DayParams(seed=3).replay_command(Path("runs")) == "telegraft harness day --seed 3"
     assert DayParams(seed=3, duration_scale=0.1).replay_command(Path("x")).endswith("--duration-scale 0.1 --out x")

@@ -31,7 +31,7 @@ def test_a_cluster_survives_a_short_day(tmp_path: Path) -> None:
         assert record["machine"]["busy"], f"{len(record['phases'])} phases in {PATIENCE_S:g} s on an idle machine"
         assert [phase["name"] for phase in record["phases"]] == names[: len(record["phases"])]
         assert all(phase["passed"] for phase in record["phases"]), record["phases"]
-        return
+        pytest.skip(f"the machine is too busy: only {len(record['phases'])} of {len(names)} phases ran")
     assert [phase["name"] for phase in record["phases"]] == names
     assert record["day_passed"], record["phases"]
     assert record["filled"]["audited"] == record["filled"]["messages"] > 0

@@ -10,10 +10,11 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+import httpx2
 import pytest
 
 from harness.chat.node_main import main as start_node
@@ -61,7 +62,7 @@ def test_a_short_run_is_recorded_checked_and_reported(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_an_injected_bug_is_found_and_named_in_few_operations(tmp_path: Path) -> None:
-    options = ("--duration", "4", "--bug", "no-dedupe", "--no-report")
+    options = ("--duration", "2", "--bug", "no-dedupe", "--no-report")
 
     def found(seed: int) -> dict[str, Any] | None:
         code, record, _ = demo(tmp_path, "--seed", str(seed), *options)
@@ -118,6 +119,13 @@ def gone(pid: int) -> bool:
         return True
 
 
+def get_during(run: subprocess.Popen[str], url: httpx2.URL | str, http: httpx2.Client) -> httpx2.Response:
+    while run.poll() is None:
+        with suppress(httpx2.TransportError):  # some of the faults reset connections
+            return http.get(url)
+    raise AssertionError("the run has ended")
+
+
 def wait_until_gone(pids: list[int]) -> None:
     deadline = time.monotonic() + PATIENCE_S
     while not all(map(gone, pids)):
@@ -126,8 +134,19 @@ def wait_until_gone(pids: list[int]) -> None:
 
 
 @pytest.mark.long
-def test_an_interrupted_run_ends_its_nodes_and_keeps_its_folder(tmp_path: Path) -> None:
-    with chatting(tmp_path) as (process, pids):
+def test_run_serves_its_web_ui_and_faults_and_ends_cleanly_when_interrupted(tmp_path: Path) -> None:
+    with chatting(tmp_path) as (process, pids), httpx2.Client(trust_env=False, follow_redirects=True) as http:
+        url = next(line for line in process.stderr if line.endswith("/#nodes\n"))
+        page = get_during(process, url.partition("#")[0], http)
+        assert "<title>Telegraft</title>" in page.text
+
+        healed = []
+        while not healed:
+            time.sleep(0.1)
+            faults = get_during(process, page.url.join("/page/faults.json"), http).json()
+            healed = [fault for fault in faults if fault["ended_ms"]]
+        assert healed[0]["began_ms"] < healed[0]["ended_ms"]
+
         process.send_signal(signal.SIGINT)
         stdout, _ = process.communicate(timeout=PATIENCE_S)
     record = json.loads(stdout)
@@ -147,7 +166,7 @@ def test_nodes_end_with_a_harness_that_is_killed_even_if_they_are_stopped(tmp_pa
 
 
 @pytest.mark.parametrize("bug", ["no-such-bug", ""])
-def test_the_program_of_a_tested_node_names_its_bugs(bug: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_bug_is_a_usage_error_that_lists_the_bugs(bug: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as refused:
         start_node(["--disk", "x", "--config", "x", "--bug", bug])
     assert refused.value.code == 2

@@ -7,8 +7,9 @@ import trio
 from harness.chat.demo.guest_chat import restart_for_guests
 from harness.chat.system import prepare
 
+pytestmark = pytest.mark.long
 
-@pytest.mark.long
+
 async def test_guests_can_use_the_nodes_of_a_run(tmp_path):
     cluster = await prepare(tmp_path, nodes=3, name="demo")
     async with trio.open_nursery() as links:
