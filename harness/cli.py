@@ -329,7 +329,10 @@ def run_command(
         message = "the file determines the faults; remove --faults, --targets and --fault-duration"
         raise typer.BadParameter(message, param_hint="--schedule")
 
-    wanted, adapter_faults = parse_faults(split_names(faults), has_adapter=bool(system))
+    fault_names = split_names(faults)
+    families, adapter_faults = parse_faults(fault_names, has_adapter=bool(system))
+    named_families = tuple(family for family in families if family in fault_names)
+    needs_sessions = sessions or secured or bug in IN_SESSIONS
     params = validated_params(
         name=name,
         seed=choose_seed(seed),
@@ -339,15 +342,15 @@ def run_command(
         clients=clients,
         chats=chats,
         rate_per_client=rate,
-        faults=wanted,
-        named_faults=tuple(name for name in wanted if name in split_names(faults)),
+        faults=families,
+        named_faults=named_families,
         targets=parse_targets(targets),
         fault_duration_s=parse_fault_duration(fault_duration),
         fault_ports=split_names(fault_ports),
         lose_unsynced=lose_unsynced or unsynced_loss is not None,
         unsynced_loss=unsynced_loss or "all",
         trace=trace,
-        sessions=sessions or secured or bug in IN_SESSIONS,
+        sessions=needs_sessions,
         secured=secured,
     )
     if state_machine is not None:

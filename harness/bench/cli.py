@@ -212,20 +212,15 @@ def load_command(
         telegraft bench load --check --html load.html --json > a.json
     """
     from harness.bench.load import report, results, runner, workloads
-    from harness.bench.load.cluster import parse_url, temporary_cluster
-    from impl.cli.options import node_urls
+    from harness.bench.load.cluster import temporary_cluster
     from impl.transport.tls.certificates import CertificateUnusable
     from linearizability.report.html_document import write_atomically
 
     loads = parse_loads(workload, clients, rate, workloads.WORKLOADS)
-    cluster = cluster and node_urls(cluster)
-    if not cluster:
+    if cluster:
+        cluster = parse_cluster(cluster)
+    else:
         require_disk(directory)
-    try:
-        for url in cluster or ():
-            parse_url(url)
-    except BenchmarkError as error:
-        raise typer.BadParameter(str(error), param_hint="--cluster") from None
     if check and cluster:
         raise typer.BadParameter("a history must start with a new cluster; omit --cluster", param_hint="--check")
     require_folder(out and out.parent, "--html")
@@ -240,12 +235,26 @@ def load_command(
             runs = runner.run_loads(
                 systems, loads, seconds=seconds, warm_up_s=warm_up, rounds=rounds, progress=progress.update
             )
-            found = results.make_report(urls, [progress.finish(name, run) for name, run in runs], judgement)
+            measured = results.make_report(urls, [progress.finish(name, run) for name, run in runs], judgement)
         if out is not None:
-            write_atomically(out, report.render(found))
-    show(report.results_table(found), json, found)
+            write_atomically(out, report.render(measured))
+    show(report.results_table(measured), json, measured)
     if judgement is not None:
         raise typer.Exit(EXIT_CODES[judgement.verdict])
+
+
+def parse_cluster(values: list[str]) -> list[str]:
+    """Return the URLs in the values of ``--cluster``. Raises ``BadParameter``."""
+    from harness.bench.load.cluster import parse_url
+    from impl.cli.options import node_urls
+
+    urls = node_urls(values)
+    try:
+        for url in urls:
+            parse_url(url)
+    except BenchmarkError as error:
+        raise typer.BadParameter(str(error), param_hint="--cluster") from None
+    return urls
 
 
 def check_short_load(urls: Sequence[str]) -> HistoryCheck:

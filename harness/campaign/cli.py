@@ -44,7 +44,8 @@ def choose_seeds(seeds: str | None, minutes: float | None) -> tuple[range, float
         return range(random.SystemRandom().randrange(SEED_LIMIT // 2), SEED_LIMIT), minutes * 60
     if not (match := re.fullmatch(r"([0-9]{1,99})(?:\.\.([0-9]{1,99}))?", seeds or "")):
         raise typer.BadParameter(f"expected a seed or a range such as 1..100, not {seeds!r}", param_hint="--seeds")
-    first, last = int(match[1]), int(match[2] or match[1])
+    first = int(match[1])
+    last = int(match[2] or match[1])
     if last < first:
         raise typer.BadParameter(f"{seeds} is reversed; did you mean {last}..{first}?", param_hint="--seeds")
     if last >= SEED_LIMIT:

@@ -27,7 +27,9 @@ EVENTS_SHOWN = 8
 
 RATE_WINDOW_S = 1.0
 
-FAULT_COLOR, HEALED_COLOR, CRASH_COLOR = "yellow", "green", "red"
+FAULT_COLOR = "yellow"
+HEALED_COLOR = "green"
+CRASH_COLOR = "red"
 """Terminal color names, so that the user's theme applies. Only the report has a color per family."""
 
 PLAIN_LINE_EVERY_S = 5.0
@@ -64,7 +66,8 @@ class View:
     @property
     def progress(self) -> str:
         """The elapsed time as text: ``12 of 30 s``, or ``31 s`` if the workload's planned end is unknown or past."""
-        now_s, elapsed_s = self.now_s, self.elapsed_s
+        now_s = self.now_s
+        elapsed_s = self.elapsed_s
         if self.planned_s is None or elapsed_s > self.planned_s:
             return f"{now_s:.0f} s"
         return f"{now_s:.0f} of {now_s - elapsed_s + self.planned_s:.0f} s"
@@ -85,7 +88,8 @@ class View:
         """Operations per second, over the last second."""
         if len(self._counts) < 2:
             return 0.0
-        (t0, n0), (t1, n1) = self._counts[0], self._counts[-1]
+        t0, n0 = self._counts[0]
+        t1, n1 = self._counts[-1]
         return (n1 - n0) / (t1 - t0) if t1 > t0 else 0.0
 
 
@@ -173,7 +177,8 @@ class LiveDisplay(Display):
         )
         if view.workload_began is not None:
             head.append(f"  {view.progress}")
-        done, ok = view.recorder.operations_completed, view.recorder.operations_succeeded
+        done = view.recorder.operations_completed
+        ok = view.recorder.operations_succeeded
         fail = sum(tally.fail for tally in view.recorder.tallies.values())
         counts = Text.assemble((f"{done}", "bold"), " operations  ", (f"{view.rate:.0f}", "bold"), "/s")
         counts.append(f"   ok {ok}  fail {fail}  unknown {done - ok - fail}")

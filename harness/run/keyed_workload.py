@@ -146,7 +146,8 @@ class KeyedWorkload:
 
     async def wait_for_progress(self) -> str:
         """Retry until a write and a read succeed through each node. Return "", or an error message on timeout."""
-        lane, read = self._lanes[0], self._workload.read_request(PROGRESS_KEY)
+        lane = self._lanes[0]
+        read = self._workload.read_request(PROGRESS_KEY)
         missing = [(probe, node) for node in self.nodes for probe in ((None, read) if read else (None,))]
         with self._move_on_after(PROGRESS_TIMEOUT_S):
             while missing:
@@ -164,7 +165,8 @@ class KeyedWorkload:
 
     async def read_everything(self) -> str:
         """Read each key through each node. Return an error message, or "" on success."""
-        lane, reads = self._lanes[0], self._final_reads()
+        lane = self._lanes[0]
+        reads = self._final_reads()
         if self._workload.settle_s:
             await self._wait_for_agreement()
         unread = [(key, node) for key in reads for node in self.nodes]
@@ -186,7 +188,8 @@ class KeyedWorkload:
         lane = self._lanes[0]
         with self._move_on_after(FINAL_READ_TIMEOUT_S):
             for node in self.nodes:
-                unread, failures = [read for key, read in self._final_reads().items() if key != PROGRESS_KEY], 0
+                unread = [read for key, read in self._final_reads().items() if key != PROGRESS_KEY]
+                failures = 0
                 while unread and failures < MAX_FAILED_READS:
                     succeeded = await self._call(lane, unread[-1], node)
                     failures = 0 if succeeded else failures + 1
@@ -207,7 +210,8 @@ class KeyedWorkload:
         self._has_settled = True
 
     async def _nodes_agree(self, read: Request) -> bool:
-        lane, replies = self._lanes[0], []
+        lane = self._lanes[0]
+        replies = []
         for node in self.nodes:
             if not await self._call(lane, read, node):
                 return False

@@ -33,7 +33,11 @@ def parse_faults(names: Sequence[str], *, has_adapter: bool) -> tuple[tuple[str,
     if not has_adapter and (unknown := [name for name in others if name != ALL_FAULTS]):
         message = f"unknown fault family {unknown[0]!r}; expected one of {', '.join(FAMILIES)}, all, none"
         raise typer.BadParameter(message, param_hint="--faults")
-    return tuple(name for name in FAMILIES if name in names or (ALL_FAULTS in names and name in DEFAULT_FAULTS)), others
+
+    chosen = set(names)
+    if ALL_FAULTS in names:
+        chosen.update(DEFAULT_FAULTS)
+    return tuple(name for name in FAMILIES if name in chosen), others
 
 
 def parse_targets(text: str | None) -> tuple[str, ...]:
@@ -53,13 +57,7 @@ def parse_fault_duration(text: str) -> tuple[float, float] | None:
 
 def check_workload(model: str, *, system: str, has_plugin: bool, sessions: bool, secured: bool, bug: str) -> None:
     """Check that the options agree on what is tested: the chat, a plug-in or another system."""
-    if has_plugin and model not in ("", "kv"):
-        raise typer.BadParameter(f"invalid model {model!r}; --state-machine supports only kv", param_hint="--model")
-    if model not in ("", "chat") and not has_plugin and not system:
-        raise typer.BadParameter(
-            f"model {model!r} requires --state-machine or --system; the default workload always uses the chat model",
-            param_hint="--model",
-        )
+    _check_model(model, system=system, has_plugin=has_plugin)
 
     if has_plugin and (sessions or bug in IN_SESSIONS):
         raise typer.BadParameter(
@@ -75,6 +73,16 @@ def check_workload(model: str, *, system: str, has_plugin: bool, sessions: bool,
     if system and (has_plugin or sessions or bug):
         message = "--system cannot be combined with --state-machine, --sessions or --bug"
         raise typer.BadParameter(message, param_hint="--system")
+
+
+def _check_model(model: str, *, system: str, has_plugin: bool) -> None:
+    if has_plugin and model not in ("", "kv"):
+        raise typer.BadParameter(f"invalid model {model!r}; --state-machine supports only kv", param_hint="--model")
+    if model not in ("", "chat") and not has_plugin and not system:
+        raise typer.BadParameter(
+            f"model {model!r} requires --state-machine or --system; the default workload always uses the chat model",
+            param_hint="--model",
+        )
 
 
 def require_system(system: str, options: Mapping[str, object]) -> None:
@@ -108,6 +116,13 @@ def check_faults(params: RunParams, source: str) -> None:
     if params.fault_ports and LINK_FAULTS.isdisjoint(params.faults):
         message = f"it affects only link faults; add one of {', '.join(sorted(LINK_FAULTS))}"
         raise typer.BadParameter(message, param_hint="--fault-ports")
+    _check_targets(params)
+    if params.lose_unsynced and params.faults and not params.kills_nodes:
+        message = f"--lose-unsynced requires the kill fault, but {source} has only {', '.join(params.faults)}"
+        raise typer.BadParameter(message, param_hint="--lose-unsynced")
+
+
+def _check_targets(params: RunParams) -> None:
     if (params.targets or params.fault_duration_s) and not params.faults:
         raise typer.BadParameter("--targets and --fault-duration require faults", param_hint="--faults")
 
@@ -116,10 +131,6 @@ def check_faults(params: RunParams, source: str) -> None:
     if too_large and all(params.families[name].exclusive for name in params.faults):
         message = f"{', '.join(params.faults)} may hit only a minority; remove {too_large[0]}, or add another fault"
         raise typer.BadParameter(message, param_hint="--targets")
-
-    if params.lose_unsynced and params.faults and not params.kills_nodes:
-        message = f"--lose-unsynced requires the kill fault, but {source} has only {', '.join(params.faults)}"
-        raise typer.BadParameter(message, param_hint="--lose-unsynced")
 
 
 def campaign_command(context: typer.Context, seeds: range) -> str:

@@ -301,7 +301,10 @@ class SystemParams(RunParams):
                     )
         params = self.model_copy(update={"adapter_faults": tuple(declared)})
         params._check_families(name for name in named if name != ALL_FAULTS)
-        chosen = [fault.name for fault in declared if fault.name in named or (fault.by_default and ALL_FAULTS in named)]
+        wanted = set(named)
+        if ALL_FAULTS in named:
+            wanted.update(fault.name for fault in declared if fault.by_default)
+        chosen = [fault.name for fault in declared if fault.name in wanted]
         spelled_out = (*self.named_faults, *(name for name in chosen if name in named))
         faults = tuple(dict.fromkeys((*self.faults, *chosen)))
         return params.model_copy(update={"faults": faults, "named_faults": spelled_out})

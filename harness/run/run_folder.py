@@ -45,8 +45,11 @@ KINDS = {
 }
 """The parameter class of each ``kind`` in params.json, imported on demand."""
 
-CAMPAIGN_FILE, COUNTEREXAMPLE = "campaign.txt", "counterexample"
-"""In the folder of a campaign of real runs: the file that marks it, and a link to the run that shows its violation."""
+CAMPAIGN_FILE = "campaign.txt"
+"""The file that marks the folder of a campaign of real runs."""
+
+COUNTEREXAMPLE = "counterexample"
+"""In that folder, a link to the run that shows its violation."""
 
 MAX_RUNS_PER_SECOND = 100
 """Maximum number of runs with the same seed that may start within one second."""
@@ -169,8 +172,13 @@ def load_params(path: Path) -> RunParams:
         kind: type[RunParams] = resolve_name(KINDS[name])
         return kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
     except (FileNotFoundError, NotADirectoryError):
-        what = "has no params.json" if path.is_dir() else "is a file" if path.exists() else "does not exist"
-        raise NotARunFolder(f"{path} {what}: expected a run folder, for example runs/latest") from None
+        if path.is_dir():
+            problem = "has no params.json"
+        elif path.exists():
+            problem = "is a file"
+        else:
+            problem = "does not exist"
+        raise NotARunFolder(f"{path} {problem}: expected a run folder, for example runs/latest") from None
     except (OSError, ValueError) as error:
         raise NotARunFolder(f"{file} cannot be read: {error}") from None
 

@@ -36,6 +36,7 @@ from harness import report as reports
 from harness.cluster import log_timestamps
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster
+from harness.cluster.ports import is_free
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
@@ -55,8 +56,6 @@ from linearizability.verdict import EXIT_CODES
 START_ATTEMPTS = 2
 """Another program may take a free port before a node binds it, so the start is retried once."""
 
-PORT_TAKEN = "is in use"
-"""Identifies the error for a port conflict. Any other startup failure is reported without a retry."""
 
 MAX_TIME_SCALE = 4.0
 """Maximum factor for heartbeats, timeouts and the fault schedule if the machine is busy at the start. They are scaled
@@ -111,12 +110,15 @@ async def run(
             recorder.end()
             history_check = await running.check()
             nursery.cancel_scope.cancel()
+
     findings = running.findings(history_check)
     replay = replay_command(folder, params, schedule)
     record = verdict_record(params, findings, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s)
     record |= running.verdict_extras()
     record["headline"] = headline(record)
     folder.write_json(folder.verdict, record)
+
+    # The report reads the verdict's file, and adds its own outcome to the record, so the file is written twice.
     interrupted = findings.interrupted
     if report:
         interrupted |= not write_report(folder, record, running.enter)
@@ -262,6 +264,7 @@ class Run(ABC, Generic[C]):
     async def _with_cluster(self) -> None:
         if self.time_scale >= BUSY_SLOWDOWN:
             self._note(f"the machine is busy: the run and its faults take {self.time_scale:.1f} times as long")
+
         self.enter("starting the nodes")
         for attempt in range(1, START_ATTEMPTS + 1):
             cluster = await self.prepare_cluster()
@@ -270,21 +273,38 @@ class Run(ABC, Generic[C]):
                 node.move_on_after = self.machine.move_on_after
                 if node.power_loss is not None and self.params.unsynced_loss == "random":
                     node.power_loss.seed = f"{self.params.seed} {node.node_id}"
-            async with trio.open_nursery() as links:
-                links.start_soon(cluster.links.serve)
-                links.start_soon(log_timestamps.note, cluster.nodes, self.folder.path / "nodes", self.recorder.now_ns)
-                try:
-                    await cluster.start()
-                except NodeFailed as failure:
-                    if attempt == START_ATTEMPTS or PORT_TAKEN not in str(failure):
-                        raise
-                    self._note("a port is in use; restarting the nodes on other ports")
-                else:
-                    await self._with_nodes(cluster)
-                    return
-                finally:
-                    await cluster.stop()
-                    links.cancel_scope.cancel()
+
+            try:
+                await self._start_and_run(cluster)
+                return
+            except Exception as error:
+                if attempt == START_ATTEMPTS or not self._is_port_conflict(error, cluster):
+                    raise
+            self._note("a port is in use; restarting the nodes on other ports")
+            self.crashes.clear()
+            self.all_exited = ""
+
+    def _is_port_conflict(self, error: Exception, cluster: C) -> bool:
+        """Return whether a node failed before the first operation because another program has one of its ports.
+
+        Each system words that error differently. But all nodes have stopped by now, so their ports can be probed.
+        """
+        is_failed_start = all(isinstance(leaf, NodeFailed | SetUpFailed) for leaf in leaf_exceptions(error))
+        if not is_failed_start or self.recorder.tallies:
+            return False
+        crashed = [node_id for node_id, node in cluster.nodes.items() if node.crashed]
+        return any(not is_free(port, host) for node_id in crashed for host, port in cluster.listen_addresses(node_id))
+
+    async def _start_and_run(self, cluster: C) -> None:
+        async with trio.open_nursery() as links:
+            links.start_soon(cluster.links.serve)
+            links.start_soon(log_timestamps.note, cluster.nodes, self.folder.path / "nodes", self.recorder.now_ns)
+            try:
+                await cluster.start()
+                await self._with_nodes(cluster)
+            finally:
+                await cluster.stop()
+                links.cancel_scope.cancel()
 
     async def _with_nodes(self, cluster: C) -> None:
         self.observer = self.view.observer = self.create_observer(cluster)

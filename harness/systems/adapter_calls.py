@@ -55,7 +55,8 @@ async def call_adapter(
 
 
 async def _call_in_thread(function: Callable[[], Any], on_abandoned: Callable[[Any], object]) -> Any:
-    lock, token = Lock(), trio.lowlevel.current_trio_token()
+    lock = Lock()
+    token = trio.lowlevel.current_trio_token()
     is_over = is_abandoned = False
     result: Any = None
 
@@ -66,7 +67,8 @@ async def _call_in_thread(function: Callable[[], Any], on_abandoned: Callable[[A
             return result
         finally:
             with lock:  # exactly one of the thread and the caller cleans up
-                is_over, must_clean_up = True, is_abandoned
+                is_over = True
+                must_clean_up = is_abandoned
             if must_clean_up:
                 clean_up()
 
@@ -143,7 +145,9 @@ class SystemClient:
         while self._connection is None:
             await self._connect()
         self.has_sent = True
-        connection, ask, close = self._connection, self._system.ask, self._system.close
+        connection = self._connection
+        ask = self._system.ask
+        close = self._system.close
         try:
             try:
                 return await call_adapter(ask, connection, f, key, value, on_abandoned=lambda _: close(connection))

@@ -129,7 +129,8 @@ async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_a
 
     These operations use their own keys and stay out of the history, so a deleted test value is not a violation.
     """
-    workload, client = system.workload(), Client(substream(0, "canary"), 0)
+    workload = system.workload()
+    client = Client(substream(0, "canary"), 0)
     nodes = itertools.cycle(sites)
 
     async def attempt(request: Request) -> Completion:

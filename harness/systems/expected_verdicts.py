@@ -47,25 +47,27 @@ def main(arguments: Sequence[str]) -> int:
         "--duration", type=float, help=f"seconds per run (default: {DURATION_S:g}, or enough for two faults)"
     )
     parser.add_argument("--out", type=Path, default=RUNS)
-    given = parser.parse_args(arguments)
-    if unknown := set(given.systems) - set(registry.names()):
+    options = parser.parse_args(arguments)
+    if unknown := set(options.systems) - set(registry.names()):
         parser.error(f"unknown system {min(unknown)}; expected one of {', '.join(registry.names())}")
+
     statuses = set()
     installed = []
-    for name in given.systems or registry.names():
+    for name in options.systems or registry.names():
         adapter = registry.load(name)
         if not (missing := adapter().missing()):
             installed.append((name, adapter))
-        elif given.systems:
+        elif options.systems:
             print(f"{name}: {missing}", file=sys.stderr)
             statuses.add(ExitCode.UNKNOWN)
+
     print("| system | option | expected | verdicts | the last that is not valid |\n|---|---|---|---|---|", flush=True)
-    seeds = range(given.seed, given.seed + given.rounds)
+    seeds = range(options.seed, options.seed + options.rounds)
     for name, adapter in installed:
-        duration_s = given.duration or max(DURATION_S, 2 * adapter.fault_s[1] + FAULT_FREE_S)
+        duration_s = options.duration or max(DURATION_S, 2 * adapter.fault_s[1] + FAULT_FREE_S)
         switches = [option for option, what in adapter.options.items() if not what.startswith("=")]
         for option in dict.fromkeys(["", *switches, *adapter.expected]):
-            records = [run_once(name, option, seed, duration_s, given.out) for seed in seeds]
+            records = [run_once(name, option, seed, duration_s, options.out) for seed in seeds]
             expected = adapter.expected.get(option, "")
             statuses.update(status_of(record, expected) for record in records)
             print(row(name, option, records, expected), flush=True)
@@ -78,7 +80,8 @@ def status_of(record: dict[str, Any], expected: str) -> ExitCode:
     expected, _, named = expected.partition(": ")
     if verdict == "invalid":
         is_brief = record.get("lost") or record.get("cycle") or 0 < len(record["core"]) <= MAX_CORE_SIZE
-        anomaly, found = named.removeprefix("only "), record.get("violations", {}).keys()
+        anomaly = named.removeprefix("only ")
+        found = record.get("violations", {}).keys()
         if not is_brief or expected == "valid" or (anomaly != named and found != {anomaly}):
             return ExitCode.INVALID
         return ExitCode.UNKNOWN if anomaly and anomaly not in found else ExitCode.VALID

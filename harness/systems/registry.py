@@ -113,17 +113,15 @@ def _from_file(path: Path) -> type[System]:
     sys.modules[name] = module  # dataclasses look themselves up there
     with _reporting_errors(f"{path} cannot be loaded"):
         spec.loader.exec_module(module)
-    found = [
-        value
-        for value in vars(module).values()
-        if isinstance(value, type) and issubclass(value, System) and value.__module__ == name
-    ]
-    if len(found) != 1:
-        listed = ", ".join(one.__name__ for one in found) or "none"
+
+    classes = [value for value in vars(module).values() if isinstance(value, type)]
+    adapters = [cls for cls in classes if issubclass(cls, System) and cls.__module__ == name]
+    if len(adapters) != 1:
+        listed = ", ".join(cls.__name__ for cls in adapters) or "none"
         raise SystemUnusable(f"{path} needs one subclass of telegraft.harness.systems.System, and has {listed}")
-    if unfinished := sorted(found[0].__abstractmethods__):
-        raise SystemUnusable(f"{path}: {found[0].__name__} lacks {', '.join(unfinished)}")
-    return found[0]
+    if unfinished := sorted(adapters[0].__abstractmethods__):
+        raise SystemUnusable(f"{path}: {adapters[0].__name__} lacks {', '.join(unfinished)}")
+    return adapters[0]
 
 
 def display_name(system: str) -> str:
@@ -152,41 +150,20 @@ def params_for(
         if not path.is_file():
             raise SystemUnusable(f"{system} does not exist")
         system = str(path)
+
     adapter = load(system)
     for warning in misspellings(adapter):
         ERROR.write_line(f"warning: {warning}")
     _check_attributes(adapter)
+
     model = model or adapter.models[0]
-    supported = [name for name in adapter.models if name in WORKLOADS or adapter.workload is not System.workload]
-    if model not in supported:
-        where = f"The adapter's attribute `models` lists those it supports, out of {', '.join(WORKLOADS)}"
-        expected = f"; expected one of {', '.join(supported)}" if supported else ""
-        raise SystemUnusable(f"unsupported model {model!r}{expected}. {where}, or its own `workload`", "--model")
-    chosen = {name: value or "true" for name, _, value in (option.partition("=") for option in options)}
-    for name, values in adapter.option_ranges.items():
-        if name in options and str(values[0]).lower() not in ("true", "false"):
-            raise SystemUnusable(f"{name} needs a value, as in {name}={values[0]}", "--option")
-    if strange := [name for name in params.fault_ports if name not in adapter.ports]:
-        raise SystemUnusable(
-            f"unknown port {strange[0]!r}; expected any of {', '.join(adapter.ports)}", "--fault-ports"
-        )
-    if not adapter.has_leader and (roles := [name for name in params.targets if name in ("leader", "follower")]):
-        raise SystemUnusable(f"{display_name(system)} has no {roles[0]}; use minority, majority or all", "--targets")
-    if params.trace and not adapter.capabilities.traces:
-        raise SystemUnusable(f"{display_name(system)} does not record traces", "--trace")
-    possible = [
-        name for name, family in FAMILIES.items() if family.requires != "disk" or adapter.capabilities.disk_faults
-    ]
-    foreign = [family for family in params.faults if family not in possible]
-    if foreign and chose_faults:
-        raise SystemUnusable(
-            f"this system does not support {', '.join(foreign)}; expected any of {', '.join(possible)}",
-            "--faults",
-        )
-    optional = params.faults if chose_faults else (*OPTIONAL_FAULTS, *params.named_faults)
-    kept = tuple(name for name in params.faults if name in possible and name in (*SYSTEM_FAULTS, *optional))
+    _check_model(adapter, model)
+    chosen = _parse_options(adapter, options)
+    _check_features(adapter, display_name(system), params)
+    faults = _supported_faults(adapter, params, chose_faults=chose_faults)
+
     described = SystemParams(
-        **{**params.model_dump(), "faults": kept},
+        **{**params.model_dump(), "faults": faults},
         adapter=system,
         model=model,
         options=chosen,
@@ -194,12 +171,61 @@ def params_for(
         fault_s=adapter.fault_s,
         has_leader=adapter.has_leader,
     )
-    for named, at_fault in (((), "--system"), (adapter_faults, "--faults")):  # first the declarations alone
+    # The first round checks the adapter's declarations alone, so that an error names the option at fault.
+    for named, at_fault in (((), "--system"), (adapter_faults, "--faults")):
         try:
             complete = described.with_adapter_faults(adapter, adapter.faults, named)
         except ValueError as error:
             raise SystemUnusable(str(error), at_fault) from error
     return with_seed(complete, params.seed)
+
+
+def _check_model(adapter: type[System], model: str) -> None:
+    supported = [name for name in adapter.models if name in WORKLOADS or adapter.workload is not System.workload]
+    if model not in supported:
+        where = f"The adapter's attribute `models` lists those it supports, out of {', '.join(WORKLOADS)}"
+        expected = f"; expected one of {', '.join(supported)}" if supported else ""
+        raise SystemUnusable(f"unsupported model {model!r}{expected}. {where}, or its own `workload`", "--model")
+
+
+def _parse_options(adapter: type[System], options: Sequence[str]) -> dict[str, str]:
+    """Return the value of each ``--option``. A bare name means "true"."""
+    for name, values in adapter.option_ranges.items():
+        if name in options and str(values[0]).lower() not in ("true", "false"):
+            raise SystemUnusable(f"{name} needs a value, as in {name}={values[0]}", "--option")
+
+    chosen = {}
+    for option in options:
+        name, _, value = option.partition("=")
+        chosen[name] = value or "true"
+    return chosen
+
+
+def _check_features(adapter: type[System], name: str, params: RunParams) -> None:
+    """Raise ``SystemUnusable`` if the run needs a port, a leader or traces that the system lacks."""
+    for port in params.fault_ports:
+        if port not in adapter.ports:
+            raise SystemUnusable(f"unknown port {port!r}; expected any of {', '.join(adapter.ports)}", "--fault-ports")
+    for target in params.targets:
+        if target in ("leader", "follower") and not adapter.has_leader:
+            raise SystemUnusable(f"{name} has no {target}; use minority, majority or all", "--targets")
+    if params.trace and not adapter.capabilities.traces:
+        raise SystemUnusable(f"{name} does not record traces", "--trace")
+
+
+def _supported_faults(adapter: type[System], params: RunParams, *, chose_faults: bool) -> tuple[str, ...]:
+    """Return the built-in fault families to inject. Those that the user chose must all be supported."""
+    possible = [
+        name for name, family in FAMILIES.items() if family.requires != "disk" or adapter.capabilities.disk_faults
+    ]
+    if not chose_faults:
+        wanted = (*SYSTEM_FAULTS, *OPTIONAL_FAULTS, *params.named_faults)
+        return tuple(name for name in params.faults if name in possible and name in wanted)
+
+    if unsupported := [name for name in params.faults if name not in possible]:
+        message = f"this system does not support {', '.join(unsupported)}; expected any of {', '.join(possible)}"
+        raise SystemUnusable(message, "--faults")
+    return params.faults
 
 
 def with_seed(params: P, seed: int) -> P:
@@ -209,12 +235,14 @@ def with_seed(params: P, seed: int) -> P:
     """
     if not isinstance(params, SystemParams):
         return params.model_copy(update={"seed": seed})
+
     adapter = load(params.adapter)
     drawn = {  # each from a generator of its own, so that setting one option does not change the others
         name: str(substream(seed, "option", name).choice(values))
         for name, values in adapter.option_ranges.items()
         if name not in params.options
     }
+
     system = create(params.adapter, params.model, drawn | params.options)
     with _reporting_errors(f"`workload` of {display_name(params.adapter)} failed"):
         workload = system.workload()
@@ -222,7 +250,9 @@ def with_seed(params: P, seed: int) -> P:
             raise TypeError(f"it must return an instance of a subclass of Workload, not {workload!r}")
         if isinstance(workload.operations, str):
             raise TypeError(f"`operations` must be a tuple of names, not {workload.operations!r}")
-        operations, checker = tuple(workload.operations), _checker(workload, system.chosen)
+        operations = tuple(workload.operations)
+        checker = _checker(workload, system.chosen)
+
     known = _describe_options(adapter, workload.check_options)
     if unknown := [name for name in params.options if name not in known]:
         available = "; ".join(f"{name} ({what})" for name, what in known.items()) or "none"

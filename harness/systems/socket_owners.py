@@ -24,14 +24,19 @@ from harness.cluster.proxy import Address
 
 PROC = Path("/proc")
 
-ESTABLISHED, TIME_WAIT, UNCONNECTED, LISTENING = 1, 6, 7, 10
+ESTABLISHED = 1
+TIME_WAIT = 6
+UNCONNECTED = 7
+LISTENING = 10
 
 WILDCARDS = ("0.0.0.0", "::")
 
 NETLINK_SOCK_DIAG = 4
 SOCK_DIAG_BY_FAMILY = 20
-REQUEST, DUMP = 0x001, 0x300
-ERROR, DONE = 2, 3
+REQUEST = 0x001
+DUMP = 0x300
+ERROR = 2
+DONE = 3
 
 _HEADER = struct.Struct("=IHHII")  # length, type, flags, sequence, port id
 _REQUEST = struct.Struct("=BBxxI")  # family, protocol, states
@@ -43,9 +48,11 @@ _TIMEVAL = struct.Struct("ll")  # seconds, microseconds
 _UNIX_REQUEST = struct.Struct("=BxxxI4xI8x")  # family, states, attributes to show
 _UNIX_ANSWER = struct.Struct("=4xI8x")  # the inode; attributes follow
 _ATTRIBUTE = struct.Struct("=HH")  # length, type
-UNIX_NAME, UNIX_PEER = 0, 2
+UNIX_NAME = 0
+UNIX_PEER = 2
 
-SYS_PIDFD_OPEN, SYS_PIDFD_GETFD = 434, 438  # some builds of Python, such as conda-forge's, lack os.pidfd_open
+SYS_PIDFD_OPEN = 434  # some builds of Python, such as conda-forge's, lack os.pidfd_open
+SYS_PIDFD_GETFD = 438
 SIOCGSTAMP = 0x8906
 
 RECEIVE_BYTES = 1 << 16
@@ -101,7 +108,8 @@ def _netlink_responses(body: bytes, flags: int) -> Iterator[bytes]:
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
         kernel.send(_HEADER.pack(_HEADER.size + len(body), SOCK_DIAG_BY_FAMILY, REQUEST | flags, 1, 0) + body)
         while True:
-            answers, offset = kernel.recv(RECEIVE_BYTES), 0
+            answers = kernel.recv(RECEIVE_BYTES)
+            offset = 0
             while offset < len(answers):
                 length, kind, _, _, _ = _HEADER.unpack_from(answers, offset)
                 at = offset + _HEADER.size
@@ -157,7 +165,8 @@ def unix_peers() -> dict[int, tuple[str, int]]:
         for answer in _netlink_responses(
             _UNIX_REQUEST.pack(socket.AF_UNIX, 0xFFFFFFFF, 1 << UNIX_NAME | 1 << UNIX_PEER), DUMP
         ):
-            attributes, at = {}, _UNIX_ANSWER.size
+            attributes = {}
+            at = _UNIX_ANSWER.size
             while at < len(answer):
                 length, kind = _ATTRIBUTE.unpack_from(answer, at)
                 attributes[kind] = answer[at + _ATTRIBUTE.size : at + length]

@@ -71,7 +71,8 @@ class SystemObserver(StatusObserver):
 
     async def run(self) -> None:
         while True:
-            found, error = None, None
+            found = None
+            error = None
             with trio.move_on_after(LEADER_TIMEOUT_S * self._time_scale):
                 found, error = await _query(self._system.leader, self._cluster.sites)
             self.problem = _describe_call("leader", found, error)
@@ -123,6 +124,11 @@ class SystemRun(Run[SystemCluster]):
 
     async def prepare_cluster(self) -> SystemCluster:
         self._version = self.system.version()  # here, where an error in it still leads to a verdict
+        if self.cluster is not None:  # a port was taken, and the files of that attempt may hold its addresses
+            (self.folder.path / "nodes").rename(self.folder.path / "nodes-first-attempt")
+            for site in self.cluster.sites.values():
+                if site.trace is not None:
+                    site.trace.unlink(missing_ok=True)
         return await prepare(self.system, self.folder.path, self.params.nodes, **self.cluster_options)
 
     def create_observer(self, cluster: SystemCluster) -> StatusObserver:
@@ -231,7 +237,8 @@ class SystemRun(Run[SystemCluster]):
         began_s = shown_s = trio.current_time()
         with self.machine.move_on_after(self.system.patience_s):
             while True:
-                answer, error = None, None
+                answer = None
+                error = None
                 sites = {number: site for number, site in cluster.sites.items() if number in cluster.serving}
                 with trio.move_on_after(HEALTH_CHECK_TIMEOUT_S) as asking:
                     answer, error = await _query(self.system.is_healthy, sites)
@@ -245,7 +252,8 @@ class SystemRun(Run[SystemCluster]):
                 if ended := [str(number) for number in sorted(cluster.serving) if cluster.nodes[number].crashed]:
                     return f": node {' and node '.join(ended)} exited unexpectedly"
                 if message != shown and trio.current_time() - shown_s >= STATUS_INTERVAL_S:
-                    shown, shown_s = message, trio.current_time()
+                    shown = message
+                    shown_s = trio.current_time()
                     self._note(f"after {shown_s - began_s:.0f} s: {message}", "")
                 await trio.sleep(POLL_S)
         return f" within {self.system.patience_s:g} s. {message}"
@@ -256,41 +264,55 @@ class SystemRun(Run[SystemCluster]):
             history_check = msgspec.structs.replace(
                 history_check, verdict="unknown", reason=reason, core=[], violations={}
             )
-        found = super().findings(history_check)
+
+        findings = super().findings(history_check)
         if self.cluster is not None:
-            found.problems += self._bypass_problems(self.cluster, found)
-        if ineffective := never_succeeded(found.operations):
-            found.problems += describe_failures(self.folder.history, ineffective)
-        if self.params.is_smoke_test and not found.interrupted:
-            watch = self.observer if self.params.has_leader and found.operations else None
-            leaderless = watch.problem if isinstance(watch, SystemObserver) and not watch.leaders else ""
-            self.smoke_test = evaluate_smoke_test(self.params, self.system, found, leaderless, self.folder.root)
+            findings.problems += self._bypass_problems(self.cluster, findings)
+        if ineffective := never_succeeded(findings.operations):
+            findings.problems += describe_failures(self.folder.history, ineffective)
+        if self.params.is_smoke_test and not findings.interrupted:
+            leaderless = self._leader_problem() if findings.operations else ""
+            self.smoke_test = evaluate_smoke_test(self.params, self.system, findings, leaderless, self.folder.root)
+
         if history_check.verdict == "invalid":
-            found.lost = lost_writes(self.folder.history, self.params) if can_lose_writes(self.params) else ""
+            findings.lost = lost_writes(self.folder.history, self.params) if can_lose_writes(self.params) else ""
             if self._was_set_up_again:
                 note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
-                found.history_check = msgspec.structs.replace(history_check, reason=f"{history_check.reason} ({note})")
+                findings.history_check = msgspec.structs.replace(
+                    history_check, reason=f"{history_check.reason} ({note})"
+                )
             lines = contradiction_lines(self.folder.history, history_check.core[:MAX_CORE_SIZE])
-            self._check_details = {"lost": found.lost, "contradiction": lines}
+            self._check_details = {"lost": findings.lost, "contradiction": lines}
         if history_check.guarantee:
             self._check_details = {
                 **self._check_details,
                 "guarantee": history_check.guarantee,
                 "cycle": history_check.cycle,
             }
-        return found
+        return findings
 
-    def _bypass_problems(self, cluster: SystemCluster, found: Findings) -> Iterator[str]:
+    def _leader_problem(self) -> str:
+        """Return why the adapter never named a leader, or "" if it did or need not."""
+        if self.params.has_leader and isinstance(self.observer, SystemObserver) and not self.observer.leaders:
+            return self.observer.problem
+        return ""
+
+    def _bypasses(self, cluster: SystemCluster, links: SharedProxies) -> list[str]:
+        """Name each flow outside the proxies, except those to the ports that the adapter declares as ``uncut``."""
+        uncut = set(self.system.uncut)
+        for site in cluster.sites.values():
+            uncut.update(udp_socket(port) for name, port in site.bind.items() if name in self.system.uncut)
+        flows = [flow for flow in links.bypasses if flow.socket not in uncut]
+
+        # A flow from an unknown source adds nothing if a known one goes to the same socket.
+        attributed = {(flow.target, flow.socket) for flow in flows if flow.source}
+        return sorted(str(flow) for flow in flows if flow.source or (flow.target, flow.socket) not in attributed)
+
+    def _bypass_problems(self, cluster: SystemCluster, findings: Findings) -> Iterator[str]:
         """Describe the traffic that bypassed the proxies."""
         links = cast("SharedProxies", cluster.links)
         advice = "Configure each node with its peers' `advertise` ports, and never publish the `bind` ports"
-        uncut = set(self.system.uncut)
-        uncut |= {
-            udp_socket(port) for site in cluster.sites.values() for name, port in site.bind.items() if name in uncut
-        }
-        past = [bypass for bypass in links.bypasses if bypass.socket not in uncut]
-        attributed = {(bypass.target, bypass.socket) for bypass in past if bypass.source}
-        named = sorted(str(one) for one in past if one.source or (one.target, one.socket) not in attributed)
+        named = self._bypasses(cluster, links)
         if named:
             more = f" and {len(named) - BYPASSES_SHOWN} more" if len(named) > BYPASSES_SHOWN else ""
             yield (
@@ -298,9 +320,10 @@ class SystemRun(Run[SystemCluster]):
                 f"{', '.join(named[:BYPASSES_SHOWN])}{more}. Only TCP to the ports in `ports` and UDP to those in "
                 f"`udp_ports` can be cut. {advice}. List a port that carries no data in `ports` and in `uncut`"
             )
-        elif found.faults.get("partition") and self.params.nodes > 1 and not links.has_blocked_peer_traffic:
+        elif findings.faults.get("partition") and self.params.nodes > 1 and not links.has_blocked_peer_traffic:
             yield f"no partition blocked any traffic, so the nodes bypass the proxies. {advice}"
-        if any(tally.ok for tally in found.operations.values()) and not links.has_client_traffic:
+
+        if any(tally.ok for tally in findings.operations.values()) and not links.has_client_traffic:
             yield (
                 "clients bypassed the proxies, so client-link faults did not affect them. Make `connect` use the "
                 "ports in `advertise`"

@@ -70,7 +70,8 @@ def lost_writes(history: Path, params: RunParams | None = None) -> str:
     writes = [op for op in recorded.operations if op.input[0] in ("add", "enqueue") and op.outcome is Outcome.OK]
     if not writes:
         return ""
-    f, nodes = writes[0].input[0], _answering_nodes(history, recorded.operations)
+    f = writes[0].input[0]
+    nodes = _answering_nodes(history, recorded.operations)
     if f == "add":
         lost = list(_lost_adds(recorded.operations, nodes))
     else:
@@ -126,16 +127,33 @@ def _lost_adds(operations: Sequence[Operation], nodes: Mapping[int, int | None])
     for op in operations:
         by_key[op.input[1]["key"]].append(op)
     for part in by_key.values():
-        adds = [op for op in part if op.input[0] == "add"]
-        last = {nodes[op.index]: op for op in part if op.input[0] in ("read", FINAL_READ) and op.index in nodes}
-        since = min(max((op.call for op in ops), default=0) for ops in (adds, last.values()))
-        final = {node: (op.call, set(map(as_value, op.output))) for node, op in last.items() if op.call >= since}
-        for op in adds:
-            if op.index in nodes and op.ret is not None:
-                added = as_value(op.input[1].get("value"))
-                having = {node for node, (_, elements) in final.items() if added in elements}
-                if lacking := {node for node, (call, _) in final.items() if op.ret < call} - having:
-                    yield Loss(op, frozenset(lacking), frozenset(having))
+        yield from _lost_adds_of_key(part, nodes)
+
+
+def _lost_adds_of_key(operations: Sequence[Operation], nodes: Mapping[int, int | None]) -> Iterator[Loss]:
+    adds = [op for op in operations if op.input[0] == "add"]
+    last_add = max((add.call for add in adds), default=0)
+    final_reads = _final_reads(operations, nodes, last_add)
+    elements = {node: set(map(as_value, read.output)) for node, read in final_reads.items()}
+
+    for add in adds:
+        if add.index not in nodes or add.ret is None:
+            continue
+        added = as_value(add.input[1].get("value"))
+        having = {node for node in final_reads if added in elements[node]}
+        read_later = {node for node, read in final_reads.items() if add.ret < read.call}
+        if lacking := read_later - having:
+            yield Loss(add, frozenset(lacking), frozenset(having))
+
+
+def _final_reads(
+    operations: Sequence[Operation], nodes: Mapping[int, int | None], last_add: int
+) -> dict[int | None, Operation]:
+    """Return each node's last read of a key, if it is final."""
+    reads = [op for op in operations if op.input[0] in ("read", FINAL_READ) and op.index in nodes]
+    last_reads = {nodes[read.index]: read for read in reads}
+    last_read = max((read.call for read in last_reads.values()), default=0)
+    return {node: read for node, read in last_reads.items() if read.call >= min(last_add, last_read)}
 
 
 def _divergence(lost: Sequence[Loss]) -> str:
@@ -174,7 +192,8 @@ def contradiction_lines(history: Path, core: Collection[int]) -> list[str]:
             if record["type"] == "invoke" and record["index"] in core:
                 calls[record["process"]] = record
             elif record["process"] in calls:
-                call, details = calls.pop(record["process"]), record["value"]
+                call = calls.pop(record["process"])
+                details = record["value"]
                 ending = ENDINGS.get(record["type"]) or f"answered {_short(call['f'], details['reply'])}"
                 found.append(
                     f"{_describe_call(call)} to {record['time'] / 1e9:.3f} s, node {details['node']}: {ending}"
@@ -189,5 +208,6 @@ def _describe_call(call: Mapping[str, Any]) -> str:
 
 
 def _short(f: str, value: Any) -> str:
-    text, limit = json.dumps(value), TRANSACTION_CHARACTERS if f == "txn" else VALUE_CHARACTERS
+    text = json.dumps(value)
+    limit = TRANSACTION_CHARACTERS if f == "txn" else VALUE_CHARACTERS
     return text if len(text) <= limit else f"{text[:limit]}..."

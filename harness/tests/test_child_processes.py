@@ -11,6 +11,8 @@ import pytest
 
 from impl.cli.dev_cluster import node_command
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 ROOMS = ("spec", "impl", "linearizability", "model_checks", "harness")
 

@@ -22,12 +22,14 @@ def python(folder: Path, *arguments: str) -> str:
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=True).stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("old", "new"), MOVED.items())
 def test_every_name_of_a_moved_module_gives_the_same_object(old: str, new: str):
     module = import_module(old)
     assert module is import_module(new) is import_module(f"telegraft.{new}")
     assert module.__name__ == module.__spec__.name == new
-    assert released_name(new) == released_name(f"telegraft.{new}") == old
+    oldest = {"harness.simulation.campaigns": "impl.raft.tests.campaigns"}.get(old, old)  # it has moved twice
+    assert released_name(new) == released_name(f"telegraft.{new}") == oldest
     assert not ROOT.joinpath(*old.split(".")).with_suffix(".py").exists(), "the alias would hide this module"
 
 
@@ -54,6 +56,7 @@ def test_other_names_are_left_alone():
     assert released_name("telegraft.state_machine") == "telegraft.state_machine"
 
 
+@pytest.mark.long
 def test_an_old_name_works_as_the_first_import_and_as_a_command(tmp_path: Path):
     program = "from model_checks.story import telling; print(telling.__name__)"
     assert python(tmp_path, "-c", program).strip() == MOVED["model_checks.story.telling"]

@@ -19,6 +19,8 @@ from hatchling.builders.wheel import WheelBuilder
 from hatch_build import LABELS, relocate
 from telegraft.compat import MOVED, PACKAGES
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 LIBRARY = ROOT / "linearizability"
 PIP = [sys.executable, "-P", "-m", "pip", "--quiet", "--disable-pip-version-check"]
@@ -129,10 +131,12 @@ class Environment:
         self.python = str(folder / "venv" / "bin" / "python")
         self.cwd = folder / "project"
         self.cwd.mkdir()
-        self.pip("install", "--no-index", "--no-deps", "--no-compile", *map(str, wheels))
+        self.search_path: list[Path] = []
+        if wheels:
+            self.pip("install", "--no-index", "--no-deps", "--no-compile", *map(str, wheels))
         # A folder named in a .pth file is not searched for further .pth files, so the checkout stays out of reach.
-        (packages,) = (folder / "venv").glob("lib/*/site-packages")
-        (packages / "with_dependencies.pth").write_text("\n".join(site.getsitepackages()))
+        (self.packages,) = (folder / "venv").glob("lib/*/site-packages")
+        (self.packages / "with_dependencies.pth").write_text("\n".join(site.getsitepackages()))
 
     def pip(self, *arguments: str) -> None:
         subprocess.run([*PIP, "--python", self.python, *arguments], check=True, cwd=self.cwd)
@@ -145,7 +149,8 @@ class Environment:
     def run(self, program: str, *arguments: str) -> str:
         """Run a program of the environment with the user's modules on the path of its child processes too."""
         command = [str(Path(self.python).with_name(program)), *arguments]
-        environment = os.environ | {"PYTHONPATH": str(self.cwd)}
+        folders = [str(self.cwd), *(os.path.relpath(folder, self.cwd) for folder in self.search_path)]
+        environment = os.environ | {"PYTHONPATH": os.pathsep.join(folders)}
         done = subprocess.run(command, cwd=self.cwd, env=environment, capture_output=True, text=True, timeout=200)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout.strip()
@@ -162,12 +167,19 @@ def installed(_installed: Environment, tmp_path: Path) -> Environment:
     return _installed
 
 
+@pytest.fixture
+def targeted(_installed: Environment, tmp_path: Path) -> Environment:
+    """As after ``pip install --target``: the files are on a relative PYTHONPATH, so telegraft.pth is not read."""
+    environment = Environment(tmp_path)
+    environment.search_path = [_installed.packages]
+    return environment
+
+
 USER_MODULES = {f"{name}.py": "OWNER = 'user'" for name in ("impl", "harness", "model_checks")} | {
     "spec/constants.py": "OWNER = 'user'"
 }
 
 
-@pytest.mark.long
 def test_old_names_work_when_installed(installed: Environment):
     program = f"""
 import impl.client.client, pickle, sys, telegraft
@@ -185,7 +197,6 @@ print(telegraft.__file__)
     assert installed.run("python", "-m", "impl", "--version") == installed.run("telegraft", "--version")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("package", [{}, {"spec/__init__.py": ""}], ids=["namespace package", "regular package"])
 def test_modules_of_a_user_keep_their_names(installed: Environment, package: dict[str, str]):
     installed.write(USER_MODULES | package)
@@ -202,14 +213,18 @@ print({module.OWNER for module in (harness, impl, model_checks, spec.constants)}
     assert installed.run("python", "-c", program) == "{'user'}"
 
 
-@pytest.mark.long
-def test_the_demo_runs_next_to_modules_of_a_user(installed: Environment):
-    installed.write(USER_MODULES)
-    result = json.loads(installed.run("telegraft", "demo", "--duration", "6", "--seed", "1", "--json"))
-    assert result["verdict"] == "valid"
+def test_demo_and_check_run_without_the_pth_file_next_to_modules_of_a_user(targeted: Environment):
+    targeted.write(USER_MODULES)
+    for line in ("demo --duration 6 --seed 1", "check runs/latest/history.jsonl --model chat"):
+        result = json.loads(targeted.run("python", "-m", "telegraft.impl", *line.split(), "--json"))
+        assert result["verdict"] == "valid"
 
 
-@pytest.mark.long
+def test_pytest_plugin_loads_without_the_pth_file(targeted: Environment):
+    targeted.write({"test_user.py": "def test_fixture(linearizable): ..."})
+    targeted.run("python", "-m", "pytest", "--setup-plan", "-W", "error", "-p", "no:schemathesis")
+
+
 def test_the_checks_of_verify_run_when_installed(installed: Environment):
     installed.write(USER_MODULES)
     program = """
@@ -225,7 +240,6 @@ for check in one_run, checks.model("election", "ci"):
     assert [contract["module"] for contract in result["contracts"]] == ["model_checks.contracts.elections"]
 
 
-@pytest.mark.long
 def test_saved_names_of_specifications_do_not_depend_on_the_layout(installed: Environment):
     program = """
 from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
@@ -236,7 +250,6 @@ print(*(ModelInstance("", module, None).specification_name() for module in (raft
     assert installed.run("python", "-c", program) == "spec.raft model_checks.models.two_phase"
 
 
-@pytest.mark.long
 def test_a_users_pytest_and_mypy_accept_the_package(installed: Environment):
     source = """
 from linearizability import Verdict
@@ -251,7 +264,6 @@ def test_types() -> None:
     installed.run("python", "-m", "mypy", "--strict", "test_user.py")  # fails if the ignore comment is unused
 
 
-@pytest.mark.long
 def test_the_separate_library_can_be_installed_and_removed(wheel: Path, tmp_path: Path):
     both = Environment(tmp_path, wheel, build(LIBRARY, tmp_path))
     locate = "import linearizability.cli as cli; print(cli.__file__.split('/')[-3])"

@@ -7,6 +7,8 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 import impl
 from impl.chat.search_index import SearchIndex
 from impl.chat.state_machine import ChatStateMachine
@@ -14,6 +16,7 @@ from impl.chat.store.database import open_reader
 from impl.cli import certificates
 
 
+@pytest.mark.long
 def test_only_the_disk_module_calls_fsync():
     root = Path(impl.__file__).parent
     sources = [file for file in root.rglob("*.py") if "tests" not in file.relative_to(root).parts]

@@ -6,12 +6,10 @@ import shlex
 import pytest
 import typer
 from typer.core import TyperGroup
-from typer.testing import CliRunner
 
 from harness.bench.cli import CheckPart
 from harness.bench.load.workloads import WORKLOADS
 from harness.tools.reference.commands import contexts
-from impl.cli.app import build
 from impl.cli.help import help_page
 
 ALIASES = {
@@ -35,7 +33,7 @@ def parse(example, commands):
     line = re.search(r"telegraft (?:'[^']*'|[^<>)])*", example)[0]  # without the shell's syntax around it
     name = max((name for name in commands if f"{line} ".startswith(f"{name} ")), key=len)
     assert not isinstance(commands[name].command, TyperGroup), example
-    commands[name].command.make_context(name, shlex.split(line.removeprefix(name)))
+    commands[name].command.make_context(name, shlex.split(line.removeprefix(name)), commands[name].parent)
     return name
 
 
@@ -54,13 +52,13 @@ def test_wrong_examples_do_not_parse(commands):
             parse(example, commands)
 
 
-def test_every_command_answers_h_within_80_columns(commands):
-    app = build()
+def test_every_command_answers_h_within_80_columns(commands, capsys):
+    telegraft = commands["telegraft"].command
     for name in commands:
-        result = CliRunner().invoke(app, [*name.split()[1:], "-h"], terminal_width=78)
-        assert result.exit_code == 0
-        assert result.stdout.startswith(f"Usage: {name} ")
-        assert [line for line in result.stdout.splitlines() if len(line) > 80] == []
+        assert telegraft.main([*name.split()[1:], "-h"], "telegraft", standalone_mode=False, terminal_width=78) == 0
+        text = capsys.readouterr().out
+        assert text.startswith(f"Usage: {name} ")
+        assert [line for line in text.splitlines() if len(line) > 80] == []
 
 
 def test_every_parameter_has_a_description_and_a_real_placeholder(commands):

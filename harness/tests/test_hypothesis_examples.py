@@ -3,8 +3,11 @@
 import sys
 from types import ModuleType
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+
+pytestmark = pytest.mark.long
 
 
 def drawn():

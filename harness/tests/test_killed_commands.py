@@ -18,6 +18,8 @@ import pytest
 
 from harness.bench.tests.test_explorer import SKETCH
 
+pytestmark = pytest.mark.long
+
 PATIENCE_S = 120.0
 
 STAND_IN = """#!{python} -I

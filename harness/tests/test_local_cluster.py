@@ -2,111 +2,22 @@
 
 from __future__ import annotations
 
-import json
 import os
-import re
 import signal
 import ssl
 import subprocess
 import sys
-import time
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import pytest
 
-from harness.cluster.ports import is_free
+from harness.tests.local_cluster import PATIENCE_S, Cluster
 from impl.cli.dev_cluster import node_command
 from impl.raft.messages import NodeId
 
-PATIENCE_S = 240.0
-"""For anything a busy machine takes its time for."""
-
-
-def contiguous_ports(count: int) -> int:
-    """The first of ``count`` free ports in a row, below those that the kernel hands out."""
-    for first in range(21_000 + os.getpid() % 500 * 10, 32_000, count):
-        if all(is_free(port, "127.0.0.1") for port in range(first, first + count)):
-            return first
-    raise AssertionError("no free ports in a row")
-
-
-class Cluster:
-    """A running ``cluster up``, its output, and calls to its API."""
-
-    def __init__(self, folder: Path, *, tls: bool = False) -> None:
-        self.folder = folder
-        self.scheme = "https" if tls else "http"
-        self.ca = folder / "cluster" / "certs" / "ca.pem"
-        self.first = contiguous_ports(6)
-        self.output = folder / "up.log"
-
-    @contextmanager
-    def up(self, *options: str) -> Iterator[None]:
-        command = [sys.executable, "-P", "-m", "impl.cli.app", "cluster", "up", "--nodes", "3", *options]
-        command += ["--http-port", str(self.first), "--peer-port", str(self.first + 3)]
-        self.output.write_text("")
-        with self.output.open("ab") as output:
-            process = subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=output)
-        try:
-            self.wait(lambda: len(self.pids()) == 3 and self.leader())
-            yield
-        finally:
-            process.terminate()
-            process.wait(PATIENCE_S)
-
-    def pids(self) -> dict[NodeId, int]:
-        """Of the newest process of each node."""
-        found = re.findall(r"^node (\d) .* pid (\d+)$", self.output.read_text(), re.MULTILINE)
-        return {int(node): int(pid) for node, pid in found}
-
-    def call(self, node: NodeId, method: str, path: str, body: Any = None, user: str = "") -> Any:
-        data = None if body is None else json.dumps(body).encode()
-        url = f"{self.url(node)}{path}"
-        request = urllib.request.Request(url, data, {"Telegraft-User": user} if user else {}, method=method)
-        tls = ssl.create_default_context(cafile=self.ca) if self.scheme == "https" else None
-        with urllib.request.urlopen(request, timeout=10, context=tls) as answer:
-            return json.load(answer)
-
-    def url(self, node: NodeId) -> str:
-        return f"{self.scheme}://127.0.0.1:{self.first + node - 1}"
-
-    def leader(self) -> NodeId:
-        """The leader that some node knows, or 0."""
-        for node in (1, 2, 3):
-            try:
-                leader = int(self.call(node, "GET", "/v1/status")["leader_id"])
-            except urllib.error.HTTPError as error:
-                error.close()
-                continue
-            except OSError:
-                continue
-            if leader:
-                return leader
-        return 0
-
-    def persist(self, node: NodeId, method: str, path: str, body: Any = None, user: str = "") -> Any:
-        """A call that is repeated until it succeeds, as a client does."""
-        return self.wait(lambda: self.call(node, method, path, body, user))
-
-    def wait(self, attempt: Any) -> Any:
-        deadline = time.monotonic() + PATIENCE_S
-        while True:
-            try:
-                if result := attempt():
-                    return result
-            except urllib.error.HTTPError as error:
-                error.close()
-                if error.code < 500:
-                    raise
-            except OSError:
-                pass  # nobody listens there now
-            assert time.monotonic() < deadline, self.output.read_text()
-            time.sleep(0.05)
+pytestmark = pytest.mark.long
 
 
 class Killed(NamedTuple):
@@ -155,7 +66,6 @@ def test_acknowledged_messages_survive_kill_9_of_the_leader_and_of_all(killed: K
         assert [item["seq"] for item in page["items"]] == list(killed.acknowledged.values()) == list(range(2, 22))
 
 
-@pytest.mark.long
 def test_a_node_that_is_killed_is_started_again(running: Cluster) -> None:
     first = running.pids()[2]
     os.kill(first, signal.SIGKILL)
@@ -172,8 +82,7 @@ def test_a_node_does_not_start_on_the_data_of_one_that_runs(running: Cluster) ->
     assert "Traceback" not in done.stderr
 
 
-@pytest.mark.long
-def test_a_node_whose_data_goes_while_others_run_is_named_with_the_steps_that_replace_it(running: Cluster) -> None:
+def test_node_that_lost_its_data_is_reported_with_replacement_steps(running: Cluster) -> None:
     (running.folder / "cluster" / "node-2" / "data").rename(running.folder / "lost")
     os.kill(running.pids()[2], signal.SIGKILL)
     running.wait(lambda: "telegraft member remove 2 --cluster" in running.output.read_text())
@@ -189,8 +98,7 @@ def telegraft(*words: str, **environment: str) -> str:
     return done.stdout
 
 
-@pytest.mark.long
-def test_a_cluster_with_certificates_of_its_own(tmp_path: Path) -> None:
+def test_tls_cluster_serves_and_reloads_a_renewed_certificate(tmp_path: Path) -> None:
     """Peers and clients use TLS, the commands trust it by a variable, and a renewed certificate needs no restart."""
     cluster = Cluster(tmp_path, tls=True)
     with cluster.up("--tls"):

@@ -12,8 +12,10 @@ from typing import Any
 
 import pytest
 
-from harness.tests.test_local_cluster import Cluster
-from harness.tests.test_second_bootstrap import telegraft
+from harness.tests.command_process import telegraft
+from harness.tests.local_cluster import Cluster
+
+pytestmark = pytest.mark.long
 
 PAUSE_S = 0.01
 """Between two writes of a client: there are always some under way, and time for the other processes."""
@@ -109,6 +111,5 @@ def test_the_leader_is_removed_through_another_node(cluster: Cluster) -> None:
     remove_the_leader(cluster, through_itself=False)
 
 
-@pytest.mark.long
 def test_the_leader_is_removed_through_itself(cluster: Cluster) -> None:
     remove_the_leader(cluster, through_itself=True)

@@ -43,6 +43,7 @@ def test_the_search_finds_an_unquoted_path():
     ]
 
 
+@pytest.mark.long
 def test_no_message_puts_an_unquoted_path_into_a_command():
     files = (
         file

@@ -8,7 +8,7 @@ from harness.tools.public_surface import LIST, MODULES, PACKAGES, broken, load, 
 from telegraft.compat import released_name
 
 
-def test_everything_that_was_released_is_there_and_everything_that_is_there_is_listed():
+def test_public_surface_matches_the_recorded_list():
     now = surface()
     assert broken(load(), now) == []
     assert merged(load(), now) == load(), f"{LIST.name} lacks what is new: run python -m harness.tools.public_surface"
@@ -26,7 +26,7 @@ def test_everything_that_was_released_is_there_and_everything_that_is_there_is_l
         ({"f": ["!a", "c", "b"]}, "f: the order of the arguments changed"),
     ],
 )
-def test_what_breaks_a_program(now: dict[str, list[str]], words: str):
+def test_incompatible_change_is_reported(now: dict[str, list[str]], words: str):
     released = {"python f": ["!a", "b"]}
     found = broken(released, {f"python {name}": parts for name, parts in now.items()})
     assert found == [f"python {words}"]

@@ -20,6 +20,8 @@ from impl.node.tests.scripted_cluster import ScriptedCluster, ScriptedMachine, a
 from impl.storage.disk import RealDisk
 from impl.storage.identity import read_identity
 
+pytestmark = pytest.mark.long
+
 HANDSHAKE = {
     "Upgrade": "websocket",
     "Connection": "Upgrade",
@@ -182,7 +184,7 @@ async def test_positions_that_a_restore_has_lost_are_rejected_by_every_node(tmp_
             assert epoch_of(node) == epoch
 
 
-async def test_branches_of_one_history_are_told_apart_even_if_they_overlap_in_time(tmp_path, virtual_clock):
+async def test_branches_of_one_history_are_distinguished_despite_overlapping_times(tmp_path, virtual_clock):
     async with ClusterOnDisk(tmp_path / "old", 1).running() as old:
         chat = await Chat().create(old)
         backup = await old.back_up(1, "backup")

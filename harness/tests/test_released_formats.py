@@ -60,6 +60,8 @@ from model_checks.conformance.chat_lockstep import to_spec
 from spec import chat as spec
 from spec.chat import timeline
 
+pytestmark = pytest.mark.long
+
 RELEASED = sorted((Path(__file__).parent / "released").iterdir())
 PROGRAM = Path(__file__).parents[2] / "docs" / "examples" / "kv.py"
 RUNS = [run for folder in RELEASED for run in folder.glob("run*")]
@@ -142,7 +144,7 @@ async def differences(node: ChatNode, expected) -> list[str]:
     return found
 
 
-async def test_the_directories_of_a_cluster(released: Path, tmp_path: Path, virtual_clock):
+async def test_released_data_directories_start_and_serve_their_data(released: Path, tmp_path: Path, virtual_clock):
     expected = json.loads((released / "expected.json").read_text())
     unpack(released / "group.tar.xz", tmp_path)
     async with StoredCluster(tmp_path / "group").running() as group:
@@ -158,7 +160,6 @@ async def test_the_directories_of_a_cluster(released: Path, tmp_path: Path, virt
     assert rows == expected.get("rows", {})
 
 
-@pytest.mark.long
 async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Path, virtual_clock):
     """Node 2 rebuilds its database. Every row must equal those that the release wrote for the other nodes."""
     unpack(released / "group.tar.xz", tmp_path)
@@ -189,7 +190,6 @@ def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, versi
     assert [event.get("creating") for event in events] == [*FORMAT_5_SCHEMA, None, *FORMAT_6_SCHEMA, None]
 
 
-@pytest.mark.long
 def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_path: Path):
     """The files are copied before each statement, as a crash would leave them. Every copy opens with the same state,
     and with the schema of a new database."""
@@ -236,7 +236,7 @@ def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_p
         assert contents(ChatStateMachine.open(copy, origin)) == wanted
 
 
-async def test_a_backup(released: Path, tmp_path: Path, virtual_clock):
+async def test_released_backup_is_restored(released: Path, tmp_path: Path, virtual_clock):
     home = tmp_path / "group" / "node-1"
     home.mkdir(parents=True)
     config = 'cluster = "again"\nnode_id = 1\ndata_dir = "data"\nhttp = "127.0.0.1:1"\npeer = "127.0.0.1:2"\n'
@@ -249,9 +249,8 @@ async def test_a_backup(released: Path, tmp_path: Path, virtual_clock):
         assert await differences(await group.leader(), expected) == []
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("run", RUNS, ids=lambda run: run.parent.name)
-def test_a_recorded_run(run: Path, tmp_path: Path):
+def test_released_run_folder_is_still_readable(run: Path, tmp_path: Path):
     folder = tmp_path / "run"
     if run.is_dir():
         shutil.copytree(run, folder)

@@ -22,7 +22,8 @@ from typing import Any
 
 import pytest
 
-from harness.tests.test_local_cluster import PATIENCE_S, Cluster
+from harness.tests.command_process import telegraft
+from harness.tests.local_cluster import PATIENCE_S, Cluster
 from impl.cli.dev_cluster import node_command
 
 NO_LEADER_FOR_S = 4.0
@@ -44,13 +45,6 @@ def node(folder: Path) -> Iterator[subprocess.Popen[bytes]]:
         process.wait(PATIENCE_S)
         assert process.stdout is not None
         process.stdout.close()
-
-
-def telegraft(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-P", "-m", "impl.cli.app", *words]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-    assert "Traceback" not in done.stderr
-    return done
 
 
 class Script:

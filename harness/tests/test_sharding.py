@@ -35,6 +35,6 @@ def test_all_shares_together_are_all_tests_and_none_twice(of, chosen):
 
 
 @pytest.mark.parametrize("share", ["0/3", "4/3", "third"])
-def test_no_share(share, chosen):
+def test_invalid_share_is_rejected(share, chosen):
     with pytest.raises(pytest.UsageError, match=f"--share {share}: write K/N"):
         chosen(share, [])

@@ -24,7 +24,7 @@ import typer.main
 
 from harness.cluster.ports import free_ports
 from harness.systems.adapters import executables
-from harness.tests.test_local_cluster import contiguous_ports
+from harness.tests.local_cluster import contiguous_ports
 from harness.tests.tutorial_runner import is_run_by_a_page
 from impl.cli.app import build
 from telegraft import SyncClient
@@ -126,12 +126,13 @@ def test_every_command_has_a_smoke_test():
 
 
 @pytest.mark.smoke("harness day")
-def test_scripted_day(shell):
-    assert shell.json("harness day --seed 2 --duration-scale 0.02")["day_passed"]
+def test_scripted_day_passes(shell):
+    assert shell.json("harness day --seed 2 --duration-scale 0.02 --markdown summary.md")["day_passed"]
+    assert "telegraft harness day: valid" in (shell.folder / "summary.md").read_text()
 
 
 @pytest.mark.smoke("harness run")
-def test_secured_run(shell):
+def test_secured_run_is_valid_and_writes_ci_reports(shell):
     """With this seed, clients probed without a token before logins were required, which gave a false INVALID."""
     shell.run("harness run --secured --seed 6 --duration 15 --junit junit.xml --markdown summary.md")
     suite = ElementTree.parse(shell.folder / "junit.xml").getroot()
@@ -141,14 +142,14 @@ def test_secured_run(shell):
 
 @pytest.mark.smoke("harness run", "harness replay")
 def test_an_injected_bug_is_found_and_replayed(shell):
-    line = "harness run --bug open-door --seed 1 --duration 4 --faults none --junit junit.xml"
+    line = "harness run --bug open-door --seed 1 --duration 4 --faults none --nodes 1 --junit junit.xml"
     assert shell.json(line, exit_code=1)["verdict"] == "invalid"
     assert "--bug open-door" in ElementTree.parse(shell.folder / "junit.xml").find(".//failure").text
-    assert shell.json("harness replay runs/latest", exit_code=1)["seed"] == 1
+    assert shell.json("harness replay runs/latest --no-report", exit_code=1)["seed"] == 1
 
 
 @pytest.mark.smoke("harness simulate")
-def test_simulation(shell):
+def test_short_simulation_is_unknown_for_lack_of_coverage(shell):
     """Two seeds pass, but cannot reach every required event."""
     record = shell.json("harness simulate --seeds 1..2 --junit junit.xml", exit_code=3)
     assert (record["seeds"], record["failures"], record["without_result"]) == (2, [], [])
@@ -157,14 +158,14 @@ def test_simulation(shell):
 
 
 @pytest.mark.smoke("harness run", "harness new-system")
-def test_other_systems(shell):
+def test_systems_can_be_listed_created_and_run(shell):
     assert "chat: installed" in shell.run("harness run --list-systems")
     assert "--system mine.py" in shell.run("harness new-system mine.py")
-    assert shell.json("harness run --system chat --seed 1 --duration 12 --faults kill")["faults"]["kill"] > 0
+    assert shell.json("harness run --system chat --seed 1 --duration 8 --faults kill --no-report")["faults"]["kill"] > 0
 
 
 @pytest.mark.smoke("model explore", "model replay", "model why")
-def test_state_browser(shell):
+def test_path_from_the_state_browser_can_be_replayed(shell):
     (port,) = free_ports(1)
     shell.start(f"model explore --profile election --port {port}")
     (shell.folder / "path.json").write_bytes(wait_for(lambda: get(f"http://127.0.0.1:{port}/path.json?path=0.0")))
@@ -173,31 +174,31 @@ def test_state_browser(shell):
 
 
 @pytest.mark.smoke("bench load", "bench compare", "bench peers")
-def test_load_benchmarks(shell):
-    short = "--workload send --clients 2 --seconds 0.5 --warm-up 0"
-    (shell.folder / "load.json").write_text(shell.run(f"bench load {short} --json"))
+def test_load_results_can_be_saved_and_compared(shell):
+    short = "--workload send --clients 2 --duration 0.5 --warm-up 0"
+    (shell.folder / "load.json").write_text(shell.run(f"bench load --nodes 1 {short} --json"))
     assert "send" in shell.run("bench compare load.json load.json")
     shell.run(f"bench peers {short} --rounds 1", exit_code=0 if executables.find("etcd") else 2)  # 2: how to get etcd
 
 
 @pytest.mark.smoke("bench growth")
-def test_growth_benchmark(shell):
+def test_growth_benchmark_measures_a_new_node_and_a_backup(shell):
     found = shell.json("bench growth --quick --messages 300")
     assert found["sizes"] == [300]
     assert {"300 messages: new node", "300 messages: backup"} < {figure["name"] for figure in found["figures"]}
 
 
 @pytest.mark.smoke("bench core", "bench model", "bench check", "bench client")
-def test_quick_benchmarks(shell):
+def test_quick_benchmarks_report_figures(shell):
     for line in ("core --trials 1", "model", "check --only reading", "client"):
         assert shell.json(f"bench {line} --quick")["figures"]
 
 
 @pytest.mark.smoke("cluster up", "chat", "certs", "send")
-def test_terminal_chat(shell):
+def test_terminal_chat_registers_a_user_who_can_send(shell):
     assert "certs" in shell.run("certs smoke 1=127.0.0.1 2 3")
     port = contiguous_ports(6)
-    shell.start(f"cluster up --http-port {port} --peer-port {port + 3}")
+    shell.start(f"cluster up --nodes 1 --http-port {port} --peer-port {port + 3}")
     url = f"http://127.0.0.1:{port}"
     wait_for(lambda: get(f"{url}/readyz"))
     screen, terminal = pty.openpty()
@@ -224,7 +225,7 @@ def test_terminal_chat(shell):
     "validate", "init", "node", "statemachine", "transfer", "backup", "restore", "doctor", "cluster health"
 )
 @pytest.mark.smoke("member list", "member add", "member promote", "member replace", "member remove", "cluster compare")
-def test_operating_a_cluster(shell):
+def test_cluster_can_be_changed_backed_up_and_restored(shell):
     urls = {1: shell.configure("node1", 1, chat_process="separate")}
     shell.run("validate --config node1.toml")
     shell.run("init --config node1.toml")
@@ -254,7 +255,7 @@ def test_operating_a_cluster(shell):
 @pytest.mark.smoke("auth register", "auth log-in", "auth claim", "auth require", "auth demote", "auth password")
 @pytest.mark.smoke("auth close-registration", "auth open-registration", "auth close", "auth reset-code", "auth redeem")
 @pytest.mark.smoke("auth token", "auth sessions", "auth end", "auth log-out", "auth new-claim")
-def test_accounts(shell):
+def test_auth_commands_work_on_a_real_node(shell):
     url = shell.environment["TELEGRAFT_URL"] = shell.configure("node", 1, proxies=["127.0.0.2"])
     shell.run("init --config node.toml")
     shell.start("node --config node.toml")

@@ -16,6 +16,8 @@ from harness.bench.load.runner import (
 from harness.chat.cluster import prepare_direct
 from impl.node.tests.counting import needs_counts, system_calls
 
+pytestmark = pytest.mark.long
+
 CLIENTS = 64
 REQUESTS = 5000
 
@@ -39,7 +41,6 @@ def at_rest(process_id):
 
 
 @needs_counts
-@pytest.mark.long
 def test_a_request_takes_few_system_calls(tmp_path):
     cluster = prepare_direct(tmp_path, nodes=1, name="calls")
     cluster.nodes[1].command += ["--comparison-period", "3600"]  # they read the database, whatever the requests

@@ -15,6 +15,8 @@ import pytest
 
 from harness.cluster.ports import free_ports
 
+pytestmark = pytest.mark.long
+
 PATIENCE_S = 240.0
 """For anything a busy machine takes its time for."""
 
@@ -33,7 +35,6 @@ def is_ready(url: str) -> bool:
         return False
 
 
-@pytest.mark.long
 def test_a_node_with_unwritable_output_serves_and_exits_cleanly(tmp_path: Path) -> None:
     http, peer = free_ports(2)
     config = tmp_path / "node.toml"

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 WINDOWS = """
 import os, signal, sys
 
@@ -54,7 +56,6 @@ HISTORY = [
 ELSEWHERE = ["init --config x", "cluster up", "demo", "bench core"]
 
 
-@pytest.mark.long
 def test_commands_that_need_unix_report_it(tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text("".join(json.dumps(record) + "\n" for record in HISTORY))
     works = ["check history.jsonl --model register", "model check --profile two-phase-3 --workers 2"]

@@ -127,13 +127,14 @@ def signature(function: Any) -> list[str]:
         parameters = inspect.signature(function).parameters.values()
     except (ValueError, TypeError):
         return []
-    return [
-        "!" * (one.default is one.empty and one.kind not in (one.VAR_POSITIONAL, one.VAR_KEYWORD))
-        + "*" * (one.kind is one.KEYWORD_ONLY)
-        + one.name
-        for one in parameters
-        if one.name != "self"
-    ]
+
+    names = []
+    for parameter in parameters:
+        is_variadic = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
+        name = f"*{parameter.name}" if parameter.kind is parameter.KEYWORD_ONLY else parameter.name
+        if name != "self":
+            names.append(marked(name, parameter.default is parameter.empty and not is_variadic))
+    return names
 
 
 def commands() -> Iterator[tuple[str, list[str]]]:
@@ -145,7 +146,7 @@ def commands() -> Iterator[tuple[str, list[str]]]:
         parts = []
         for one in command.params:
             names = (*one.opts, *one.secondary_opts) if one.param_type_name == "option" else (one.name.upper(),)
-            parts += ["!" * one.required + part for part in names if part != "--help"]
+            parts += [marked(part, one.required) for part in names if part != "--help"]
         yield name, parts
 
     yield from walk("telegraft", typer.main.get_command(build()))
@@ -155,26 +156,13 @@ def api() -> Iterator[tuple[str, list[str]]]:
     document = json.loads(openapi.document())
     for path, methods in document["paths"].items():
         for method, operation in methods.items():
-            named = operation.get("parameters", [])
-            yield (
-                f"http {method.upper()} {path}",
-                ["!" * one["required"] + one["name"] for one in named] + sorted(operation["responses"]),
-            )
-            for status, response in operation["responses"].items():
-                if status < "300":
-                    content: Any = next(
-                        iter(response.get("content", {}).values()), {"schema": {}}
-                    )  # a WebSocket has none
-                    schema = content["schema"]
-                    fields = [re.sub(".*/", "", one["$ref"]) for one in schema.get("anyOf", [schema]) if "$ref" in one]
-                    yield f"http {method.upper()} {path} answers", fields
-            if "requestBody" in operation:
-                schema = next(iter(operation["requestBody"]["content"].values()))["schema"]
-                yield f"http {method.upper()} {path} takes", [re.sub(".*/", "", schema["$ref"])]
+            yield from route(f"http {method.upper()} {path}", operation)
+
     for name, schema in document["components"]["schemas"].items():
         required = schema.get("required", [])
         is_request = name.startswith("New") or name in ("ClusterChange", "LeadershipTransfer", "MemberBody")
-        yield f"http body {name}", ["!" * (is_request and field in required) + field for field in schema["properties"]]
+        yield f"http body {name}", [marked(field, is_request and field in required) for field in schema["properties"]]
+
     kinds = [value for value in vars(problems).values() if isinstance(value, problems.Kind)]
     yield (
         "http problems",
@@ -182,9 +170,31 @@ def api() -> Iterator[tuple[str, list[str]]]:
     )
 
 
+def route(name: str, operation: dict[str, Any]) -> Iterator[tuple[str, list[str]]]:
+    parameters = [marked(parameter["name"], parameter["required"]) for parameter in operation.get("parameters", [])]
+    yield name, parameters + sorted(operation["responses"])
+    for status, response in operation["responses"].items():
+        if status < "300":
+            yield f"{name} answers", schema_names(response)
+    if "requestBody" in operation:
+        yield f"{name} takes", schema_names(operation["requestBody"])
+
+
+def schema_names(body: dict[str, Any]) -> list[str]:
+    """Return the named schemas that a request or response can have."""
+    if not body.get("content"):  # as for a WebSocket
+        return []
+    schema = next(iter(body["content"].values()))["schema"]
+    return [choice["$ref"].rpartition("/")[2] for choice in schema.get("anyOf", [schema]) if "$ref" in choice]
+
+
+def marked(name: str, is_required: bool) -> str:
+    return f"!{name}" if is_required else name
+
+
 def files() -> Iterator[tuple[str, list[str]]]:
     options = NodeConfig.model_fields.items()
-    yield "options of a node", ["!" * field.is_required() + name for name, field in options]
+    yield "options of a node", [marked(name, field.is_required()) for name, field in options]
     source = Path(metrics.__file__).read_text(encoding="utf-8")
     yield "metrics", sorted(set(re.findall(r'"(telegraft_[a-z_]+)"', source)))
     yield "formats of histories", list(formats.FORMATS)
@@ -194,29 +204,38 @@ def files() -> Iterator[tuple[str, list[str]]]:
 
 def broken(released: dict[str, list[str]], now: dict[str, list[str]]) -> list[str]:
     """Return a message for each incompatible change from the ``released`` public API to the current API, ``now``."""
-    found = []
+    messages = []
     for item, parts in released.items():
         if item not in now:
-            found.append(f"{item} was removed")
+            messages.append(f"{item} was removed")
             continue
+
         present = {part.lstrip("!*"): part for part in now[item]}
         before = {part.lstrip("!*"): part for part in parts}
-        for name, part in before.items():
-            if name not in present:
-                found.append(f"{item}: {name} was removed")
-            elif "!" in present[name] and "!" not in part:
-                found.append(f"{item}: {name} is now required")
-            elif "*" in present[name] and "*" not in part:
-                found.append(f"{item}: {name} is now keyword-only")
-        for name, part in present.items():
-            if "!" in part and name not in before:
-                found.append(f"{item}: {name} is new and required")
-        if item.startswith("python"):
-            positional = [name for name, part in before.items() if "*" not in part and name in present]
-            positional_now = [name for name, part in present.items() if "*" not in part or name in positional]
-            if positional_now[: len(positional)] != positional:
-                found.append(f"{item}: the order of the arguments changed")
-    return found
+        messages += [f"{item}: {change}" for change in broken_parts(before, present)]
+        if item.startswith("python") and not keeps_order(before, present):
+            messages.append(f"{item}: the order of the arguments changed")
+    return messages
+
+
+def broken_parts(before: dict[str, str], present: dict[str, str]) -> Iterator[str]:
+    """Describe the incompatible changes to one item. Both arguments map names to their marked forms."""
+    for name, part in before.items():
+        if name not in present:
+            yield f"{name} was removed"
+        elif "!" in present[name] and "!" not in part:
+            yield f"{name} is now required"
+        elif "*" in present[name] and "*" not in part:
+            yield f"{name} is now keyword-only"
+    for name, part in present.items():
+        if "!" in part and name not in before:
+            yield f"{name} is new and required"
+
+
+def keeps_order(before: dict[str, str], present: dict[str, str]) -> bool:
+    positional = [name for name, part in before.items() if "*" not in part and name in present]
+    positional_now = [name for name, part in present.items() if "*" not in part or name in positional]
+    return positional_now[: len(positional)] == positional
 
 
 def load() -> dict[str, list[str]]:
@@ -234,7 +253,8 @@ def text(items: dict[str, list[str]]) -> str:
 
 
 if __name__ == "__main__":
-    released, now = load() if LIST.exists() else {}, surface()
+    released = load() if LIST.exists() else {}
+    now = surface()
     if errors := broken(released, now):
         raise SystemExit("\n".join(errors))
     LIST.write_text(text(merged(released, now)), encoding="utf-8")

@@ -122,7 +122,8 @@ def _summarize_cover(record: Record) -> Summary:
     found = [model for model in record["models"] if model["verdict"] == record["verdict"]]
     if record["verdict"] == "valid":
         return Summary(f"{sum(model['covered'] for model in found):,} edges covered in {len(found)} models")
-    name, failure = found[0]["model"], found[0]["failure"]
+    name = found[0]["model"]
+    failure = found[0]["failure"]
     command = f"telegraft model cover --model {name}"
     if failure is None:
         return Summary(f"model {name}: the core omits steps of the specification", command=command)

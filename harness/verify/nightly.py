@@ -75,7 +75,8 @@ def groups(seed: int, folder: Path) -> list[Group]:
             yield from rng.sample(jobs, len(jobs))
 
     shares = [f"{share}/{SLOW_SHARES}" for share in range(1, SLOW_SHARES + 1)]
-    slow, mutation = "python -m pytest -m slow -n 2 --dist worksteal", f"python -m harness.mutation --seed {seed}"
+    slow = "python -m pytest -m slow -n 2 --dist worksteal"
+    mutation = f"python -m harness.mutation --seed {seed}"
     finite = {
         "slow tier": [Check(f"slow tier {each}", f"{slow} --share {each}", None, LONG_TIMEOUT_S) for each in shares],
         "large models": [
@@ -99,7 +100,8 @@ def groups(seed: int, folder: Path) -> list[Group]:
 
 async def run_groups(all_groups: Sequence[Group], budget_s: float, results: Results) -> None:
     """Run jobs until the budget is used up or no job is left."""
-    active, deadline = list(all_groups), trio.current_time() + budget_s
+    active = list(all_groups)
+    deadline = trio.current_time() + budget_s
     while active and (started := trio.current_time()) < deadline:
         group = min(active, key=lambda group: group.spent_s)
         job = next(group.jobs, None)

@@ -77,7 +77,8 @@ async def run_check(check: Check, folder: Path) -> CheckResult:
     argv = [*PROGRAMS[program], *arguments, *(["--json"] if check.summarize else [])]
     log_path = folder / (re.sub(r"[^\w.]+", "-", check.name) + ".log")
     started = trio.current_time()
-    verdict, summary = Verdict.UNKNOWN, Summary(f"timed out after {check.timeout_s:.0f} s")
+    verdict = Verdict.UNKNOWN
+    summary = Summary(f"timed out after {check.timeout_s:.0f} s")
     try:
         with log_path.open("wb") as log, tempfile.TemporaryFile() as output, trio.move_on_after(check.timeout_s):
             process = await trio.run_process(
@@ -94,7 +95,9 @@ async def run_check(check: Check, folder: Path) -> CheckResult:
         details = summary.details or "\n".join(_tail(log_path))
         details = "" if verdict is Verdict.VALID else f"{details}\nFull log: {log_path}"
     except OSError as error:
-        verdict, summary, details = Verdict.UNKNOWN, Summary(f"could not run: {error}"), ""
+        verdict = Verdict.UNKNOWN
+        summary = Summary(f"could not run: {error}")
+        details = ""
     seconds = trio.current_time() - started
     return CheckResult(check.name, verdict, seconds, summary.command or check.command, summary.reason, details)
 
@@ -141,7 +144,8 @@ class Results:
         self.folder = make_unique(out, datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"))
         self.checks: dict[str, CheckResult] = {}
         self.notes: list[str] = []  # what the verdict does not cover
-        self._junit, self._markdown = junit, markdown
+        self._junit = junit
+        self._markdown = markdown
         self._started = time.monotonic()
         self._interrupted = False
 
@@ -190,7 +194,8 @@ class Results:
     def report(self, *, as_json: bool) -> int:
         """Print the results and write the requested files. Returns the exit code."""
         results = list(self.checks.values())
-        verdict, seconds = overall_verdict(results), time.monotonic() - self._started
+        verdict = overall_verdict(results)
+        seconds = time.monotonic() - self._started
         errors = self.save()
         counts = Counter(result.verdict for result in results)
         totals = ", ".join(f"{counts[each]} {each}" for each in Verdict if counts[each]) or "no check finished"

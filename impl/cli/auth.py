@@ -153,7 +153,8 @@ def redeem_reset_code(username: Username, cluster: ClusterOption = None) -> None
     Examples:
         telegraft auth redeem bob
     """
-    code, password = _password("Reset code: "), _password("New password: ", again=True)
+    code = _password("Reset code: ")
+    password = _password("New password: ", again=True)
     body = {"username": username, "code": code, "password": password}
     operate(cluster, lambda api: api.request("POST", "/v1/password-resets", body), in_session=False)
     _confirm(f"set the password of {username}")
@@ -175,9 +176,12 @@ def close_account(
 
     async def work(api: NodeApi) -> None:
         if other:
-            user, body, caller = await _id_of(api, username), None, None
+            user = await _id_of(api, username)
+            body = None
+            caller = None
         else:
-            user, body = "me", {"password": password}
+            user = "me"
+            body = {"password": password}
             _, caller = await _open_session(api, username, password)
         if messages:
             await api.request("DELETE", f"/v1/users/{user}/messages", None, caller)

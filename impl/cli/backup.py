@@ -51,7 +51,8 @@ from impl.storage.snapshots import Snapshot, SnapshotStore
 STALL_TIMEOUT_S = 90.0
 """The longest time without progress. It exceeds the node's own limit, whose error says more."""
 
-TERMINAL_PERIOD_S, LOG_PERIOD_S = 0.2, 10.0
+TERMINAL_PERIOD_S = 0.2
+LOG_PERIOD_S = 10.0
 """The time between reports of progress on a terminal, and elsewhere."""
 
 WHAT_MAY_BE_LOST = """\
@@ -167,6 +168,8 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
             out.sync()
         finally:
             out.close()
+
+        # Only a complete, durable and intact backup gets the name under which someone would restore it.
         verify_snapshot(disk, draft)
         _publish(draft, file)
     except OSError as error:
@@ -231,14 +234,16 @@ def _repaired_copy(config: NodeConfig, file: Path, damage: StorageError) -> Iter
 
 def _save(config: NodeConfig, file: Path, report: Report) -> Snapshot:
     check_sqlite_version()
-    disk, directory = RealDisk(), config.data_dir
+    disk = RealDisk()
+    directory = config.data_dir
     check_path_length(directory)
     identity = check_owner(disk, config)
     with ExitStack() as stack:
         stack.enter_context(keeping_owner(directory))  # it may create the lock files
         stack.callback(lock_directory(disk, directory).release)
         log = StoredLog(disk, directory, identity)
-        end, origin = log.end(), origin_of(identity)
+        end = log.end()
+        origin = origin_of(identity)
         if (applied_index := applied_in(directory / DATABASE, origin)) > end.index:
             raise EntriesLost(directory, end.index, applied_index)
         if not end.index:

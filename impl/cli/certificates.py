@@ -57,7 +57,8 @@ class Authority:
         ``OSError``."""
         self._folder = folder
         self._cluster = cluster
-        self.file, self._key_file = folder / "ca.pem", folder / "ca.key"
+        self.file = folder / "ca.pem"
+        self._key_file = folder / "ca.key"
         if not self.file.exists() and not self._key_file.exists():
             self._create()
         try:

@@ -76,9 +76,11 @@ async def _keep_running(
     """Run one node's process, restarting it if ``restart`` is set. Return once it will not be started again."""
     worked = False
     reported = ""  # the last reported exit reason; cleared when the node becomes ready
-    config_file, log = folder / "node.toml", folder / "node.log"
+    config_file = folder / "node.toml"
+    log = folder / "node.log"
     start_command = f"telegraft node --config {shlex.quote(str(config_file))}"
     environment = {**os.environ, "TELEGRAFT_TRACE_FILE": str((folder / TRACE).resolve())} if trace else None
+
     while True:
         await _until_ports_are_free(configs[node_id], hints)
         log_begins = log.stat().st_size if log.exists() else 0
@@ -89,7 +91,8 @@ async def _keep_running(
                 line = await _first_line(stdout)
             process.stdout.close()
             if line:
-                worked, reported = True, ""
+                worked = True
+                reported = ""
                 ready = json.loads(line)
                 scheme = "http" if configs[node_id].http_certificate is None else "https"
                 OUT.write_line(f"node {node_id}  {scheme}://{ready['http']}  pid {ready['pid']}")
@@ -99,8 +102,9 @@ async def _keep_running(
             with trio.CancelScope(shield=True):
                 await terminate([process], STOP_TIMEOUT_S)
             raise
+
         status = process.returncode or 0
-        how = f"killed by {signal.Signals(-status).name}" if status < 0 else f"exited with status {status}"
+        how = _describe_exit(status)
         if status > 0 or (status == 0 and not worked):
             why = lost_data_advice(node_id, configs) or _exit_reason(log, log_begins)
             if why != reported:
@@ -113,11 +117,16 @@ async def _keep_running(
                 await trio.sleep(RESTART_PAUSE_S)
                 continue
             reported = why
+
         if not restart:
             OUT.write_line(f"node {node_id}  {how}; start it again with: {start_command}")
             return
         OUT.write_line(f"node {node_id}  {how}; restarts in {RESTART_PAUSE_S:g} s")
         await trio.sleep(RESTART_PAUSE_S)
+
+
+def _describe_exit(status: int) -> str:
+    return f"killed by {signal.Signals(-status).name}" if status < 0 else f"exited with status {status}"
 
 
 async def _until_ports_are_free(config: NodeConfig, hints: ConnectionHints) -> None:
@@ -150,6 +159,20 @@ def _exit_reason(log: Path, begin: int) -> str:
     return f"it exited unexpectedly, see {log}"
 
 
+def _check_resumed(configs: Mapping[int, NodeConfig], data_dir: Path, *, tls: bool, state_machine: Path | None) -> None:
+    """Raise ``ClusterError`` if an option for new clusters disagrees with the existing one."""
+    if tls and any(config.http_certificate is None for config in configs.values()):
+        raise ClusterError(
+            f"--tls is for a new cluster, and the one in {data_dir} has no certificates: use another --data-dir, or "
+            "create certificates and set them in every node.toml (docs/operations/encryption.md)"
+        )
+    if state_machine is not None and any(config.state_machine != state_machine for config in configs.values()):
+        raise ClusterError(
+            f"--state-machine is for a new cluster, and the one in {data_dir} has another, or none: use another "
+            "--data-dir, or change `state_machine` in every node.toml"
+        )
+
+
 async def run(
     nodes: int,
     data_dir: Path,
@@ -166,24 +189,18 @@ async def run(
         ports = http_port or DEFAULT_HTTP_PORT, peer_port or DEFAULT_PEER_PORT
         bootstrap(data_dir, nodes, *ports, tls=tls, state_machine=state_machine)
     configs = resume(data_dir, nodes, http_port, peer_port)
-    if tls and any(config.http_certificate is None for config in configs.values()):
-        raise ClusterError(
-            f"--tls is for a new cluster, and the one in {data_dir} has no certificates: use another --data-dir, or "
-            "create certificates and set them in every node.toml (docs/operations/encryption.md)"
-        )
-    if state_machine is not None and any(config.state_machine != state_machine for config in configs.values()):
-        raise ClusterError(
-            f"--state-machine is for a new cluster, and the one in {data_dir} has another, or none: use another "
-            "--data-dir, or change `state_machine` in every node.toml"
-        )
+    _check_resumed(configs, data_dir, tls=tls, state_machine=state_machine)
+
     OUT.write_line(f"{nodes} nodes, data in {data_dir}; Ctrl-C stops them")
     if tls:
-        url, authority = next(iter(configs.values())).url, (data_dir / CERTIFICATES / "ca.pem").resolve()
+        url = next(iter(configs.values())).url
+        authority = (data_dir / CERTIFICATES / "ca.pem").resolve()
         export = f"export {URL_VARIABLE}={shlex.quote(url)} TELEGRAFT_CA={shlex.quote(str(authority))}"
         OUT.write_line(f"for commands and clients: {export}")
         OUT.write_line("browsers warn about the nodes' certificates until they trust that CA")
     if warning := ephemeral_port_warning(configs):
         OUT.write_line(warning)
+
     urls = {node_id: config.url for node_id, config in configs.items()}
     hints = ConnectionHints(urls, has_program=any(config.state_machine for config in configs.values()))
     # Keep the receiver open throughout, so that a second signal cannot interrupt shutdown and leave nodes running.

@@ -82,16 +82,8 @@ async def _complete(
     statuses: Statuses = {}
     silent: list[str] = []  # URLs that may belong to members that the view lacks
     if isinstance(view, OperatorError):
-        await _survey(api, api.urls, statuses, step_s)
-        await _survey(api, [url for one in _responding(statuses) for url in one.peers.values()], statuses, step_s)
-        view = _view_from(statuses)
-        listed = {member["url"].rstrip("/") for member in view["members"]}
-        silent = [url for url in api.urls if url not in listed and isinstance(statuses[url], OperatorError)]
-        for url, status in statuses.items():  # the node that was asked may be cut off from a working leader
-            if isinstance(status, NodeStatus) and status.node_id == view["leader_id"]:
-                if isinstance(found := await _view(api.at(url), ask, step_s), dict):
-                    view, silent = found, []
-                break
+        view, silent = await _replacement_view(api, ask, statuses, step_s)
+
     view["members"] = [UNKNOWN_HEALTH | member for member in view["members"]]
     unknown = [member for member in view["members"] if member["state"] == "unknown"]
     if unknown and not statuses:
@@ -101,10 +93,35 @@ async def _complete(
         member |= _health_from(statuses, member, view)
         if member["behind"] == 0 and member["state"] in ("unreachable", "no-leader"):
             member["behind"] = 1  # as a leader of this release reports it
+    return view | {"status": _verdict(view, silent), "detail": _detail(view, statuses, silent)}
+
+
+async def _replacement_view(
+    api: NodeApi, ask: Callable[[NodeApi], Awaitable[Json]], statuses: Statuses, step_s: float
+) -> tuple[Json, list[str]]:
+    """Fill ``statuses`` from all known nodes. Return a view of the cluster, and the silent URLs that it lacks."""
+    await _survey(api, api.urls, statuses, step_s)
+    await _survey(api, [url for node in _responding(statuses) for url in node.peers.values()], statuses, step_s)
+    view = _view_from(statuses)
+
+    for url, status in statuses.items():  # the node that was asked may be cut off from a working leader
+        if isinstance(status, NodeStatus) and status.node_id == view["leader_id"]:
+            leaders_view = await _view(api.at(url), ask, step_s)
+            if isinstance(leaders_view, dict):
+                return leaders_view, []
+            break
+
+    listed = {member["url"].rstrip("/") for member in view["members"]}
+    silent = [url for url in api.urls if url not in listed and isinstance(statuses[url], OperatorError)]
+    return view, silent
+
+
+def _verdict(view: Json, silent: list[str]) -> str:
+    if not view["leader_id"]:
+        return "unavailable"
     states = [(member["role"], member["state"]) for member in view["members"]]
-    verdict = cluster_status(states, changing=view["changing"]) if view["leader_id"] else "unavailable"
-    verdict = "degraded" if silent and verdict == "healthy" else verdict
-    return view | {"status": verdict, "detail": _detail(view, statuses, silent)}
+    verdict = cluster_status(states, changing=view["changing"])
+    return "degraded" if silent and verdict == "healthy" else verdict
 
 
 async def _survey(api: NodeApi, urls: Iterable[str], statuses: Statuses, timeout_s: float) -> None:

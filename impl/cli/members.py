@@ -61,6 +61,7 @@ class ClusterAdmin:
         status = await self.api.at(url).status()
         new = new_member(status, group["cluster"], url)
         node_id = int(new["node_id"])
+
         existing = member_of(group, node_id)
         if existing is None:
             if status.membership != "waiting":
@@ -82,6 +83,7 @@ class ClusterAdmin:
             self.say(f"node {node_id} is a {existing['role']} already; its address is now {new['peer']}")
         else:
             self.say(f"node {node_id} is a {existing['role']} already")
+
         role = existing["role"] if existing is not None else ""
         if learner:
             if role not in ("", "learner"):
@@ -176,18 +178,21 @@ class ClusterAdmin:
     async def _once_caught_up(self, node_id: int, change: Callable[[Json], Awaitable[None]]) -> None:
         """Call ``change`` once the member lags by at most ``CAUGHT_UP_ENTRIES`` entries, and again if the leader
         refuses because it lags. Wait as long as the member makes progress."""
-        least_behind, snapshot_bytes = math.inf, 0
+        least_behind = math.inf
+        snapshot_bytes = 0
 
         async def progress() -> tuple[float, int]:
             return least_behind, snapshot_bytes
 
         async def wait_and_change() -> bool:
             nonlocal least_behind, snapshot_bytes
-            reported_s, is_refused = -math.inf, False
+            reported_s = -math.inf
+            is_refused = False
             while True:
                 group = await self.look()
                 member = require_member(group, node_id)
                 least_behind = min(least_behind, member["behind"])
+
                 if not group["changing"] and member["match_index"] and member["behind"] <= CAUGHT_UP_ENTRIES:
                     try:
                         await change(group)
@@ -202,10 +207,15 @@ class ClusterAdmin:
                         )
                     is_refused = True
                 elif trio.current_time() - reported_s > REPORT_S:
-                    before, snapshot_bytes = snapshot_bytes, await self._snapshot_bytes(group, member, snapshot_bytes)
+                    before = snapshot_bytes
+                    snapshot_bytes = await self._snapshot_bytes(group, member, before)
                     reported_s = trio.current_time()
-                    lag = f"is {member['behind']} entries behind" if member["match_index"] else "has not responded yet"
-                    self.say(f"node {node_id} {'is getting a snapshot' if 0 < before != snapshot_bytes else lag}")
+                    if before > 0 and snapshot_bytes != before:
+                        self.say(f"node {node_id} is getting a snapshot")
+                    elif member["match_index"]:
+                        self.say(f"node {node_id} is {member['behind']} entries behind")
+                    else:
+                        self.say(f"node {node_id} has not responded yet")
                 await trio.sleep(POLL_S)
 
         if not await run_until_stalled(wait_and_change, progress, CATCH_UP_TIMEOUT_S):

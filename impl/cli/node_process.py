@@ -192,7 +192,8 @@ class NodeServer:
     def __init__(self, config: NodeConfig, environment: Environment, node_class: type[ChatNode] = ChatNode) -> None:
         """Load the certificates and recover the data directory. Raises one of ``OPERATOR_ERRORS``."""
         self._environment = environment
-        self._peer_security, self.https = peer_security(config), https(config)
+        self._peer_security = peer_security(config)
+        self.https = https(config)
         self.node = node = node_class(config, environment)
         node.certificate_days = partial(days_until_expiry, environment, self._peer_security, self.https)
         self.network = node.raft.tcp_network(self._peer_security)
@@ -201,7 +202,15 @@ class NodeServer:
         self.authenticator = authenticator = Authenticator(node, request_timeout_s=timeout_s, limits=environment.limits)
         self.quotas = quotas = Quotas(config.user_writes_per_s, environment.limits)
         self._app = LazyApplication(
-            partial(make_application, node, authenticator, self.network, self.counters, quotas, environment)
+            partial(
+                make_application,
+                node,
+                authenticator,
+                self.network,
+                self.counters,
+                quotas=quotas,
+                environment=environment,
+            )
         )
         make_id = request_ids(environment.entropy)
         self._fast_path = FastPath(
@@ -211,7 +220,8 @@ class NodeServer:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Serve until canceled or until a signal arrives. Reports to ``task_status`` once both ports are listening;
         the caller then awaits ``build_application``."""
-        node, shutdown = self.node, trio.Event()
+        node = self.node
+        shutdown = trio.Event()
         serve_http = partial(
             serve,
             limits=node.raft.limits,
@@ -223,6 +233,7 @@ class NodeServer:
             shutdown=shutdown,
             counters=self.counters,
         )
+
         async with trio.open_nursery() as nursery:
             await nursery.start(node.run, self.network)
             await nursery.start(self.network.run)
@@ -233,6 +244,7 @@ class NodeServer:
                 with self._environment.signals(signal.SIGTERM, signal.SIGINT) as signals:
                     task_status.started()
                     await anext(aiter(signals))
+                    # Keep serving during the transfer, so that requests in progress are not lost.
                     await node.hand_over(hand_over_timeout_s(node.config))
                 shutdown.set()
             nursery.cancel_scope.cancel()

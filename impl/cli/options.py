@@ -114,15 +114,20 @@ def operate(
     except (InvalidUrl, CertificateUnusable) as error:
         raise typer.Exit(print_error(error)) from error
     except OperatorError as error:
-        words, reason = str(error), error.reason
+        reason = error.reason
         if error.status == 401 and in_session and not reason:
             reason = "session-ended" if bearer else "no-token"
-        if reason in NO_SESSION:
-            named = "" if urls == [DEFAULT_CLUSTER] else f" --cluster {shlex.quote(','.join(urls))}"
-            words = f"{NO_SESSION[reason]}: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME{named})"
-        elif urls == [DEFAULT_CLUSTER]:
-            words += f". The default node is {DEFAULT_CLUSTER}; use `--cluster URL` to choose another"
-        raise typer.Exit(print_error(words, EXIT_FAILED)) from error
+        raise typer.Exit(print_error(_with_advice(str(error), reason, urls), EXIT_FAILED)) from error
+
+
+def _with_advice(message: str, reason: str, urls: list[str]) -> str:
+    """Return the message for a failed request, with how to log in or how to choose another node."""
+    if reason in NO_SESSION:
+        named = "" if urls == [DEFAULT_CLUSTER] else f" --cluster {shlex.quote(','.join(urls))}"
+        return f"{NO_SESSION[reason]}: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME{named})"
+    if urls == [DEFAULT_CLUSTER]:
+        return f"{message}. The default node is {DEFAULT_CLUSTER}; use `--cluster URL` to choose another"
+    return message
 
 
 def given_arguments(context: typer.Context, *, without: Collection[str]) -> list[str]:

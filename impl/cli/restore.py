@@ -73,11 +73,13 @@ def restore(config: NodeConfig, backup: Path, *, same_name: bool = False) -> Hea
     check_certificate(config, header.cluster)
     target = config.data_dir
     check_path_length(target)
+
     configuration = members_of(config, backup)
     member = configuration.member(config.node_id)
     assert member is not None
     identity = Identity(config.cluster, config.node_id, header.group, member.incarnation)
     base = Base(header.base.index, header.base.term, configuration)
+
     staging_folder = target / STAGING_FOLDER
     try:
         with _all_or_nothing(target):
@@ -186,7 +188,8 @@ def write_term(disk: Disk, directory: Path, identity: Identity, term: int) -> No
 
 def import_state(disk: Disk, directory: Path, backup: Path, header: Header, identity: Identity, base: Base) -> None:
     """Build the new cluster's database, begin a new epoch in it, and save it as the first snapshot."""
-    origin, database = origin_of(identity), directory / DATABASE
+    origin = origin_of(identity)
+    database = directory / DATABASE
     blocks = rename_cluster(payload(disk, backup), Origin(header.cluster, header.group), origin.cluster)
     prepared = prepare_state(database, blocks, origin, disk)
     assert prepared.path is not None

@@ -23,7 +23,9 @@ class StoredLog:
     """The log and snapshots in a data directory. The caller must hold its lock. Methods raise ``StorageError``."""
 
     def __init__(self, disk: Disk, directory: Path, identity: Identity) -> None:
-        self._disk, self._directory, self._seed = disk, directory, frame_seed(identity)
+        self._disk = disk
+        self._directory = directory
+        self._seed = frame_seed(identity)
         self._log = Recovery(directory, check_formatted(disk, directory), disk.read_file, identity, max_memory_bytes=0)
         self._log.run()
         self._log.check_tail(disk)

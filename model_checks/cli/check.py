@@ -342,21 +342,30 @@ def report_lines(name: str, constants: Any, result: Result) -> list[str]:
     if result.collision_probability:
         lines.append(f"probability that a state was missed: {result.collision_probability:.1e}")
     lines += [f"bound {each.bound} cut {each.steps:,} steps" for each in result.cut]
+    lines += _property_lines(result)
+    lines += _action_table(result)
 
-    situations = {each.name for each in result.sometimes}
-    checked = [each for each in result.properties if each not in situations]
-    lines.append(f"properties: {'; '.join(checked) or 'NONE about safety or liveness'}")
-    missed = "NEVER REACHED" if result.exhaustive else "not reached before the search ended"
-    lines += [f"{'reached' if each.reached else missed}: {each.name}" for each in result.sometimes]
-
-    width = max((len(each.name) for each in result.actions), default=0)
-    lines.append(f"{'action':{width}}  {'generated':>12}  {'first to find':>13}")
-    for each in result.actions:
-        note = "" if each.generated else "  NEVER HAPPENED"
-        lines.append(f"{each.name:{width}}  {each.generated:12,}  {each.new:13,}{note}")
     if result.path is not None:
         lines.append("")
     if result.deadlock is not None:
         lines += ["", "Possible deadlock: no action is enabled at the end of the path below."]
         lines.append("Add a Terminal property to accept the intended ends and make all others violations.")
     return lines
+
+
+def _property_lines(result: Result) -> Iterator[str]:
+    situations = {each.name for each in result.sometimes}
+    checked = [each for each in result.properties if each not in situations]
+    yield f"properties: {'; '.join(checked) or 'NONE about safety or liveness'}"
+    missed = "NEVER REACHED" if result.exhaustive else "not reached before the search ended"
+
+    for situation in result.sometimes:
+        yield f"{'reached' if situation.reached else missed}: {situation.name}"
+
+
+def _action_table(result: Result) -> Iterator[str]:
+    width = max((len(action.name) for action in result.actions), default=0)
+    yield f"{'action':{width}}  {'generated':>12}  {'first to find':>13}"
+    for action in result.actions:
+        note = "" if action.generated else "  NEVER HAPPENED"
+        yield f"{action.name:{width}}  {action.generated:12,}  {action.new:13,}{note}"

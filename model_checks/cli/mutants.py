@@ -6,7 +6,7 @@ import json
 import sys
 import time
 from pathlib import Path as File
-from typing import Annotated
+from typing import Annotated, TextIO
 
 import typer
 
@@ -44,9 +44,7 @@ def mutants_command(
         telegraft model mutants
         telegraft model mutants --name 'votes twice' --trace
     """
-    chosen = [bug for bug in SPECIFICATION_BUGS if not name or any(part in bug.name for part in name)]
-    if not chosen:
-        raise CommandError(f"no injected bug has {' or '.join(name or ())} in its name; omit --name to run all")
+    chosen = _matching_bugs(name) if name else SPECIFICATION_BUGS
     if page is not None and len(chosen) > 1:
         raise CommandError(f"--html is for one injected bug, but {len(chosen)} match; choose one with --name")
 
@@ -74,19 +72,29 @@ def mutants_command(
         print(f"{bug.name:<46} {bug.profile:<20} {outcome:<34} {steps or '-':>5} {seconds:>6.1f}", file=out, flush=True)
 
         if result.path is not None and (show_trace or page is not None):
-            trace = trace_of(bug, result.path)
-            if show_trace:
-                print(f"\n{as_text(trace)}", file=out, flush=True)
-            if page is not None:
-                if problem := write_file(page, render(trace, None)):
-                    raise CommandError(problem)
-                print(f"The page is in {page}.", file=out)
+            _show(trace_of(bug, result.path), out, as_trace=show_trace, page=page)
 
     missed = [row["name"] for row in rows if not row["caught"]]
     print(f"{len(rows) - len(missed)} of {len(rows)} caught", file=out)
     if as_json:
         print(json.dumps({"verdict": "invalid" if missed else "valid", "mutants": rows}))
     raise typer.Exit(ExitCode.INVALID if missed else ExitCode.VALID)
+
+
+def _matching_bugs(parts: list[str]) -> list[SpecificationBug]:
+    bugs = [bug for bug in SPECIFICATION_BUGS if any(part in bug.name for part in parts)]
+    if not bugs:
+        raise CommandError(f"no injected bug has {' or '.join(parts)} in its name; omit --name to run all")
+    return bugs
+
+
+def _show(trace: Trace, out: TextIO, *, as_trace: bool, page: File | None) -> None:
+    if as_trace:
+        print(f"\n{as_text(trace)}", file=out, flush=True)
+    if page is not None:
+        if problem := write_file(page, render(trace, None)):
+            raise CommandError(problem)
+        print(f"The page is in {page}.", file=out)
 
 
 def model_of(bug: SpecificationBug) -> Constants:

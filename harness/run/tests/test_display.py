@@ -48,7 +48,7 @@ def test_a_busy_machine_and_further_doubts_follow_the_reason() -> None:
     assert lines[1:4] == ["no progress", "The machine was busy: load 9.", "2 more doubts: see verdict.json."]
 
 
-def test_a_verdict_says_what_was_found_and_where_to_look() -> None:
+def test_summary_shows_the_violation_and_the_run_files() -> None:
     text = shown(RECORD)
     for part in (
         "INVALID",

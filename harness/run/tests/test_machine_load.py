@@ -33,6 +33,7 @@ class Kernel:
             await trio.sleep(0.1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("waits", "limit_s"), [(0.0, 2.0), (0.75, 8.0)])
 async def test_a_time_limit_leaves_as_much_work_as_on_an_idle_machine(
     waits: float, limit_s: float, tmp_path: Path, autojump_clock: trio.testing.MockClock

@@ -40,12 +40,12 @@ def test_latest_points_at_the_newest_run_and_two_runs_of_one_second_do_not_share
     assert (tmp_path / "demo" / "latest").resolve() == second.resolve()
 
 
-def test_parameters_come_back_for_a_replay(tmp_path: Path) -> None:
+def test_saved_parameters_are_loaded_for_a_replay(tmp_path: Path) -> None:
     params = RunParams(name="mine", seed=9, nodes=5, clients=2, faults=("kill", "pause"), rate_per_client=3)
     assert load_params(make(tmp_path, params)) == params
 
 
-def test_a_day_comes_back_as_a_day(tmp_path: Path) -> None:
+def test_scripted_day_is_loaded_with_its_own_parameter_type(tmp_path: Path) -> None:
     params = DayParams(seed=9, duration_scale=0.1)
     path = make(tmp_path, params)
     assert load_params(path) == params
@@ -55,7 +55,7 @@ def test_a_day_comes_back_as_a_day(tmp_path: Path) -> None:
     assert load_params(path) == params
 
 
-def test_a_run_of_a_kind_that_is_not_known_is_not_taken_for_another(tmp_path: Path) -> None:
+def test_unknown_run_kind_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "params.json").write_text('{"kind": "week", "seed": 1}')
     with pytest.raises(NotARunFolder, match="unknown run kind 'week'; expected one of run, day"):
         load_params(tmp_path)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import socket
 import sys
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ import pytest
 from harness.chat.cluster import Cluster, Node
 from harness.chat.run import ChatRun
 from harness.cluster.links import Links, dedicated_routes
+from harness.cluster.ports import free_ports
 from harness.faults.schedule import draw_schedule
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
@@ -20,11 +22,15 @@ from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.runner import write_report
 from harness.run.verdict import doubts_about
+from harness.systems import cluster as system_cluster
+from harness.systems.registry import params_for
+from harness.systems.system_run import SystemRun
+from harness.systems.tests import small_system
 
 NOWHERE = ("127.0.0.1", 1)
 
 
-async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> ChatRun:
+async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch, http=NOWHERE) -> ChatRun:
     """A run with nodes that behave in this manner, of which only the start and the stop are carried out."""
     params = RunParams(seed=1)
     schedule = draw_schedule(params)
@@ -32,9 +38,7 @@ async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch) ->
     async def prepare(directory: Path, **options: Any) -> Cluster:
         command = [sys.executable, "-P", "-m", "harness.cluster.tests.fake_node", manner]
         ids = (1, 2)
-        nodes = {
-            i: Node(i, NOWHERE, NOWHERE, directory / "x", directory / f"{i}.log", directory / "d", command) for i in ids
-        }
+        nodes = {i: Node(i, http, http, directory / "x", directory / f"{i}.log", directory / "d", command) for i in ids}
         links = Links(dedicated_routes(dict.fromkeys(ids, NOWHERE), dict.fromkeys(ids, NOWHERE)))
         await links.open()
         return Cluster(nodes, links)
@@ -80,16 +84,41 @@ async def test_nodes_that_exit_cleanly_leave_no_doubt(tmp_path: Path, monkeypatc
     assert doubts(await stopped("good", tmp_path, monkeypatch)) == ""
 
 
+@pytest.mark.long
 async def test_an_unclean_exit_is_a_doubt_in_the_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     output = doubts(await stopped("untidy", tmp_path, monkeypatch))
     assert "node 1 did not exit cleanly after SIGTERM (exit code 3)" in output
     assert "node 2 did not exit cleanly after SIGTERM (exit code 3)" in output
 
 
-@pytest.mark.parametrize(("manner", "starts"), [("broken", 2), ("failing", 1)])
-async def test_only_a_port_that_was_taken_is_a_reason_to_start_again(
-    manner: str, starts: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    run = await stopped(manner, tmp_path, monkeypatch)
+@pytest.mark.long
+@pytest.mark.parametrize(("manner", "is_taken", "starts"), [("failing", True, 2), ("broken", False, 1)])
+async def test_start_is_retried_only_if_a_port_is_taken_whatever_the_node_prints(
+    manner, is_taken, starts, tmp_path, monkeypatch
+):
+    with socket.create_server(("127.0.0.1", *free_ports(1))) as other_program:
+        address = other_program.getsockname()
+        if not is_taken:
+            other_program.close()
+        run = await stopped(manner, tmp_path, monkeypatch, address)
     assert (run.folder.path / "1.log").read_text().count("telegraft: ") == starts
     assert "node 1 exited unexpectedly (exit code 1)" in doubts(run)
+
+
+@pytest.mark.long
+@pytest.mark.skipif(sys.platform != "linux", reason="--system requires Linux")
+async def test_another_system_whose_port_is_taken_runs_on_other_ports(tmp_path, monkeypatch):
+    params = params_for(RunParams(seed=1, nodes=2, duration_s=2, faults=()), small_system.__file__, "", [])
+    schedule = draw_schedule(params)
+    recorder = Recorder(io.BytesIO(), lanes=params.clients)
+    run = SystemRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())
+
+    ports = free_ports(16)
+    attempts = iter([ports[:8], ports[8:]])
+    monkeypatch.setattr(system_cluster, "free_ports", lambda count: next(attempts))
+    with socket.socket() as other_program:
+        other_program.bind(("127.0.0.1", ports[0]))
+        await run.run_phases()
+    assert (run.problems, run.crashes) == ([], [])
+    assert recorder.operations_succeeded > 0
+    assert "already in use" in (run.folder.path / "nodes-first-attempt/1.log").read_text()

@@ -28,6 +28,7 @@ def counts(script: Script) -> dict[str, int]:
     return count_by_class(chat_model(), script.operations, judged(script.operations))
 
 
+@pytest.mark.long
 def test_every_duplicate_is_counted_once_however_many_rules_it_breaks() -> None:
     script = Script()
     for number in range(125):  # the same transaction at up to 26 positions
@@ -74,6 +75,7 @@ def test_a_write_that_is_first_missed_and_then_replaced_is_a_lost_write(is_ackno
     assert counts(script) == {"lost-write": 1}
 
 
+@pytest.mark.long
 def test_violations_are_counted_only_in_invalid_histories() -> None:
     found = 0
     for seed in range(8):
@@ -121,7 +123,7 @@ RECORD: dict[str, Any] = {
 }
 
 
-def test_the_headline_of_a_record() -> None:
+def test_headline_states_the_verdict_and_its_cause() -> None:
     more = {"violations": {"duplicate": 1250, "time-travel": 1}, "fault_context": "No fault had started yet."}
     assert headline(RECORD | more) == [
         "INVALID  Duplicate message.",

@@ -7,33 +7,12 @@ from typing import Any
 
 import pytest
 
-from harness.chat.run import chat_sanity_rows
 from harness.chat.workloads.chat import KINDS
 from harness.run.checker_process import HistoryCheck, parse_checker_output
 from harness.run.params import RunParams
 from harness.run.recorder import Tally
-from harness.run.verdict import Findings, anomaly_of, decide, missed_faults, sanity_rows, verdict_record
-
-PARAMS = RunParams(seed=1)
-
-
-def findings(markers_moved: int = 40, told: dict[str, int] | None = None, **changes: Any) -> Findings:
-    """A run with nothing to object to, with these changes."""
-    good: dict[str, Any] = {
-        "history_check": HistoryCheck("valid", "all is explained", 0.5, 2000),
-        "operations": {kind: Tally(ok=200, rejected=3) for kind in KINDS},
-        "faults": {"kill": 2, "pause": 1},
-        "leader_changes": 2,
-        "faults_under_load": 3,
-        "succeeded_under_faults": 900,
-        "kinds": KINDS,
-        "workload_rows": chat_sanity_rows(markers_moved, told or {"events": 500, "sync": 290, "socket": 10}),
-    }
-    return Findings(**(good | changes))
-
-
-def verdict(found: Findings, params: RunParams = PARAMS) -> tuple[str, str]:
-    return decide(found, sanity_rows(params, found))
+from harness.run.tests.sample_findings import PARAMS, findings, verdict
+from harness.run.verdict import anomaly_of, missed_faults, verdict_record
 
 
 def test_a_good_run_is_valid() -> None:
@@ -80,7 +59,7 @@ def test_every_doubt_is_unknown_and_reported(change: dict[str, Any], output: str
     assert output in reason
 
 
-def test_a_longer_run_has_to_show_no_more_than_a_short_one() -> None:
+def test_sanity_thresholds_do_not_grow_with_the_duration() -> None:
     little = findings(
         operations={kind: Tally(ok=25) for kind in KINDS}, faults_under_load=1, succeeded_under_faults=100
     )

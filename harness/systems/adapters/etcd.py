@@ -112,7 +112,9 @@ class Etcd(System):
             asked = {"key": encoded(key), "serializable": self.is_on("serializable")}
             pairs = (await _post(connection, "range", asked)).get("kvs", [])
             text = b64decode(pairs[0].get("value", "")).decode() if pairs else ""
-            return text if f == "get" else int(text) if text else None
+            if f == "get":
+                return text
+            return int(text) if text else None
         if f != "cas":
             await _post(connection, "put", {"key": encoded(key), "value": encoded(value)})
             return None
@@ -176,7 +178,8 @@ async def _administer(site: Site, method: str, timeout_s: float = REQUEST_TIMEOU
 
 async def _set_membership(site: Site, *, is_member: bool) -> bool:
     """Add or remove the node through the other nodes. Return False if there was nothing to change."""
-    url, has_differed = f"http://{HOST}:{site.advertise['peer']}", False
+    url = f"http://{HOST}:{site.advertise['peer']}"
+    has_differed = False
     others = cycle(other for other in site.sites.values() if other is not site)
     deadline_s = trio.current_time() + RECONFIGURATION_S
     while True:

@@ -30,8 +30,9 @@ MARKER = b"marker "
 CONNECT_TIMEOUT_S = 0.9
 TIMEOUT_S = 1.8
 
-NO_PEERS, NO_STREAM = 10005, 10059
-"""JetStream's codes of errors: too few nodes are known for the replicas; this node does not know the stream."""
+# JetStream's error codes.
+NO_PEERS = 10005  # too few nodes are known for the replicas
+NO_STREAM = 10059  # this node does not know the stream
 
 PLACEMENT_TIMEOUT_S = 50.0
 """Nodes serve before JetStream can place replicas on all of them; that has taken more than 20 s."""
@@ -147,7 +148,9 @@ cluster {{
                 return connection.run(_read_set(connection, f"{STREAM}.{key}"))
             if f in ("read", "get"):
                 text = _exchange(connection, key, {}, confirms=confirms)
-                return text if f == "get" else int(text) if text else None
+                if f == "get":
+                    return text
+                return int(text) if text else None
             if f == "cas":
                 old, new = map(str, value)
                 return _exchange(connection, key, {old: new}, confirms=confirms) == old
@@ -178,7 +181,8 @@ async def _ensure_stream(connection: Connection, replicas: int) -> None:
 
 async def _read_set(connection: Connection, subject: str) -> list[int]:
     """Return the numbers that precede a new marker. Raise if a message is lost on its way from the stream."""
-    marker, inbox = MARKER + uuid.uuid4().hex.encode(), connection.client.new_inbox()
+    marker = MARKER + uuid.uuid4().hex.encode()
+    inbox = connection.client.new_inbox()
     await connection.stream.publish(subject, marker)
     subscription = await connection.client.subscribe(inbox)
     settings = {"ack_policy": "none", "mem_storage": True, "num_replicas": 1}

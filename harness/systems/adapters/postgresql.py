@@ -86,9 +86,11 @@ class PostgreSQL(System):
         if site.node == PRIMARY:
             standbys = ", ".join(f"n{node}" for node in site.sites if node != PRIMARY)
             settings["synchronous_standby_names"] = f"ANY 1 ({standbys})" if standbys else ""
+
         server = [find_program("postgres"), "-D", DATA]
         for name, value in settings.items():
             server += ["-c", f"{name}={value}"]
+
         if site.node == PRIMARY:
             make = [find_program("initdb"), "--username=tested", "--auth=trust", "-D", DATA]
             script = f"[ -e {DATA}/PG_VERSION ] || {shlex.join(make)} || exit\nexec {shlex.join(server)}"
@@ -140,7 +142,9 @@ class PostgreSQL(System):
                 return [element for (element,) in rows]
             found = connection.for_reads.execute("SELECT value FROM objects WHERE key = %s", [key]).fetchone()
             text = found[0] if found else ""
-            return text if f == "get" else int(text) if text else None
+            if f == "get":
+                return text
+            return int(text) if text else None
         primary = connection.primary
         try:
             if f == "add":
@@ -162,7 +166,8 @@ class PostgreSQL(System):
         """Execute the steps in one transaction, and fill in the lists that they read."""
         import psycopg
 
-        connection.node, primary = connection.writes_at, connection.primary
+        connection.node = connection.writes_at
+        primary = connection.primary
         isolation = self.chosen.get("isolation", ISOLATION_LEVELS[0]).replace("-", " ")
         try:
             primary.execute(f"BEGIN ISOLATION LEVEL {isolation}")

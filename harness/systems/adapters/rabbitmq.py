@@ -129,6 +129,7 @@ class RabbitMQ(System):
             )
             module = PORTS.format(module=MODULE, ports=ports)
             (folder / f"{MODULE}.erl").write_text(module)
+
             (folder / "enabled_plugins").write_text("[rabbitmq_management].")
             first = min(site.sites)
             joined = () if site.node == first else (first, site.node)  # the first node bootstraps the cluster
@@ -138,6 +139,7 @@ class RabbitMQ(System):
             )
             (folder / "rabbitmq.conf").write_text(configuration)
             (folder / "advanced.config").write_text(ADVANCED)
+
         port = site.bind["distribution"]
         arguments = f"-noinput -name {name_of(site.node)} -pa . -kernel inet_dist_use_interface {{127,0,0,1}}"
         arguments += f" -kernel net_ticktime {TICK_TIME_S}"
@@ -157,6 +159,7 @@ class RabbitMQ(System):
             "RABBITMQ_LOG_BASE": NODE_FOLDER / "log",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": arguments,
         }
+
         compile_ = f"[ -e {MODULE}.beam ] || erlc {MODULE}.erl || exit"
         server = shlex.join(
             ["env", *(f"{name}={value}" for name, value in settings.items()), executables.find(PROGRAM)]

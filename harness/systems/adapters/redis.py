@@ -44,7 +44,8 @@ class Redis(System):
     install_hint = "(its service need not run)"
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
-        server, sentinel = site.directory / "server.conf", site.directory / "sentinel.conf"
+        server = site.directory / "server.conf"
+        sentinel = site.directory / "sentinel.conf"
         if not server.exists():  # both programs rewrite these files with their state
             first = site.sites[min(site.sites)]
             lines = [
@@ -124,7 +125,9 @@ class Redis(System):
                 return None
             if f in ("read", "get"):
                 found = connection.get(key)
-                return (found or "") if f == "get" else None if found is None else int(found)
+                if f == "get":
+                    return found or ""
+                return None if found is None else int(found)
             if f == "cas":
                 return connection.eval(COMPARE_AND_SET, 1, key, *value) == 1
             connection.set(key, value)

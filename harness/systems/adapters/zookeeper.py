@@ -88,7 +88,9 @@ class ZooKeeper(System):
         path = f"/{key}"
         if f in ("read", "get"):
             text, _ = self._read(connection, path)
-            return text if f == "get" else int(text) if text else None
+            if f == "get":
+                return text
+            return int(text) if text else None
         if f == "cas":
             return self._compare_and_set(connection, path, *map(str, value))
         self._write(connection, path, str(value))

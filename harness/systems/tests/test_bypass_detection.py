@@ -56,6 +56,7 @@ DIAL = "c = create_connection((HOST, PORT))"
 ACCEPT = "a, _ = s.accept()"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("listen", "send", "receive", "named"),
     [
@@ -82,12 +83,14 @@ def test_traffic_outside_the_proxies_is_named(listen, send, receive, named, node
     assert found <= {named, "to node 1 (UDP port PORT)"}  # some sandboxes do not tell whether a UDP socket was used
 
 
+@pytest.mark.long
 def test_a_connection_to_a_process_outside_the_nodes_is_named(nodes):
     with socket.create_server((HOST, nodes.extra)):
         nodes.do(2, DIAL)
         assert nodes.found() == {"node 2 to a process outside the nodes (TCP port PORT)"}
 
 
+@pytest.mark.long
 def test_a_connection_to_a_proxy_is_not_a_bypass(nodes):
     for address in (HOST, nodes.sites[1].advertise["peer"]), (nodes.sites[2].host_of(1), nodes.sites[1].bind["peer"]):
         with socket.create_server(address):
@@ -95,7 +98,8 @@ def test_a_connection_to_a_proxy_is_not_a_bypass(nodes):
             assert nodes.found() == set()
 
 
-def test_a_node_may_talk_to_itself(nodes):
+@pytest.mark.long
+def test_connection_of_a_node_to_itself_is_not_a_bypass(nodes):
     nodes.do(1, f"{TCP}; {DIAL}; {ACCEPT}; pair = socketpair()")
     nodes.do(1, "u = socket(type=SOCK_DGRAM); u.bind((HOST, 0)); u.connect(u.getsockname()); u.send(b'x'); u.recv(1)")
     assert nodes.found() == set()
@@ -103,6 +107,7 @@ def test_a_node_may_talk_to_itself(nodes):
     assert nodes.found() == set()
 
 
+@pytest.mark.long
 def test_the_adapter_may_poll_an_undeclared_admin_port(nodes):
     nodes.do(1, TCP)
     assert nodes.found() == set()
@@ -111,6 +116,7 @@ def test_the_adapter_may_poll_an_undeclared_admin_port(nodes):
     assert nodes.found() == set()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("is_node", "named"), [(False, set()), (True, {"to node 1 (TCP port PORT)"})])
 async def test_an_admin_tool_may_poll_an_undeclared_port(is_node, named, nodes):
     code = "import socket, sys; socket.create_connection(sys.argv[1].split(':')).close()"
@@ -125,6 +131,7 @@ async def test_an_admin_tool_may_poll_an_undeclared_port(is_node, named, nodes):
     assert nodes.found() == named
 
 
+@pytest.mark.long
 def test_a_port_that_was_dialed_before_the_run_is_not_exempt(nodes):
     with socket.socket() as earlier:
         earlier.connect_ex((HOST, nodes.extra))
@@ -159,6 +166,7 @@ def test_a_wildcard_listener_is_not_taken_for_a_remote_host(far_host, named, mon
     assert len(BypassDetector({1: Site(1, Path(), {}, {})}, lambda node: []).poll()) == named
 
 
+@pytest.mark.long
 def test_a_connection_is_named_after_its_listener_has_closed(nodes):
     nodes.do(1, TCP)
     nodes.do(2, DIAL)

@@ -19,7 +19,7 @@ from harness.systems import expected_verdicts, registry
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.registry import params_for
 from harness.systems.system_run import SystemRun
-from harness.systems.tests.test_systems import SITES, Scripted
+from harness.systems.tests.scripted_system import SITES, Scripted
 from harness.systems.violation_text import lost_writes
 
 
@@ -51,12 +51,13 @@ EMPTY = ("dequeue", None, None, "ok")
         ),
     ],
 )
-def test_only_what_is_certainly_gone_is_called_missing(steps, output, tmp_path):
+def test_only_definitely_lost_writes_are_reported_missing(steps, output, tmp_path):
     with (tmp_path / "history.jsonl").open("wb") as stream:
         recorded(stream, steps)
     assert lost_writes(tmp_path / "history.jsonl") == output
 
 
+@pytest.mark.long
 def test_terminal_and_report_open_with_the_loss(tmp_path):
     params = params_for(RunParams(seed=1), "chat", "set", [], chose_faults=False)
     schedule = draw_schedule(params)
@@ -78,7 +79,7 @@ def test_terminal_and_report_open_with_the_loss(tmp_path):
     assert all("ports never cut" in text and "votes" in text for text in (page, terminal.getvalue()))
 
 
-async def test_an_adapter_says_with_each_operation_which_node_has_answered():
+async def test_each_operation_records_the_node_that_the_adapter_names():
     class Follows(Scripted):
         async def connect(self, site):
             return Scripted([])
@@ -98,6 +99,7 @@ def test_an_option_can_be_switched_off(given, is_on):
     assert registry.load("chat")("", chosen).is_on("stale-reads") is is_on
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", registry.BUILT_IN)
 def test_every_built_in_system_has_a_control(name):
     adapter = registry.load(name)
@@ -120,6 +122,7 @@ LONG = BRIEF | {"core": [1, 2, 3, 4, 5]}
 UNKNOWN = {"verdict": "unknown", "reason": "too few leader changes"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("strong", "weak", "status"),
     [
@@ -142,7 +145,7 @@ def test_one_verdict_that_is_not_as_expected_shows_in_the_status(strong, weak, s
     assert f"| chat | stale-reads | invalid | invalid, {weak['verdict']} |" in capsys.readouterr().out
 
 
-def test_a_system_that_is_named_and_not_installed_shows_nothing(monkeypatch, capsys):
+def test_requested_system_that_is_not_installed_is_unknown(monkeypatch, capsys):
     monkeypatch.setattr("harness.systems.adapters.executables.find", lambda *names: "")
     assert expected_verdicts.main(["etcd"]) == 3
     assert "etcd is not installed" in capsys.readouterr().err

@@ -3,7 +3,11 @@
 import subprocess
 import sys
 
+import pytest
+
 from harness.report.tests.fixtures import History
+
+pytestmark = pytest.mark.long
 
 CHAT = ("harness.chat", "impl.chat", "impl.api", "impl.client", "spec.chat")
 

@@ -59,7 +59,7 @@ def test_a_call_that_fails_after_its_timeout_prints_only_unexpected_errors(caplo
 @pytest.mark.long
 @pytest.mark.skipif(bool(Nats().missing()), reason=Nats().missing())
 @pytest.mark.parametrize(("sync_always", "kept"), [("false", "[]"), ("true", "[1, 2]")])
-def test_acknowledged_adds_after_a_power_loss_of_all_nodes(sync_always, kept, tmp_path):
+def test_power_loss_of_all_nats_nodes_gives_the_expected_verdict(sync_always, kept, tmp_path):
     if sync_always == "true" and Nats().version().startswith("2.9."):
         pytest.skip("sync_interval needs NATS 2.10")
     # In a child process, because the adapter's asyncio thread and abandoned connections would outlive the test.

@@ -101,6 +101,7 @@ async def blocked(cluster, *pairs):
     await until(lambda: all(dropped(cluster, *pair) >= count + 4 for pair, count in before.items()))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("own_addresses", [True, False])
 async def test_partitions_stop_gossip_and_healing_or_a_restart_resumes_it(own_addresses, tmp_path):
     system = Gossip()
@@ -127,6 +128,7 @@ async def test_partitions_stop_gossip_and_healing_or_a_restart_resumes_it(own_ad
         assert links.bypasses == set()
 
 
+@pytest.mark.long
 async def test_a_node_that_gossips_past_the_proxy_is_noticed_among_proxied_datagrams(tmp_path):
     async with running(Gossip(chosen={"leak": "true"}), tmp_path) as cluster:
         await until(lambda: cluster.links.has_carried(["gossip"]))
@@ -135,6 +137,7 @@ async def test_a_node_that_gossips_past_the_proxy_is_noticed_among_proxied_datag
         assert cluster.links.bypasses <= {(0, node, f"UDP port {port}") for node in (1, 2)}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("own_addresses", [True, False])
 async def test_a_request_from_any_socket_and_its_reply_belong_to_the_senders_node(own_addresses, tmp_path):
     system = Scripted()
@@ -153,6 +156,7 @@ async def test_a_request_from_any_socket_and_its_reply_belong_to_the_senders_nod
         assert cluster.links.bypasses == set()
 
 
+@pytest.mark.long
 async def test_senders_that_close_their_sockets_at_once_are_reported(tmp_path):
     async with running(Scripted(), tmp_path, nodes=2) as cluster:
         first = cluster.sites[1]
@@ -163,6 +167,7 @@ async def test_senders_that_close_their_sockets_at_once_are_reported(tmp_path):
         assert cluster.links.bypasses == {(0, 1, f"UDP port {first.bind['gossip']}")}
 
 
+@pytest.mark.long
 async def test_with_own_addresses_tcp_comes_from_the_advertised_host_and_a_direct_connection_is_named(tmp_path):
     async with running(Scripted(), tmp_path) as cluster:
         first, second, _ = cluster.sites.values()
@@ -179,13 +184,14 @@ async def test_with_own_addresses_tcp_comes_from_the_advertised_host_and_a_direc
         assert cluster.links.bypasses == {(3, 1, "gossip")}
 
 
+@pytest.mark.long
 async def test_two_clusters_share_no_address(tmp_path):
     async with running(Scripted(), tmp_path / "a", 2) as one, running(Scripted(), tmp_path / "b", 2) as other:
         sites = [*one.sites.values(), *other.sites.values()]
         assert len({HOST, *(host for site in sites for host in (site.bind_host, site.advertise_host))}) == 9
 
 
-def test_a_port_that_nobody_has_bound_yet_is_not_given_to_another_process():
+def test_reserved_port_is_not_given_to_another_process():
     (port,) = ports.free_ports(1)
     code = f"from harness.cluster import ports as p; p.LOWEST_PORT = {port}; p.ephemeral_start = lambda: {port + 1}"
     other = subprocess.run([sys.executable, "-P", "-c", f"{code}; p.free_ports(1)"], capture_output=True, check=False)

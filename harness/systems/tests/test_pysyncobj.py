@@ -12,7 +12,7 @@ import trio
 from harness.systems.adapters.pysyncobj import DEFAULTS, CommandFailed, PySyncObj
 from harness.systems.adapters.pysyncobj_server import execute
 from harness.systems.system import HOST, Site
-from harness.systems.tests.test_systems import PATIENCE_S
+from harness.systems.tests.scripted_system import PATIENCE_S
 
 needs_library = pytest.mark.skipif(bool(PySyncObj().missing()), reason=PySyncObj().missing())
 
@@ -27,6 +27,7 @@ def library(tmp_path):
     return package.parent
 
 
+@pytest.mark.long
 def test_a_folder_selects_the_version_of_the_library(library, monkeypatch):
     monkeypatch.chdir(library.parent)
     system = PySyncObj("", {"library": library.name})
@@ -111,7 +112,7 @@ async def test_the_options_reach_the_library_and_the_data_survives_a_kill(tmp_pa
 
 @pytest.mark.long
 @needs_library
-def test_a_short_run_with_pysyncobj(tmp_path):
+def test_short_pysyncobj_run_gives_the_expected_verdict(tmp_path):
     options = ["--system", "pysyncobj", "--faults", "none", "--duration", "3", "--seed", "1", "--out", str(tmp_path)]
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--no-report", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)

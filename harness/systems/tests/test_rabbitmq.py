@@ -12,7 +12,7 @@ from harness.systems import NotDone
 from harness.systems.adapters import rabbitmq
 from harness.systems.adapters.rabbitmq import RabbitMQ
 from harness.systems.system import Site
-from harness.systems.tests.test_systems import PATIENCE_S
+from harness.systems.tests.scripted_system import PATIENCE_S
 
 
 class FakeQueue:
@@ -55,6 +55,7 @@ def test_a_message_that_rabbitmq_delivers_twice_is_taken_once():
     assert careless.calls == ["get and forget"]
 
 
+@pytest.mark.long
 async def test_a_queue_of_rabbitmq_counts_as_empty_when_no_message_can_come_back(monkeypatch, tmp_path):
     clock_s, unacknowledged, system = [0.0], [0], RabbitMQ()
 
@@ -80,6 +81,7 @@ async def test_a_queue_of_rabbitmq_counts_as_empty_when_no_message_can_come_back
     assert system.ask(FakeQueue(), "dequeue", "0-1", None) is None
 
 
+@pytest.mark.long
 async def test_a_node_of_rabbitmq_starts_when_the_one_before_it_serves(monkeypatch, tmp_path):
     serving = set()
 
@@ -122,7 +124,7 @@ def test_nodes_of_rabbitmq_listen_on_loopback_and_reach_others_through_the_harne
 
 @pytest.mark.long
 @pytest.mark.skipif(bool(RabbitMQ().missing()), reason=RabbitMQ().missing())
-def test_a_short_run_with_rabbitmq(tmp_path):
+def test_short_rabbitmq_run_gives_the_expected_verdict(tmp_path):
     options = ["--system", "rabbitmq", "--faults", "none", "--duration", "3", "--out", str(tmp_path), "--no-report"]
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)

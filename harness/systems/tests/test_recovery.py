@@ -17,71 +17,18 @@ from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
 from harness.faults.tests.test_nemesis import target
 from harness.run.built_in_workloads import MIXES
-from harness.run.checker_process import HistoryCheck, check_history
+from harness.run.checker_process import check_history
 from harness.run.display import Display
 from harness.run.keyed_workload import KeyedWorkload
-from harness.run.params import RunParams, SystemParams
+from harness.run.params import RunParams
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create
 from harness.run.runner import Run
 from harness.run.verdict import decide
-from harness.systems import System
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.bypass_detection import Bypass
 from harness.systems.system import Site
-from harness.systems.system_run import SystemRun
-from harness.systems.tests.test_systems import SMALL
-
-VALID = HistoryCheck("valid", "all is explained")
-
-
-class Table(System):
-    """One table in memory, which ``set_up`` creates."""
-
-    rows, set_ups, is_healthy_again, refuses = None, 0, True, ()
-
-    def commands(self, site):
-        return [["sleep", "60"]]
-
-    async def is_healthy(self, sites):
-        return self.is_healthy_again
-
-    async def leader(self, sites): ...
-
-    async def set_up(self, sites):
-        self.set_ups += 1
-        if self.rows is None:
-            self.rows = {}
-
-    async def connect(self, site):
-        return site.node
-
-    async def close(self, connection): ...
-
-    async def ask(self, connection, f, key, value):
-        await trio.sleep(0.01)
-        if self.rows is None or f in self.refuses:
-            raise LookupError("no such table")
-        if f in ("add", "enqueue"):
-            return self.rows.setdefault(key, []).append(value)
-        if self.model == "set":
-            return list(self.rows.get(key, ()))
-        if f == "dequeue":
-            return self.rows[key].pop() if self.rows.get(key) else None
-        old = self.rows.get(key, "" if self.model == "kv" else None)
-        if f == "cas":
-            self.rows[key] = value[1] if old == value[0] else old
-            return old == value[0]
-        return old if f in ("read", "get") else self.rows.update({key: value})
-
-
-def system_run(system, folder, history, **changes):
-    params = SystemParams(seed=1, clients=4, adapter=str(SMALL), model="register", operations=("read", "write"))
-    params = params.model_copy(update=changes)
-    schedule = draw_schedule(params)
-    run = SystemRun(params, schedule, create(folder, params, schedule), Recorder(history, lanes=4), Display())
-    run.system = system
-    return run
+from harness.systems.tests.table_system import VALID, Table, system_run
 
 
 async def recovered(system, damage, tmp_path):
@@ -107,6 +54,7 @@ async def recovered(system, damage, tmp_path):
     return run, check_history(run.folder.history, 60, system.model, run.params.partition_by).verdict
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("damage", "verdict", "set_ups"),
     [
@@ -152,12 +100,14 @@ class Hanging(Recreating):
         await super().set_up(sites)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("model", MIXES)
 async def test_a_lost_table_is_invalid_if_set_up_refuses_to_replace_one(model, tmp_path, autojump_clock):
     _, verdict = await recovered(Creating(model), {"rows": None}, tmp_path)
     assert verdict == "invalid"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("system", [*map(Recreating, MIXES), Hanging()], ids=[*MIXES, "hanging"])
 async def test_data_that_set_up_deletes_is_not_lost_by_the_system(system, tmp_path, autojump_clock):
     mix = MIXES[system.model]
@@ -257,7 +207,7 @@ def test_lose_unsynced_without_any_write_is_unknown(tmp_path):
 
 CRASHING = """
 import sys
-from harness.systems.tests.test_recovery import Table
+from harness.systems.tests.table_system import Table
 
 class Crashing(Table):
     def close(self, connection): ...
@@ -267,6 +217,7 @@ class Crashing(Table):
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("function", "crash"),
     [

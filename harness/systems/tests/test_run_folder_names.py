@@ -11,8 +11,7 @@ from harness.cluster.ld_preload import SteppedClock
 from harness.systems.adapters import postgresql
 from harness.systems.registry import load
 from harness.systems.system import Site
-
-AWKWARD = 'my runs: it\'s "é" $x;#%s&(a)[b]*{c}\\n'
+from harness.systems.tests.folder_names import AWKWARD
 
 
 def first_site(system, folder):
@@ -39,6 +38,7 @@ def test_redis_is_not_given_a_pattern_as_its_configuration(tmp_path):
     assert [command[1] for command in commands] == ["/proc/self/cwd/server.conf", "/proc/self/cwd/sentinel.conf"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", [AWKWARD, "$LIB", "two\nlines"])
 def test_a_library_is_preloaded_from_any_folder(name, tmp_path):
     folder = tmp_path / name

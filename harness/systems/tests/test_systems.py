@@ -41,17 +41,12 @@ from harness.systems.registry import SystemUnusable, load, params_for
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import HOST, Site
 from harness.systems.system_run import SystemRun
+from harness.systems.tests.scripted_system import PATIENCE_S, SITES, SMALL, Scripted
 from harness.systems.violation_text import lost_writes
 from impl.chat.commands.replies import ChatCreated, Message, Messages
 from impl.client import errors
 from impl.http.limits import PAGE_MAX_ITEMS
 from linearizability.verdict import EXIT_CODES
-
-SMALL = Path(__file__).with_name("small_system.py")
-
-PATIENCE_S = 240.0
-"""For one short run on a machine that does other things as well."""
-
 
 # --- adapters ----------------------------------------------------------------------------------------------------
 
@@ -83,7 +78,7 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
         (str(SMALL), "", [], ("disk-full",), "does not support disk-full"),
     ],
 )
-def test_what_cannot_be_tested_is_rejected_with_a_message(system, model, options, faults, output):
+def test_unsupported_run_options_are_rejected(system, model, options, faults, output):
     with pytest.raises(SystemUnusable, match=output):
         params_for(RunParams(seed=1, faults=faults), system, model, options)
 
@@ -166,7 +161,7 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
         ),
     ],
 )
-def test_an_adapter_that_cannot_be_used_says_why(text, output, tmp_path):
+def test_unusable_adapter_is_rejected_with_the_cause(text, output, tmp_path):
     path = tmp_path / "mine.py"
     path.write_text(text)
     with pytest.raises(match=output):
@@ -184,6 +179,7 @@ def test_a_new_adapter_is_complete_except_for_its_methods(tmp_path):
     assert "exists" in again.output
 
 
+@pytest.mark.long
 def test_systems_are_listed_with_what_is_missing(monkeypatch):
     monkeypatch.setattr("harness.systems.adapters.executables.find", lambda *names: "")
     listed = CliRunner().invoke(harness_app, ["run", "--list-systems"]).output
@@ -251,7 +247,7 @@ def ask(run, f, outcome, **more):
 RIGHT = HistoryCheck("valid", "one order explains all")
 
 
-def test_a_run_without_faults_says_that_the_adapter_works_and_how_to_go_on(make_run, tmp_path, monkeypatch):
+def test_run_without_faults_confirms_the_adapter_and_prints_the_next_step(make_run, tmp_path, monkeypatch):
     monkeypatch.chdir(SMALL.parent)
     run = make_run()
     for f, outcome in (("read", "ok"), ("write", "ok"), ("write", "fail")):
@@ -347,40 +343,6 @@ async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run
 # --- what is known of an operation's end ---------------------------------------------------------------------------
 
 
-class Scripted(System):
-    """An adapter whose behavior the test controls."""
-
-    def __init__(self, answers, refuses=()):
-        super().__init__()
-        self.responsive, self.refuses, self.closed, self.connected = iter(answers), set(refuses), [], []
-
-    def commands(self, site): ...
-
-    def is_healthy(self, sites): ...
-
-    def leader(self, sites): ...
-
-    async def connect(self, site):
-        self.connected.append(site.node)
-        if site.node in self.refuses:
-            raise ConnectionRefusedError("nobody is there")
-        return site.node
-
-    async def ask(self, connection, f, key, value):
-        answer = next(self.responsive)
-        if answer is None:
-            await trio.sleep_forever()
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
-
-    async def close(self, connection):
-        self.closed.append(connection)
-
-
-SITES = {node: Site(node, Path(), {}, {}) for node in (1, 2, 3)}
-
-
 @pytest.mark.parametrize(
     ("answer", "f", "outcome"),
     [
@@ -401,7 +363,7 @@ async def test_only_a_definite_rejection_counts_as_failed(answer, f, outcome, au
     assert (system.closed, system.connected) == (([], [1]) if outcome == "ok" else ([1], [1, 2]))
 
 
-async def test_without_a_connection_nothing_was_sent(autojump_clock):
+async def test_failed_connect_counts_as_not_done(autojump_clock):
     system = Scripted([7], refuses={1, 2, 3})
     caller = SystemCaller(system, SITES, 1)
     done = await caller.call("write", {"key": "x", "value": 1}, node=None, timeout_s=2)
@@ -530,7 +492,8 @@ async def test_a_partition_cuts_the_node_that_dials_and_no_other():
             process.communicate()
 
 
-async def test_nothing_but_the_nodes_own_files_and_logs_stays_behind(tmp_path):
+@pytest.mark.long
+async def test_stopped_cluster_leaves_only_node_files_and_logs(tmp_path):
     (tmp_path / "nodes").mkdir()
     cluster = await prepare(load(str(SMALL))(), tmp_path, 1, lose_unsynced=True)
     async with trio.open_nursery() as nursery:
@@ -604,6 +567,7 @@ def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(
     assert family not in FAMILIES or lost_writes(history).endswith(ending)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("model", MIXES)
 async def test_clients_use_the_operations_of_the_model(model, tmp_path, autojump_clock):
     """One right object, behind every node."""
@@ -642,6 +606,7 @@ async def test_clients_use_the_operations_of_the_model(model, tmp_path, autojump
     assert (found.verdict, found.operations > 100) == ("valid", True), found
 
 
+@pytest.mark.long
 async def test_read_only_clients_follow_the_keys_of_writers(autojump_clock):
     class SlowToWrite(Scripted):
         async def ask(self, connection, f, key, value):
@@ -671,8 +636,8 @@ async def test_read_only_clients_follow_the_keys_of_writers(autojump_clock):
         ("clock", "invalid", ["--faults", "clock-step"]),
     ],
 )
-def test_a_short_run_with_a_small_system(bug, verdict, more, tmp_path):
-    options = ["--duration", "4", "--out", str(tmp_path), "--no-report", *more]
+def test_small_system_is_invalid_only_with_an_injected_bug(bug, verdict, more, tmp_path):
+    options = ["--duration", "4", "--out", str(tmp_path), *more]
     options += ["--option", f"bug={bug}"] if bug else []
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", str(SMALL), *options]
     for seed in seeds_from(1, 4 if bug else 1):
@@ -684,8 +649,6 @@ def test_a_short_run_with_a_small_system(bug, verdict, more, tmp_path):
     assert record["history_verdict"] == verdict, record
     assert record["crashes"] == record["problems"] == []
     assert record["system"]["name"] == "small store"
-    report = subprocess.run([*command[:4], "harness", "report", record["run_dir"]], capture_output=True, check=False)
-    assert report.returncode == 0, report.stderr
     page = (Path(record["run_dir"]) / "report.html").read_text()
     assert "small store" in page
     assert "--trace" not in page

@@ -27,8 +27,8 @@ from harness.systems import NotDone, Request, System, Workload, expected_verdict
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.adapters.postgresql import PostgreSQL
 from harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings, params_for, with_seed
-from harness.systems.tests.test_recovery import Table, system_run
-from harness.systems.tests.test_systems import PATIENCE_S, SITES
+from harness.systems.tests.scripted_system import PATIENCE_S, SITES
+from harness.systems.tests.table_system import Table, system_run
 from harness.systems.violation_text import lost_writes
 
 OWN = Path(__file__).with_name("small_workload.py")
@@ -66,6 +66,7 @@ def own_params(*options, seed=1):
     return params_for(RunParams(seed=seed), str(OWN), "", options, chose_faults=False)
 
 
+@pytest.mark.long
 def test_each_seed_draws_options_and_explicit_ones_win():
     first = own_params()
     drawn = [with_seed(first, seed).drawn_options for seed in range(12)]
@@ -83,6 +84,7 @@ def test_a_drawn_option_that_is_given_without_a_value_is_rejected():
         own_params("color")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("old", "new", "output"),
     [
@@ -133,6 +135,7 @@ def test_a_usage_error_names_the_option_at_fault(attribute, options, message, tm
     assert (result.exit_code, message in re.sub(r"[\s│]+", " ", result.output)) == (2, True), result.output
 
 
+@pytest.mark.long
 def test_a_misspelled_attribute_gives_a_warning_and_other_names_do_not(tmp_path, capfd):
     attributes = "own_adresses = True; option_range = port = retries = _udp_ports = 1"  # it sets the plurals too
     (tmp_path / "mine.py").write_text(OWN.read_text().replace("set_up_first = True", attributes))
@@ -182,6 +185,7 @@ async def test_recovery_leaves_out_a_node_that_rejected_a_damaged_file(tmp_path,
 # --- pinned writers ---
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("model", WORKLOADS)
 async def test_writes_stay_pending_at_a_node_that_does_not_answer(model, tmp_path, autojump_clock):
     class Deposed(Table):
@@ -221,6 +225,7 @@ async def test_writes_stay_pending_at_a_node_that_does_not_answer(model, tmp_pat
     assert system.most_late == PINNED_WRITERS
 
 
+@pytest.mark.long
 async def test_pinned_writers_slow_down_after_errors_of_unknown_outcome(tmp_path, autojump_clock):
     _, records = await used(
         Table("set"), tmp_path, seconds=5, finish=False
@@ -248,6 +253,7 @@ class Replicated(Table):
         return sum(seen) if self.model == "eventual-counter" else seen
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("model", "lag_s", "anomaly"),
     [
@@ -274,7 +280,7 @@ def history_of(path, steps):
     return path
 
 
-def test_a_stale_read_is_no_violation_if_the_final_reads_did_not_happen(tmp_path):
+def test_stale_read_without_final_reads_is_not_a_violation(tmp_path):
     run = system_run(Table("eventual-set"), tmp_path, io.BytesIO(), model="eventual-set")
     history_of(run.folder.history, [("add", 1, 1), ("read", [], 2)])
     checked = check_history(run.folder.history, 60, "eventual-set", "key")
@@ -316,6 +322,7 @@ def test_a_node_that_was_last_read_during_the_run_has_lost_nothing(tmp_path):
     assert lost_writes(history_of(tmp_path / "h", steps)) == ""
 
 
+@pytest.mark.long
 async def test_the_checker_finds_a_model_on_a_path_that_the_adapter_added(tmp_path, monkeypatch):
     (tmp_path / "own_models.py").write_text("from harness.systems.tests.small_workload import Highest")
     monkeypatch.syspath_prepend(tmp_path)
@@ -344,6 +351,7 @@ class Lists(Table):
         return value
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_atomic", [True, False])
 async def test_transactions_are_checked_and_every_list_is_read_at_the_end(is_atomic, tmp_path, autojump_clock):
     system = Lists("list-append")
@@ -354,6 +362,7 @@ async def test_transactions_are_checked_and_every_list_is_read_at_the_end(is_ato
     assert last == system.rows
 
 
+@pytest.mark.long
 async def test_a_built_in_model_takes_its_options_and_plain_values(tmp_path, autojump_clock):
     class Counting(Workload):
         operations, model, partition_by = ("add", "read"), "counter", ""

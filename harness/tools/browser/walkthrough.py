@@ -149,6 +149,7 @@ def delete_all(ann: User, bob: User, screenshot: Screenshot) -> None:
     ann.page.wait_for_selector("text=tea & biscuits was deleted")
     bob.page.wait_for_selector("text=tea & biscuits was deleted")
     screenshot(bob.page, "deleted")
+
     bob.open_settings("Your data")
     bob.press("Close account")
     bob.page.fill("dialog [type=password]", "not the password")
@@ -159,6 +160,7 @@ def delete_all(ann: User, bob: User, screenshot: Screenshot) -> None:
     bob.page.fill("dialog [type=password]", bob.password)
     bob.press("Close account")
     bob.page.wait_for_selector("text=Create an account")
+
     ann.open_settings("Administration")  # a development cluster needs no claim secret
     ann.press("Become administrator")
     ann.confirm()

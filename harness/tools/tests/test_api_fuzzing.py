@@ -18,6 +18,8 @@ from impl.http import header_formats
 from impl.http.server import serve
 from impl.plugin.process import PluginProcess
 
+pytestmark = pytest.mark.long
+
 FEW = ("--phases", "fuzzing", "--max-examples", "2", "--generation-deterministic", "--no-shrink")
 
 
@@ -30,8 +32,7 @@ def cheap_hashes(monkeypatch):
     passwords._hasher.cache_clear()
 
 
-@pytest.mark.long
-async def test_the_api_does_what_its_description_says(tmp_path, cheap_hashes):
+async def test_fuzzed_responses_match_the_openapi_description(tmp_path, cheap_hashes):
     service = InMemoryService()
     service.machine.plugin = PluginProcess(KV)
     app = create_app(service, cluster=FakeCluster(), metrics=lambda: b"")
@@ -47,7 +48,6 @@ async def test_the_api_does_what_its_description_says(tmp_path, cheap_hashes):
     assert done.returncode == 0, done.stdout.decode()
 
 
-@pytest.mark.long
 def test_the_second_caller_waits_if_the_tool_has_used_up_the_logins_of_its_address(monkeypatch):
     callers = []
 

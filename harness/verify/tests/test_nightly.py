@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.tests.test_docs import mistake_in
+from harness.tests.command_lines import mistake_in
 from harness.verify import nightly, runner
 from harness.verify.nightly import Group
 from harness.verify.runner import Check
@@ -33,6 +33,7 @@ def test_the_seed_decides_the_checks_and_their_order():
     assert set(first["slow tier"]) == set(second["slow tier"])
 
 
+@pytest.mark.long
 def test_all_shares_models_and_folders_are_covered_by_commands_that_exist():
     found = commands(1)
     assert [len(set(found[name])) for name in ("slow tier", "mutation testing")] == [48, 6]
@@ -84,6 +85,7 @@ def test_a_seed_that_hangs_times_out_within_the_default_budget():
     assert max(check.timeout_s for job in nightly.fresh_seed_jobs(1, Path("out")) for check in job) <= 30 * 60 / 3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("exit_codes", "exit_code"), [((0,), 0), ((1, 0, 1), 1), ((), 3)])
 def test_every_failure_has_a_replay_command(script, tmp_path, monkeypatch, capsys, exit_codes, exit_code):
     found = [script(f"check {n}", f"{n}; raise SystemExit({code})") for n, code in enumerate(exit_codes)]

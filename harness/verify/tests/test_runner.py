@@ -17,6 +17,7 @@ def printing(record, exit_code):
     return f"print({json.dumps(record)!r}); raise SystemExit({exit_code})"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("code", "verdict", "reason"),
     [
@@ -31,14 +32,15 @@ def printing(record, exit_code):
         ("import os; os.kill(os.getpid(), 9)", "unknown", "SIGKILL"),
     ],
 )
-async def test_verdict_of_a_json_command(script, tmp_path, code, verdict, reason):
+async def test_verdict_of_a_json_command_follows_its_output_and_exit_code(script, tmp_path, code, verdict, reason):
     result = await run_check(script("check", code, summarize=summarize), tmp_path)
     assert result.verdict == verdict
     assert reason in result.reason
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("exit_code", "verdict"), [(0, "valid"), (1, "invalid"), (2, "unknown"), (3, "unknown")])
-async def test_verdict_of_a_plain_command(script, tmp_path, exit_code, verdict):
+async def test_verdict_of_a_plain_command_follows_its_exit_code(script, tmp_path, exit_code, verdict):
     result = await run_check(script("a/b c", f"print('== last line =='); raise SystemExit({exit_code})"), tmp_path)
     assert result.verdict == verdict
     assert result.reason.endswith("last line")

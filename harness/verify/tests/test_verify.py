@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 import impl
 from harness.cli import register
-from harness.tests.test_docs import mistake_in
+from harness.tests.command_lines import mistake_in
 from harness.verify import checks
 from harness.verify.runner import run_check
 from model_checks.profiles import PROFILES
@@ -33,6 +33,7 @@ def verify(monkeypatch, tmp_path):
     return run
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("exit_codes", "verdict", "exit_code"), [((0, 0), "valid", 0), ((0, 2), "unknown", 3), ((1, 3), "invalid", 1)]
 )

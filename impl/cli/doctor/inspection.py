@@ -107,7 +107,8 @@ class Report(msgspec.Struct):
     is_reachable: bool | None = None  # from other machines; None without a configuration
 
     def mark_damaged(self, advice: str) -> None:
-        self.verdict, self.advice = "damaged", advice
+        self.verdict = "damaged"
+        self.advice = advice
 
 
 class Inspection(Recovery):
@@ -126,13 +127,15 @@ class Inspection(Recovery):
             name = self.segments.newest.name
             report = self.reports.setdefault(name, SegmentReport(name, entries[0].index, 0, entries[0].term, 0))
             report.first_index = min(report.first_index, entries[0].index)
-            report.last_index, report.last_term = entries[-1].index, entries[-1].term
+            report.last_index = entries[-1].index
+            report.last_term = entries[-1].term
 
     def segment_reports(self) -> list[SegmentReport]:
         found = []
         for segment in self.segments.files:
             report = self.reports.get(segment.name, SegmentReport(segment.name))
-            report.frames, report.used_bytes = segment.frames, segment.used_bytes
+            report.frames = segment.frames
+            report.used_bytes = segment.used_bytes
             report.free_bytes = segment.size_bytes - segment.used_bytes
             found.append(report)
         return found
@@ -143,6 +146,7 @@ def examine(directory: Path, *, compare_state: bool = False, program: Path | Non
     ``compare_state`` checks the chat state against it, using the state-machine plug-in ``program``, if any."""
     if directory.exists() and not directory.is_dir():
         return Report(str(directory), "not formatted", f"{directory} is not a directory: specify a node's data_dir.")
+
     report = Report(str(directory))
     disk = RealDisk()
     lock = None
@@ -158,16 +162,20 @@ def examine(directory: Path, *, compare_state: bool = False, program: Path | Non
             _compare_state(disk, directory, program, report)
         _examine_spare_copies(disk, directory, report)
     except DirectoryInUse as error:
-        report.verdict, report.advice = "in use", str(error)
+        report.verdict = "in use"
+        report.advice = str(error)
     except NotFormatted as error:
-        report.verdict, report.advice = "not formatted", str(error)
+        report.verdict = "not formatted"
+        report.advice = str(error)
     except LogDamaged as error:
-        report.damaged_file, report.damaged_offset = str(error.file), error.offset
+        report.damaged_file = str(error.file)
+        report.damaged_offset = error.offset
         report.mark_damaged(str(error))
     except OrphanedNodeFiles as error:
         report.mark_damaged(str(error))
     except StorageError as error:
-        report.verdict, report.advice = "unreadable", str(error)
+        report.verdict = "unreadable"
+        report.advice = str(error)
     finally:
         if lock is not None:
             lock.release()
@@ -192,7 +200,9 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
     names = check_formatted(disk, directory)
     file = read_identity_file(disk, directory)
     assert file is not None
-    report.identity, report.directory_id, report.format = file.identity, file.directory_id, file.format
+    report.identity = file.identity
+    report.directory_id = file.directory_id
+    report.format = file.format
     report.has_accounts = file.has_accounts
 
     def read(path: Path) -> bytes:
@@ -204,8 +214,11 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
         found.run()
     finally:
         report.segments = found.segment_reports()
-        report.term, report.voted_for = found.hard_state.term, found.hard_state.voted_for
-        report.base, report.last_index, report.torn_bytes = found.base, found.end.last_index, found.torn_bytes
+        report.term = found.hard_state.term
+        report.voted_for = found.hard_state.voted_for
+        report.base = found.base
+        report.last_index = found.end.last_index
+        report.torn_bytes = found.torn_bytes
     found.check_tail(disk)
     if report.torn_bytes:
         report.verdict = "torn tail"
@@ -233,17 +246,22 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
 def _check_snapshots(directory: Path, report: Report) -> None:
     """Mark the report as damaged if a snapshot is corrupt or none covers the compacted part of the log."""
     begin = report.base.index if report.base is not None else 0
-    complete = sorted((one for one in report.snapshots if one.complete), key=lambda one: one.name)
-    damaged = next((one for one in complete if one.problem), None)
+    complete = sorted(
+        (snapshot for snapshot in report.snapshots if snapshot.complete), key=lambda snapshot: snapshot.name
+    )
+    damaged = next((snapshot for snapshot in complete if snapshot.problem), None)
     if damaged is not None:
         report.damaged_file = str(directory / damaged.name)
-    if begin == 0 or any(one.index >= begin and not one.problem for one in complete):
+
+    is_covered = begin == 0 or any(snapshot.index >= begin and not snapshot.problem for snapshot in complete)
+    if is_covered:
         if damaged is not None:
             report.mark_damaged(
                 f"{report.damaged_file}: {damaged.problem}. The log does not depend on it: move this one file away, "
                 "and leave the rest. --set-aside would discard more than is lost."
             )
         return
+
     missing = f"The log begins after entry {begin}, and no snapshot covers the earlier entries"
     if damaged is None:
         advice = f"{missing}. If one was moved away, put it back and run doctor again. If it is gone: {RECOVERY_ADVICE}"
@@ -265,7 +283,8 @@ def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
         report.pins = len(Pins(disk, directory).all)
     except LogDamaged as error:
         if report.verdict in ("healthy", "torn tail"):
-            report.damaged_file, report.damaged_offset = str(error.file), error.offset
+            report.damaged_file = str(error.file)
+            report.damaged_offset = error.offset
             report.mark_damaged(
                 f"{error.file} is damaged: {error.problem}. It records the data directory of each peer. Nothing else "
                 "depends on it, but the node does not start with it. If you know that no node of this cluster was "
@@ -294,7 +313,8 @@ def _examine_snapshots(disk: RealDisk, directory: Path, report: Report) -> None:
         report.snapshots.append(found)
         try:
             header, _ = read_header(disk, path)
-            found.index, found.term = header.base.index, header.base.term
+            found.index = header.base.index
+            found.term = header.base.term
             if found.complete:
                 verify_snapshot(disk, path)
             elif name.endswith(PART_SUFFIX):
@@ -326,7 +346,8 @@ def _compare_state(disk: RealDisk, directory: Path, program: Path | None, report
     try:
         report.state_differences = found = differences(disk, directory, report.identity, program)
     except NotComparable as error:
-        report.verdict, report.advice = "unreadable", f"The state was not compared with the log: {error}."
+        report.verdict = "unreadable"
+        report.advice = f"The state was not compared with the log: {error}."
         return
     if found:
         report.damaged_file = str(directory / STATE_FILE)

@@ -61,11 +61,14 @@ async def ask(api: NodeApi) -> Comparison:
 def print_comparison(found: Comparison, *, as_json: bool) -> int:
     """Print the result and return the exit status: 0 if nodes agree, 1 if they differ, 2 if nothing was compared."""
     if found.entry:
-        status, text = 1, f"{difference(found)}\n{ADVICE}."
+        status = 1
+        text = f"{difference(found)}\n{ADVICE}."
     elif found.compared:
-        status, text = 0, f"All nodes agree on the recent commands ({found.compared:,} compared)."
+        status = 0
+        text = f"All nodes agree on the recent commands ({found.compared:,} compared)."
     else:
-        status, text = 2, "Nothing to compare: no two nodes have a digest of the same state-machine command."
+        status = 2
+        text = "Nothing to compare: no two nodes have a digest of the same state-machine command."
     return print_result(json.dumps(found._asdict()) if as_json else text, status)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import msgspec
@@ -44,61 +45,73 @@ def describe_members(configuration: Configuration) -> str:
 
 def format_report(report: Report) -> list[str]:
     lines = [f"{report.directory}: {report.verdict}"]
+    lines += _log_lines(report)
+    lines += _state_lines(report)
+    lines += _certificate_lines(report)
+    if report.advice:
+        lines.append(report.advice)
+    return lines
+
+
+def _log_lines(report: Report) -> Iterator[str]:
     if report.identity is not None:
         directory = report.directory_id or "without an id"
-        lines.append(f"  {report.identity}; identity file of format {report.format}; directory {directory}")
+        yield f"  {report.identity}; identity file of format {report.format}; directory {directory}"
         vote = f"voted for node {report.voted_for}" if report.voted_for else "no vote"
-        lines.append(f"  hard state: term {report.term}, {vote}")
+        yield f"  hard state: term {report.term}, {vote}"
         if report.base is None:
-            lines.append("  base: none")
+            yield "  base: none"
         else:
             base = report.base
-            lines.append(
+            yield (
                 f"  base: entry {base.index}, term {base.term}; {describe_members(base.configuration)} (since entry "
                 f"{base.configuration_index})"
             )
-        lines.append(f"  log: up to entry {report.last_index}, {len(report.segments)} segments")
+        yield f"  log: up to entry {report.last_index}, {len(report.segments)} segments"
+
     for segment in report.segments:
         held = (
             f"entries {segment.first_index}-{segment.last_index}, terms {segment.first_term}-{segment.last_term}"
             if segment.last_index
             else "no entries"
         )
-        lines.append(
+        yield (
             f"    {segment.name}: {held}, {segment.frames} frames, {segment.used_bytes:,} bytes used, "
             f"{segment.free_bytes:,} free"
         )
+
+
+def _state_lines(report: Report) -> Iterator[str]:
     for snapshot in report.snapshots:
         state = snapshot.problem or "verified"
-        lines.append(
+        yield (
             f"  snapshot {snapshot.name}: entry {snapshot.index}, term {snapshot.term}, {snapshot.size_bytes:,} bytes, "
             f"{state}"
         )
     if report.pins:
-        lines.append(f"  pins: records the directories of {report.pins} peers")
+        yield f"  pins: records the directories of {report.pins} peers"
+
     if report.applied_index is not None:
-        lines.append(f"  chat.db: applied up to entry {report.applied_index} at least")
+        yield f"  chat.db: applied up to entry {report.applied_index} at least"
     if report.state_differences == []:
-        lines.append("  chat.db: every row matches the snapshot and the log")
-        lines.append(
-            "    not checked: other nodes, and damage from before the snapshot; run `telegraft cluster compare`"
-        )
+        yield "  chat.db: every row matches the snapshot and the log"
+        yield ("    not checked: other nodes, and damage from before the snapshot; run `telegraft cluster compare`")
     if report.needs_sessions is not None:
-        lines.append(f"  access: {access(report)}")
+        yield f"  access: {access(report)}"
     if report.state_problem:
-        lines.append(
+        yield (
             f"  chat.db: cannot be read ({report.state_problem}); the next start sets it aside and rebuilds it from "
             "snapshot and log"
         )
+
+
+def _certificate_lines(report: Report) -> Iterator[str]:
     for certificate in report.certificates:
         if certificate.days is None:
-            lines.append(f"  certificate {certificate.file}: cannot be read")
+            yield f"  certificate {certificate.file}: cannot be read"
             continue
         renew = f"; {HOW_TO_RENEW}" if certificate.days < max(WARNING_DAYS) else ""
-        lines.append(f"  certificate {certificate.file}: {certificate.days} days until it expires{renew}")
-    if report.advice:
-        lines.append(report.advice)
-    return lines
+        yield f"  certificate {certificate.file}: {certificate.days} days until it expires{renew}"
 
 
 def access(report: Report) -> str:

@@ -41,7 +41,8 @@ def auth(service, monkeypatch):
     passwords._hasher.cache_clear()
 
 
-def test_from_the_first_user_to_the_second_administrator(auth, monkeypatch):
+@pytest.mark.long
+def test_auth_commands_register_users_and_appoint_administrators(auth, monkeypatch):
     for name in ("ann", "bob"):
         assert auth("register", name, typed=OLD) == ""
     assert "there is no user 'cid'" in auth("require", "cid")
@@ -59,6 +60,7 @@ def test_from_the_first_user_to_the_second_administrator(auth, monkeypatch):
     assert auth("log-in", "ann", typed=OLD).startswith("tgs_")  # whatever token is still there
 
 
+@pytest.mark.long
 def test_while_registration_is_closed_only_administrators_register(auth, monkeypatch):
     auth("register", "ann", typed=OLD)
     assert "this command requires an administrator" in auth("close-registration")
@@ -72,7 +74,7 @@ def test_while_registration_is_closed_only_administrators_register(auth, monkeyp
     assert auth("register", "cid", typed=OLD) == ""
 
 
-def test_a_password_is_changed_by_who_knows_it(auth, monkeypatch):
+def test_password_change_requires_the_old_password(auth, monkeypatch):
     auth("register", "ann", typed=OLD)
     monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
     assert "The username or password is wrong" in auth("password", "ann", typed=NEW + NEW)
@@ -81,7 +83,8 @@ def test_a_password_is_changed_by_who_knows_it(auth, monkeypatch):
     assert "is not the token of an open session of this cluster" in auth("require", "ann")
 
 
-def test_a_program_gets_a_token_of_its_own(auth, monkeypatch):
+@pytest.mark.long
+def test_auth_token_creates_an_api_token(auth, monkeypatch):
     auth("register", "ann", typed=OLD)
     auth("require", "ann")
     own = auth("log-in", "ann", typed=OLD)
@@ -108,6 +111,7 @@ def test_a_program_gets_a_token_of_its_own(auth, monkeypatch):
     assert auth("sessions") == mine
 
 
+@pytest.mark.long
 def test_accounts_are_closed_by_their_users_and_by_administrators(auth, monkeypatch):
     for name in ("ann", "bob", "cid"):
         auth("register", name, typed=OLD)
@@ -121,13 +125,14 @@ def test_accounts_are_closed_by_their_users_and_by_administrators(auth, monkeypa
     assert "there is no user 'cid'" in auth("close", "cid", "--other")
 
 
-def test_who_has_no_password_yet_sets_the_first(auth, service):
+def test_user_without_a_password_can_set_one(auth, service):
     trio.run(partial(service.execute, CreateUser("t", "ann"), timeout_s=1.0))
     assert "The user has no password" in auth("require", "ann")
     assert auth("password", "ann", typed="\n" + OLD) == ""
     assert auth("log-in", "ann", typed=OLD).startswith("tgs_")
 
 
+@pytest.mark.long
 def test_changes_are_confirmed_on_standard_error(auth, monkeypatch):
     def confirmation(command, typed=""):
         assert auth(*command.split(), typed=typed) == ""
@@ -157,6 +162,7 @@ def test_a_claim_is_confirmed_on_standard_error(auth, monkeypatch, tmp_path):
     assert auth.stderr == "you are an administrator\n"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["sessions", "log-out", "token bot"])
 def test_an_invalid_token_is_distinguished_from_a_missing_one(auth, monkeypatch, command):
     assert "TELEGRAFT_TOKEN is not set" in auth(*command.split())
@@ -165,6 +171,7 @@ def test_an_invalid_token_is_distinguished_from_a_missing_one(auth, monkeypatch,
         assert re.search("TELEGRAFT_TOKEN (is not the|does not hold a session) token", auth(*command.split()))
 
 
+@pytest.mark.long
 def test_a_reset_code_sets_a_password_once(auth, monkeypatch):
     for name in ("ann", "bob"):
         auth("register", name, typed=OLD)

@@ -112,7 +112,8 @@ def imported(*words):
     return set(done.stdout.decode().splitlines()[-1].split())
 
 
-def test_the_list_of_commands_imports_what_shows_it_and_no_more():
+@pytest.mark.long
+def test_help_imports_no_heavy_module():
     modules = imported("--help")
     assert "typer" in modules
     heavy = {"rich", "trio", "pydantic", "msgspec", "structlog", "sqlite3", "linearizability", "harness", "spec"}
@@ -124,7 +125,8 @@ def test_the_list_of_commands_shows_the_first_sentence_about_each_in_full():
     assert "Create the data directory of an initial member of a new cluster from a backup." in shown
 
 
-def test_a_node_starts_without_what_only_other_commands_need(tmp_path):
+@pytest.mark.long
+def test_node_start_imports_no_module_of_other_commands(tmp_path):
     modules = imported("node", "--config", str(tmp_path / "absent.toml"))
     assert "impl.cli.node_process" in modules
     heavy = {
@@ -140,6 +142,7 @@ def test_a_node_starts_without_what_only_other_commands_need(tmp_path):
     assert modules & {*heavy, "harness", "spec", "model_checks"} == set()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("words", "asked"),
     [
@@ -166,6 +169,7 @@ def test_a_node_is_the_same_however_its_options_are_read(monkeypatch, main, word
     assert (ended.value.code, runs) == (5, [("node.toml", asked)])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("words", "parents"), [([], []), (["--parent-id", "7"], [7])])
 @pytest.mark.parametrize("main", [entry.main, cli.main])
 def test_a_state_machine_is_the_same_however_its_options_are_read(monkeypatch, main, words, parents):

@@ -79,7 +79,7 @@ async def test_a_backup_is_private_and_durable_before_it_has_its_name(tmp_path, 
 
 
 @pytest.mark.parametrize("offset", [3, 40, 300, -5, None])
-async def test_a_backup_that_arrives_damaged_or_cut_short_is_none(tmp_path, offset):
+async def test_damaged_or_truncated_download_is_discarded(tmp_path, offset):
     (tmp_path / "backup").write_bytes(b"of yesterday")
     sent = bytearray(a_snapshot())
     if offset is None:
@@ -143,6 +143,7 @@ class SlowNode(Node):
         return httpx2.Response(200, content=pieces(), headers=super().answer(request).headers)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_counter", [True, False], ids=["this release", "70af380"])
 async def test_a_backup_may_take_any_time_and_reports_its_progress(tmp_path, autojump_clock, has_counter):
     reports, http = [], open_http(1.0, httpx2.MockTransport(SlowNode(has_counter=has_counter).answer))
@@ -152,6 +153,7 @@ async def test_a_backup_may_take_any_time_and_reports_its_progress(tmp_path, aut
     assert reports[-1].startswith("received")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hangs_s", [500, 3800], ids=["preparing", "sending"])
 async def test_a_backup_that_stalls_fails_and_leaves_no_file(tmp_path, autojump_clock, hangs_s):
     node = SlowNode(hangs_s)

@@ -61,7 +61,7 @@ def running(source, knows=(), **fields):
         pytest.param([running(2, configuration_index=9), running(3)], "join", id="the membership has changed"),
     ],
 )
-def test_the_decision_of_node_1(tmp_path, answers, decision):
+def test_bootstrap_decision_follows_the_answers_of_peers(tmp_path, answers, decision):
     config = configs(tmp_path)[0]
     joins = any(reason_to_join(config, hello) for hello in answers)
     awaited = awaited_members(config, {hello.source: hello for hello in answers})
@@ -89,7 +89,7 @@ async def test_an_added_node_without_peers_forms_no_cluster_of_its_own(tmp_path)
     assert read_identity_file(RealDisk(), config.data_dir).identity.incarnation != 1
 
 
-async def test_a_sole_initial_member_hears_from_the_nodes_that_were_added_later(tmp_path, monkeypatch):
+async def test_sole_initial_member_detects_nodes_that_were_added_later(tmp_path, monkeypatch):
     monkeypatch.setattr(bootstrap, "LISTEN_S", 60.0)
     first, added = configs(tmp_path, 2)
     member = TcpNetwork(

@@ -26,6 +26,7 @@ def accepted(contexts, name):
         return False
 
 
+@pytest.mark.long
 def test_nodes_get_certificates_for_their_peers_and_for_clients(tmp_path, capsys):
     folder = tmp_path / "certs"
     assert certificates.main(folder, "chat", ["1=10.0.0.1,chat.example.org", "2"], renew=False) == 0
@@ -73,7 +74,7 @@ def test_a_renewed_certificate_has_the_same_names_and_another_key(tmp_path):
         (["2=käse.example"], False, "'käse.example' is not a valid host"),
     ],
 )
-def test_what_cannot_be_made_is_explained_and_nothing_is_written_over(tmp_path, capsys, nodes, renew, words):
+def test_invalid_certificate_request_is_rejected_and_overwrites_nothing(tmp_path, capsys, nodes, renew, words):
     Authority(tmp_path, "chat").certify(1, [])
     before = {file: file.read_bytes() for file in tmp_path.iterdir()}
     assert certificates.main(tmp_path, "chat", nodes, renew=renew) == 2
@@ -82,7 +83,7 @@ def test_what_cannot_be_made_is_explained_and_nothing_is_written_over(tmp_path, 
 
 
 @pytest.mark.parametrize("lost", ["ca.pem", "ca.key"])
-def test_half_an_authority_is_not_completed_by_another(tmp_path, capsys, lost):
+def test_ca_with_a_missing_file_is_not_regenerated(tmp_path, capsys, lost):
     Authority(tmp_path, "chat")
     (tmp_path / lost).unlink()
     assert certificates.main(tmp_path, "chat", ["1"], renew=False) == 2
@@ -90,6 +91,7 @@ def test_half_an_authority_is_not_completed_by_another(tmp_path, capsys, lost):
     assert not (tmp_path / lost).exists()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("cluster", ["My_Chat", "a.b", "-x", "c" * 55, "c" * 63])
 def test_a_cluster_name_that_fits_into_a_dns_name_works(tmp_path, cluster):
     assert certificates.main(tmp_path, cluster, ["1"], renew=False) == 0

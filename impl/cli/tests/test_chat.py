@@ -12,7 +12,7 @@ from impl.client.errors import NotDone
 @pytest.mark.parametrize(
     "url", ["127.0.0.1:8101", "localhost:8101", "http://127.0.0.1:99999", "http://:8101", "ftp://a"]
 )
-def test_an_address_that_is_none_is_named_in_one_line(url, capfd):
+def test_invalid_address_is_reported_in_one_line(url, capfd):
     assert chat.main([url], "ann", None) == 2
     (line,) = capfd.readouterr().err.splitlines()
     assert line.startswith(f"telegraft: {url!r} is not a node URL")
@@ -40,13 +40,13 @@ class Client:
 
 
 @pytest.mark.parametrize(("url", "others"), [("https://proxy", []), ("http://A:80/", ["http://a", "http://b"])])
-async def test_it_does_not_leave_a_proxy_for_the_nodes(url, others, monkeypatch):
+async def test_chat_behind_a_proxy_does_not_use_node_addresses(url, others, monkeypatch):
     monkeypatch.setattr(chat, "Client", Client)
     Client.attempts = 3
     assert await chat.all_nodes([url], timeout_s=0) == [url, *others]
 
 
-async def test_it_waits_for_a_node_and_reports_it_once(monkeypatch, capfd, autojump_clock):
+async def test_chat_waits_for_a_node_and_reports_that_once(monkeypatch, capfd, autojump_clock):
     monkeypatch.setattr(chat, "Client", Client)
     Client.attempts = 0
     began_s = trio.current_time()

@@ -22,6 +22,7 @@ def exit_code(monkeypatch, main, *words):
     return ended.value.code
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("error", "message"),
     [
@@ -53,6 +54,7 @@ def test_a_failed_import_is_unknown(monkeypatch):
     assert exit_code(monkeypatch, entry.main, "check", "history.jsonl") == 3
 
 
+@pytest.mark.long
 def test_a_closed_pipe_is_not_a_verdict():
     reader, writer = os.pipe()
     os.close(reader)

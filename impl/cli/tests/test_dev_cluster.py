@@ -36,6 +36,7 @@ def supervise(configs, tmp_path, monkeypatch):
     return supervise
 
 
+@pytest.mark.long
 async def test_a_node_whose_port_is_in_use_starts_once_it_comes_free(supervise, configs, autojump_clock, capfd):
     address = configs[1].peer
     async with trio.open_nursery() as nursery:
@@ -67,7 +68,7 @@ async def test_a_node_that_is_given_up_is_named_with_the_command_that_starts_it(
     assert last.startswith("node 1  stays down; once that is fixed, start it with: telegraft node --config ")
 
 
-def test_one_is_informed_once_how_to_talk_when_it_is_possible(capfd):
+def test_connection_hints_are_printed_once_a_majority_is_up(capfd):
     hints = ConnectionHints({1: "http://a", 2: "http://b", 3: "http://c"})
     for node_id, is_up in ((3, True), (1, False), (2, False)):
         hints.tried(node_id, is_up=is_up)
@@ -89,6 +90,7 @@ def test_a_cluster_that_was_made_without_certificates_gets_none(configs, tmp_pat
     assert "--tls is for a new cluster" in capfd.readouterr().err
 
 
+@pytest.mark.long
 def test_a_cluster_keeps_the_state_machine_that_it_was_made_with(configs, tmp_path, capfd):
     program = tmp_path / "kv.py"
     assert dev_cluster.main(1, tmp_path, None, None, restart=False, state_machine=program) == 2

@@ -22,6 +22,7 @@ def data_dir(tmp_path, monkeypatch):
     return tmp_path / "cluster"
 
 
+@pytest.mark.long
 def test_a_new_cluster_is_bootstrapped_completely(data_dir):
     configs = resume(data_dir, 3, None, None)
     assert [(config.node_id, config.http, config.peer) for config in configs.values()] == [
@@ -34,6 +35,7 @@ def test_a_new_cluster_is_bootstrapped_completely(data_dir):
         assert lost_data_advice(node_id, configs) == ""
 
 
+@pytest.mark.long
 def test_a_cluster_with_tls_has_certificates_that_its_nodes_can_use(tmp_path, monkeypatch):
     """Also if a first start was interrupted when only they were there."""
     monkeypatch.setattr(dev_cluster_layout, "check_ports", lambda *_: None)
@@ -46,6 +48,7 @@ def test_a_cluster_with_tls_has_certificates_that_its_nodes_can_use(tmp_path, mo
             shutil.rmtree(tmp_path / f"node-{config.node_id}")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("emptied", [False, True])
 def test_an_initial_member_that_has_lost_its_data_is_not_bootstrapped_again(data_dir, *, emptied):
     shutil.rmtree(data_dir / "node-1" / "data")
@@ -61,6 +64,7 @@ def test_an_initial_member_that_has_lost_its_data_is_not_bootstrapped_again(data
     assert not (data_dir / "node-1" / "data" / "identity").exists()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("gone", "nodes", "words"),
     [
@@ -80,6 +84,7 @@ def test_a_cluster_is_started_with_the_folders_that_it_was_bootstrapped_with(dat
     assert len(list(data_dir.iterdir())) == 3 - bool(gone)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("http_port", "peer_port", "words"), [(8201, None, "--http-port 8201"), (8101, 9102, "--peer-port 9102")]
 )
@@ -89,7 +94,7 @@ def test_ports_that_differ_from_the_files_are_refused(data_dir, http_port, peer_
         resume(data_dir, 3, http_port, peer_port)
 
 
-def test_a_port_that_is_taken_is_met_before_anything_is_made(tmp_path):
+def test_port_conflict_is_reported_before_files_are_created(tmp_path):
     http_port, peer_port = free_ports(2)
     with closing(socket.socket()) as busy:
         busy.bind(("127.0.0.1", peer_port))
@@ -106,6 +111,7 @@ def test_ranges_of_ports_that_overlap_are_refused(tmp_path):
     assert not (tmp_path / "cluster").exists()
 
 
+@pytest.mark.long
 def test_a_port_in_the_range_of_outgoing_connections_is_warned_of(data_dir, monkeypatch):
     configs = resume(data_dir, 3, None, None)
     monkeypatch.setattr(dev_cluster_layout, "ephemeral_ports", lambda: range(32768, 61000))

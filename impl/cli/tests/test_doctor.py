@@ -127,6 +127,7 @@ def lose_log_and_identity(directory):
         path.unlink()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("harm", "status", "words", "never"),
     [
@@ -144,12 +145,12 @@ def lose_log_and_identity(directory):
         (lose_log_and_identity, 1, ["holds chat.db, snapshots of a node that has run here"], []),
     ],
 )
-def test_damage_is_named_with_what_to_do(directory, doctor, harm, status, words, never):
+def test_damage_is_reported_with_advice(directory, doctor, harm, status, words, never):
     harm(directory)
     doctor(directory, status, *words, never=never)
 
 
-def test_a_healthy_directory(directory, doctor):
+def test_intact_directory_is_reported_healthy(directory, doctor):
     report = examine(directory)
     assert (report.verdict, report.identity, report.term, report.voted_for) == ("healthy", IDENTITY, 3, 2)
     assert report.base == Base(20, 1, GROUP, 0)
@@ -163,7 +164,7 @@ def test_a_healthy_directory(directory, doctor):
     doctor(directory, 0, *words, "base: entry 20, term 1; voters 1, 2; learners 3")
 
 
-def test_as_json(directory):
+def test_doctor_prints_its_report_as_json(directory):
     damage_log(directory)
     result = CliRunner().invoke(app, ["doctor", str(directory), "--json"])
     found = json.loads(result.stdout)
@@ -201,6 +202,7 @@ def node(tmp_path):
     return path
 
 
+@pytest.mark.long
 def test_a_changed_bit_in_a_text_is_found_by_comparing_with_the_log(node, capsys):
     assert main(node, compare_state=True) == 0
     assert "every row matches the snapshot and the log" in capsys.readouterr().out
@@ -232,13 +234,15 @@ def stop_comparing(node, number):
     return subprocess.run(command, check=False, capture_output=True).returncode
 
 
+@pytest.mark.long
 def test_a_comparison_that_is_terminated_leaves_nothing_behind(node):
     before = content_of(node)
     assert stop_comparing(node, signal.SIGTERM) == 130  # as after Ctrl-C
     assert content_of(node) == before
 
 
-def test_what_a_killed_comparison_leaves_behind_is_removed_when_the_node_starts(node):
+@pytest.mark.long
+def test_node_start_removes_files_of_a_killed_comparison(node):
     before = content_of(node)
     assert stop_comparing(node, signal.SIGKILL) == -signal.SIGKILL
     assert str(node / "chat.db.verify.new") in content_of(node)
@@ -247,12 +251,14 @@ def test_what_a_killed_comparison_leaves_behind_is_removed_when_the_node_starts(
     assert [name for name in content_of(node) if name not in before and ".verify" in name] == []
 
 
+@pytest.mark.long
 def test_a_state_that_cannot_be_compared_is_named(node, capsys):
     (node / "chat.db").unlink()
     assert main(node, compare_state=True) == 2
     assert "there is no chat.db" in capsys.readouterr().out
 
 
+@pytest.mark.long
 def test_a_state_that_is_behind_the_log_is_not_compared(node, capsys):
     """As after a power cut."""
     wal, _ = Wal.open(RealDisk(), node, IDENTITY)
@@ -278,14 +284,14 @@ def test_remains_of_a_node_are_not_formatted_anew(directory, capsys):
 @pytest.mark.parametrize(
     ("name", "words"), [("file", "is not a directory"), ("empty", "telegraft init"), ("x", "not been formatted")]
 )
-def test_what_is_no_data_directory_is_reported_and_left(tmp_path, name, words, doctor):
+def test_path_that_is_not_a_data_directory_is_reported_and_unchanged(tmp_path, name, words, doctor):
     (tmp_path / "file").write_text("text")
     (tmp_path / "empty").mkdir()
     doctor(tmp_path / name, 2, words)
     assert sorted(str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*")) == ["empty", "file"]
 
 
-def test_a_directory_in_use_is_left(directory, doctor):
+def test_directory_in_use_is_not_changed(directory, doctor):
     wal, _ = Wal.open(RealDisk(), directory, IDENTITY)
     doctor(directory, 2, "in use by another process")
     wal.close()
@@ -310,6 +316,7 @@ def add_snapshot(directory, index):
     return writer.finish().path
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("older", [False, True])
 def test_a_damaged_snapshot_that_the_log_needs_is_not_to_be_moved_away(directory, doctor, older):
     """Nor does one that ends before the log begins help."""
@@ -341,6 +348,7 @@ def test_a_damaged_snapshot_beside_another_one_may_be_moved_away(directory, doct
     doctor(directory, 0)
 
 
+@pytest.mark.long
 def test_damaged_pins_are_named_with_what_to_do(directory, doctor):
     """The node would not start."""
     Pins(RealDisk(), directory).add([Pin(2, 1, "a" * 32), Pin(3, 1, "b" * 32)])
@@ -356,6 +364,7 @@ def test_damaged_pins_are_named_with_what_to_do(directory, doctor):
     doctor(directory, 0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", [errno.EROFS, errno.ENOSPC, errno.EDQUOT])
 def test_a_directory_in_which_no_lock_can_be_made_is_read_all_the_same(directory, monkeypatch, number):
     def refuse(*_):
@@ -365,7 +374,7 @@ def test_a_directory_in_which_no_lock_can_be_made_is_read_all_the_same(directory
     assert examine(directory).verdict == "healthy"
 
 
-def test_certificates_of_a_configuration_are_looked_at(directory, capsys, tmp_path):
+def test_doctor_checks_the_configured_certificates(directory, capsys, tmp_path):
     soon = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=5, minutes=1)
     files_of_node(tmp_path / "certs", 1, expires=soon)
     config = tmp_path / "node-1.toml"
@@ -388,7 +397,7 @@ def test_certificates_of_a_configuration_are_looked_at(directory, capsys, tmp_pa
         ({"is_reachable": True}, "user ids are trusted (telegraft auth require changes that)"),
     ],
 )
-def test_the_report_reports_who_is_trusted(found, words):
+def test_report_shows_the_authentication_mode(found, words):
     report = Report("d", **{"needs_sessions": False} | found)
     assert words in next(line for line in format_report(report) if "access: " in line)
 

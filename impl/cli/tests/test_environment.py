@@ -119,6 +119,7 @@ def test_the_doctor_asks_the_default_cluster_only_without_a_data_directory(teleg
     assert asked == ["a", "b"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("folder", "words"), [("données", "set LC_ALL=C.UTF-8"), (r"a\u0000", "null character")])
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems always encode paths as UTF-8")
 def test_a_path_that_the_system_cannot_take_is_refused(tmp_path, folder, words):
@@ -130,6 +131,7 @@ def test_a_path_that_the_system_cannot_take_is_refused(tmp_path, folder, words):
     assert (done.returncode, words in done.stderr) == (2, True), done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["tea", "tea.", "a..b", "x" * 64])
 @pytest.mark.parametrize("flag", ["", "--join"])
 def test_validate_and_init_accept_the_same_names(telegraft, name, flag):
@@ -155,6 +157,7 @@ def path_of_length(folder, size_bytes):
     return path / ("x" * left)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["validate", "init", "init --join", f"restore {BACKUP.name}"])
 def test_a_new_data_directory_must_have_a_path_that_sqlite_can_open(telegraft, tmp_path, command):
     shutil.copy(BACKUP, tmp_path)
@@ -165,6 +168,7 @@ def test_a_new_data_directory_must_have_a_path_that_sqlite_can_open(telegraft, t
     assert telegraft(command, data_dir=path_of_length(tmp_path, DATA_DIR_MAX_BYTES))[0] == 0
 
 
+@pytest.mark.long
 def test_a_data_directory_that_was_moved_to_a_long_path_is_not_called_damaged(telegraft, tmp_path, monkeypatch):
     monkeypatch.setattr("impl.cli.node_process.configure_logging", lambda: None)
     assert telegraft(f"restore {shutil.copy(BACKUP, '.')}")[0] == 0

@@ -86,6 +86,7 @@ def states(result):
     return " ".join(member["state"] for member in json.loads(result.stdout)["members"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("release", ["current", "earlier"])
 @pytest.mark.parametrize("needs_login", [False, True])
 @pytest.mark.parametrize(
@@ -99,7 +100,7 @@ def states(result):
         ({2: "hangs"}, 3, ""),
     ],
 )
-def test_the_exit_code_tells_the_health(nodes, release, needs_login, faults, code, expected):
+def test_exit_code_reflects_the_cluster_health(nodes, release, needs_login, faults, code, expected):
     nodes.faults, nodes.is_old, nodes.needs_login = faults, release == "earlier", needs_login
     result = run("cluster health --json --timeout 5")
     assert (result.exit_code, states(result)) == (code, expected)
@@ -154,6 +155,7 @@ def test_members_are_listed_without_a_leader(nodes):
     assert "0 behind" not in run("member list").stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", ["down", "hangs", "cut off"])
 @pytest.mark.parametrize("command", ["member remove 1", "auth register ann"])
 @pytest.mark.parametrize("given", ["--cluster {1} --cluster {2}", "--cluster {1},{2}/,", ""])
@@ -166,7 +168,7 @@ def test_commands_fail_over_to_the_next_url(nodes, fault, command, given, monkey
 
 
 @pytest.mark.parametrize(("error", "code", "changes"), [(httpx2.ConnectError, 0, [1, 2]), (httpx2.ReadError, 1, [1])])
-def test_a_change_goes_to_another_node_only_if_it_was_not_sent(nodes, error, code, changes):
+def test_change_fails_over_only_if_it_was_not_sent(nodes, error, code, changes):
     def fail_at_first(node_id):
         if node_id == 1:
             nodes.faults[1] = "down"

@@ -27,7 +27,7 @@ async def test_a_new_node_learns_before_it_votes(played, autojump_clock):
     assert len(played.changes) == 2
 
 
-async def test_a_learner_may_stay_one(played, autojump_clock):
+async def test_node_added_as_a_learner_is_not_promoted(played, autojump_clock):
     group, _ = played.operated()
     await group.add("http://new", learner=True)
     assert played.roles[4] == "learner"
@@ -45,7 +45,7 @@ async def test_a_learner_may_stay_one(played, autojump_clock):
         ("node_id", 3, "member remove 3"),  # a member, with another data directory
     ],
 )
-async def test_who_may_not_be_added(played, field, value, words, autojump_clock):
+async def test_unsuitable_node_is_not_added(played, field, value, words, autojump_clock):
     played.new_member[field] = value
     with pytest.raises(OperatorError, match=words):
         await played.operated()[0].add("http://new", learner=False)
@@ -91,7 +91,7 @@ async def test_replacing_swaps_both_in_one_change(played, autojump_clock):
     assert [len(change["members"]) for change in played.changes] == [4, 3]
 
 
-async def test_a_voter_replaces_nobody(played, autojump_clock):
+async def test_existing_voter_cannot_replace_a_member(played, autojump_clock):
     """The cluster would only be smaller: three voters, and after "replacing" two."""
     played.new_member |= {"node_id": 3, "incarnation": "1", "membership": "voter"}
     for old, words in ((1, r"node 3 .* votes already.*member remove 1"), (3, "itself")):
@@ -109,9 +109,10 @@ ENDS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ENDS)
 @pytest.mark.parametrize("then", ["done", "not done", "away"])
-async def test_after_an_unclear_end_the_cluster_is_looked_at(played, end, then, autojump_clock):
+async def test_unknown_outcome_is_resolved_by_reading_the_configuration(played, end, then, autojump_clock):
     carry_out = played.change
 
     def away():
@@ -158,7 +159,7 @@ async def test_a_member_that_runs_with_another_directory_is_not_reported_to_vote
         await played.operated()[0].promote(3)
 
 
-async def test_removing(played, autojump_clock):
+async def test_remove_drops_a_member_or_reports_why_not(played, autojump_clock):
     group, _ = played.operated()
     await group.remove(1)
     await group.remove(2)
@@ -167,7 +168,7 @@ async def test_removing(played, autojump_clock):
             await group.remove(node_id)
 
 
-async def test_handing_over(played, autojump_clock):
+async def test_transfer_moves_leadership(played, autojump_clock):
     group, said = played.operated()
     await group.transfer(3)
     await group.transfer(3)
@@ -176,7 +177,7 @@ async def test_handing_over(played, autojump_clock):
         await group.transfer(9)
 
 
-async def test_how_far_a_member_is_that_has_not_answered_yet_is_not_guessed(played, autojump_clock):
+async def test_lag_of_a_silent_member_is_not_guessed(played, autojump_clock):
     """A leader that has just been elected knows nothing of the others, and they are hardly 13,495 entries behind."""
     group = await played.operated()[0].look()
     group["members"][1].update(match_index=0, behind=13_495)
@@ -206,7 +207,7 @@ async def test_a_moment_without_a_leader_is_waited_out_and_a_long_time_is_explai
         "",
     ],
 )
-def test_what_is_no_url_is_reported(url):
+def test_invalid_url_is_reported(url):
     with pytest.raises(OperatorError, match="is not a node URL"):
         NodeApi(url, open_http(1.0))
 
@@ -220,6 +221,7 @@ async def test_another_server_at_the_address_is_reported(answer, autojump_clock)
             await ask()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("work", ["log", "snapshot"])
 @pytest.mark.parametrize("stalls", [False, True])
 async def test_a_new_node_is_waited_for_as_long_as_it_makes_progress(played, work, stalls, autojump_clock, monkeypatch):

@@ -1,7 +1,6 @@
 """The node process: its clock, startup warnings and exit messages."""
 
 import json
-import os
 import signal
 import sqlite3
 import subprocess
@@ -19,6 +18,7 @@ from impl.api.tests.fake_service import FakeService
 from impl.cli import node_process
 from impl.cli.init import format_node
 from impl.cli.node_process import FATAL_ERRORS, OPERATOR_ERRORS, raise_open_file_limit
+from impl.cli.tests.processes import require_end
 from impl.http.counters import HttpCounters
 from impl.raft import ProtocolViolation
 from impl.runtime import shutdown
@@ -40,12 +40,12 @@ ENDS = (OPERATOR_ERRORS, FATAL_ERRORS)
         (sqlite3.OperationalError("database or disk is full"), EXIT_FAILED),
     ],
 )
-def test_an_end_is_explained_with_a_message(error, status, capsys):
+def test_expected_node_failure_is_reported_with_a_message(error, status, capsys):
     assert report_errors(BaseExceptionGroup("nursery", [BaseExceptionGroup("inner", [error])]), *ENDS) == status
     assert str(error) in capsys.readouterr().err
 
 
-def test_what_nobody_planned_for_is_not_explained_away():
+def test_unexpected_node_error_is_not_hidden():
     with pytest.raises(ExceptionGroup):
         report_errors(ExceptionGroup("nursery", [ZeroDivisionError(), ConfigError("x")]), *ENDS)
 
@@ -57,14 +57,14 @@ def test_what_nobody_planned_for_is_not_explained_away():
         ({2: "127.0.0.1:9102", 3: "127.0.0.1:9103"}, "it bootstraps cluster 'tea' together with nodes 2, 3"),
     ],
 )
-def test_an_initial_member_is_informed_with_whom(peers, words, tmp_path):
+def test_init_prints_the_initial_members(peers, words, tmp_path):
     config = NodeConfig(
         cluster="tea", node_id=1, data_dir=tmp_path / "data", http="127.0.0.1:1", peer="127.0.0.1:2", peers=peers
     )
     assert words in format_node(config, join=False)
 
 
-def test_a_cluster_with_long_election_timeouts_has_long_to_elect_the_next_leader(tmp_path):
+def test_transfer_timeout_grows_with_the_election_timeout(tmp_path):
     config = NodeConfig(cluster="tea", node_id=1, data_dir=tmp_path, http="127.0.0.1:1", peer="127.0.0.1:2")
     assert node_process.hand_over_timeout_s(config) == pytest.approx(2.1)
     slow = config.model_copy(update={"tick_ms": 2 * config.tick_ms, "election_ticks": 3 * config.election_ticks})
@@ -113,15 +113,7 @@ os.kill(os.getpid(), 9)
 """
 
 
-def require_end(parent, child_id):
-    """Both have ended once nobody holds their common standard error any more."""
-    try:
-        parent.communicate(timeout=60)
-    except subprocess.TimeoutExpired:
-        os.kill(child_id, signal.SIGKILL)
-        raise
-
-
+@pytest.mark.long
 @pytest.mark.parametrize("platform", ["linux", "darwin"])
 def test_a_busy_child_ends_with_a_parent_that_is_killed(platform):
     words = [sys.executable, "-P", "-c", KILLED, CHILD.format(platform=platform)]

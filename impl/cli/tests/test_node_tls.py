@@ -22,7 +22,7 @@ def config(http="127.0.0.1:1", peer="127.0.0.1:2", **more):
     return NodeConfig(cluster="tea", node_id=1, data_dir=Path("data"), http=http, peer=peer, **more)
 
 
-def test_a_node_without_certificates_talks_in_clear():
+def test_node_without_certificates_uses_plaintext():
     assert (peer_security(config()), https(config())) == (None, None)
 
 
@@ -47,7 +47,7 @@ def test_the_certificate_that_expires_first_counts(tmp_path):
     assert days_until_expiry(Environment(), None, None) is None
 
 
-async def test_a_hangup_has_new_certificates_used_at_once(tmp_path, mock_clock):
+async def test_sighup_reloads_certificates(tmp_path, mock_clock):
     """The clock stands still: nobody looks by himself."""
     made = files_of_node(tmp_path, 1)
     clients = https(config(http_certificate=made.certificate, http_key=made.key))
@@ -72,7 +72,7 @@ async def test_a_hangup_has_new_certificates_used_at_once(tmp_path, mock_clock):
         ({"http": "0.0.0.0:1", "http_allow_plain": True, **CERTIFICATES}, ["clients"]),
     ],
 )
-def test_the_log_reports_at_the_start_what_others_can_overhear(options, said):
+def test_unencrypted_traffic_is_logged_at_startup(options, said):
     with structlog.testing.capture_logs() as lines:
         warn_about_plaintext(config(**options))
     assert [line["event"].partition(" can connect without TLS")[0] for line in lines] == said

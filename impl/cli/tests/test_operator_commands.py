@@ -64,7 +64,7 @@ def test_membership_changes_are_forced_only_with_the_flag(command, flags, monkey
 
 
 @pytest.mark.parametrize("command", [("certs", "chat", "1"), ("cluster", "up", "--tls")], ids=" ".join)
-def test_who_makes_certificates_is_informed_what_to_install(command, monkeypatch, tmp_path):
+def test_certs_without_cryptography_names_the_package(command, monkeypatch, tmp_path):
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
     monkeypatch.chdir(tmp_path)
     result = CliRunner().invoke(app, command)

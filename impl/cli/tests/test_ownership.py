@@ -40,6 +40,7 @@ def foreign_files(home):
     return {path.name for path in home.rglob("*") if (path.stat().st_uid, path.stat().st_gid) != SERVICE}
 
 
+@pytest.mark.long
 def test_commands_on_a_data_directory_keep_its_owner(home):
     data = home / "tea" / "data"
     run("init --config node.toml")

@@ -25,7 +25,7 @@ def known(**digests):
         ),
     ],
 )
-def test_the_first_entry_at_which_two_nodes_differ(digests, found):
+def test_comparison_finds_the_first_entry_at_which_nodes_differ(digests, found):
     assert compare(digests) == found
 
 

@@ -63,6 +63,7 @@ def config(tmp_path, node_id, cluster="after"):
     )
 
 
+@pytest.mark.long
 def test_a_node_that_is_stopped_is_backed_up_from_its_disk(tmp_path, backup):
     at = config(tmp_path, 1)
     restore(at, backup)
@@ -78,8 +79,9 @@ def test_a_node_that_is_stopped_is_backed_up_from_its_disk(tmp_path, backup):
     assert restore(config(tmp_path, 2, "later"), tmp_path / "saved").base.index == 10
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_accounts", [True, False])
-def test_a_new_cluster_trusts_as_little_as_the_old_one(tmp_path, backup, has_accounts):
+def test_restored_cluster_keeps_the_authentication_mode(tmp_path, backup, has_accounts):
     """A cluster that is moved through a backup must not become accessible without login."""
     at, later = config(tmp_path, 1), config(tmp_path, 2, "later")
     restore(at, backup)
@@ -92,6 +94,7 @@ def test_a_new_cluster_trusts_as_little_as_the_old_one(tmp_path, backup, has_acc
     assert opened.snapshots.has_accounts is has_accounts
 
 
+@pytest.mark.long
 def test_all_members_begin_with_the_same_state_and_the_same_cluster(tmp_path, backup):
     seen = []
     for node_id in MEMBERS:
@@ -128,6 +131,7 @@ def test_a_restore_builds_the_database_once_and_its_snapshot_is_that_of_the_new_
         assert b"".join(opened.snapshots.open(opened.base)) == b"".join(exported(opened.machine))
 
 
+@pytest.mark.long
 def test_another_cluster_from_the_same_backup_has_other_incarnations(tmp_path, backup):
     incarnations = set()
     for cluster in ("after", "later"):
@@ -140,7 +144,8 @@ def test_another_cluster_from_the_same_backup_has_other_incarnations(tmp_path, b
     assert len(incarnations) == 2
 
 
-def test_what_is_refused_changes_nothing(tmp_path, backup):
+@pytest.mark.long
+def test_refused_restore_changes_nothing(tmp_path, backup):
     with pytest.raises(CannotRestore, match="--same-name"):
         restore(config(tmp_path, 1, "before"), backup)
     with pytest.raises(CannotRestore, match="does not exist"):
@@ -151,6 +156,7 @@ def test_what_is_refused_changes_nothing(tmp_path, backup):
         restore(config(tmp_path, 1), backup)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("damage", ["flipped", "truncated"])
 def test_a_damaged_backup_is_refused_in_its_own_words_and_a_good_one_taken_after_it(tmp_path, backup, damage):
     whole = backup.read_bytes()
@@ -167,6 +173,7 @@ def test_a_damaged_backup_is_refused_in_its_own_words_and_a_good_one_taken_after
 FULL = OSError(28, "No space left on device")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "error",
     [FULL, DiskFull(Path("snapshot"), 262_152, FULL), sqlite3.OperationalError("No space left: database is full")],
@@ -183,6 +190,7 @@ def test_a_restore_that_fails_leaves_nothing_and_reports_what_to_do(tmp_path, ba
     assert sorted(path.name for path in tmp_path.iterdir()) == ["old"]
 
 
+@pytest.mark.long
 def test_the_data_directory_may_be_the_root_of_a_disk(tmp_path, backup, monkeypatch):
     """Which can neither be removed nor renamed, and has a folder of the system's own; and a lock that was left."""
     target = config(tmp_path, 1).data_dir
@@ -201,6 +209,7 @@ def test_the_data_directory_may_be_the_root_of_a_disk(tmp_path, backup, monkeypa
     open_chat_directory(RealDisk(), config(tmp_path, 1), target / DATABASE).close()
 
 
+@pytest.mark.long
 def test_a_restore_that_was_cut_short_does_not_start_and_is_named(tmp_path, backup, monkeypatch):
     target = config(tmp_path, 1).data_dir
     restore(config(tmp_path, 1), backup)
@@ -212,6 +221,7 @@ def test_a_restore_that_was_cut_short_does_not_start_and_is_named(tmp_path, back
         restore(config(tmp_path, 1), backup)
 
 
+@pytest.mark.long
 async def test_a_member_that_is_restored_twice_is_refused_by_those_who_met_it_the_first_time(tmp_path, backup):
     """Both have the incarnation that follows from the backup."""
     shown = []
@@ -251,6 +261,7 @@ def test_an_old_sqlite_is_refused_before_anything_is_written(tmp_path, backup, m
     assert not (tmp_path / "new").exists()
 
 
+@pytest.mark.long
 def test_a_sole_member_that_is_restored_twice_gets_two_incarnations(tmp_path, backup):
     for name in ("one", "two"):
         restore(config(tmp_path / name, 1).model_copy(update={"peers": {}}), backup)
@@ -262,6 +273,7 @@ def with_tls(at, folder):
     return at.model_copy(update={"peer_certificate": folder / "node-1.pem", "peer_ca": folder / "ca.pem"})
 
 
+@pytest.mark.long
 def test_a_certificate_of_the_old_cluster_is_refused(tmp_path, backup):
     for cluster in ("before", "after"):
         certificates.main(tmp_path / cluster, cluster, ["1"], renew=False)
@@ -273,6 +285,7 @@ def test_a_certificate_of_the_old_cluster_is_refused(tmp_path, backup):
     restore(with_tls(config(tmp_path / "later", 1), tmp_path / "not-created-yet"), backup)
 
 
+@pytest.mark.long
 def test_a_name_unfit_for_certificates_is_refused_unless_a_plaintext_cluster_has_it_already(tmp_path, backup):
     with pytest.raises(ConfigError, match="cannot be part of a TLS certificate"):
         restore(config(tmp_path, 1, "a..b"), backup)
@@ -304,6 +317,7 @@ def users_in(tmp_path, backup):
         return opened.machine.progress.users
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("database", ["intact", "damaged"])
 def test_an_offline_backup_holds_the_whole_log_and_changes_no_file(tmp_path, database):
     at = stopped_follower(tmp_path)
@@ -319,6 +333,7 @@ def test_an_offline_backup_holds_the_whole_log_and_changes_no_file(tmp_path, dat
     assert users_in(tmp_path, tmp_path / "saved") == 5
 
 
+@pytest.mark.long
 def test_an_offline_backup_uses_a_received_snapshot_that_is_ahead_of_the_log(tmp_path, backup):
     at = stopped_follower(tmp_path, "before")
     shutil.copytree(backup.parent, at.data_dir / "snapshots", dirs_exist_ok=True)
@@ -326,12 +341,14 @@ def test_an_offline_backup_uses_a_received_snapshot_that_is_ahead_of_the_log(tmp
     assert users_in(tmp_path, tmp_path / "saved") == 10
 
 
+@pytest.mark.long
 def test_offline_backup_uses_the_database_where_the_log_has_lost_entries(tmp_path, capsys):
     save(stopped_follower(tmp_path, stored=0, applied=2), tmp_path / "saved")
     assert users_in(tmp_path, tmp_path / "saved") == 2
     assert "the last writes may be missing" in capsys.readouterr().err
 
 
+@pytest.mark.long
 def test_offline_backup_reads_past_damage_and_leaves_it_in_place(tmp_path):
     at = stopped_follower(tmp_path)
     (segment,) = at.data_dir.glob("log-*")
@@ -342,6 +359,7 @@ def test_offline_backup_reads_past_damage_and_leaves_it_in_place(tmp_path):
     assert segment.read_bytes() == damaged
 
 
+@pytest.mark.long
 def test_a_node_without_its_entries_gives_no_backup(tmp_path):
     with pytest.raises(CannotSave):
         save(stopped_follower(tmp_path, stored=0, applied=0), tmp_path / "saved")

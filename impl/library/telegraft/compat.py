@@ -22,7 +22,6 @@ PACKAGES = ("harness", "impl", "model_checks", "spec")
 MOVED = {
     "harness.recorder": "harness.run.recorder",
     "harness.run_options": "harness.run.options",
-    "harness.simulation.campaigns": "harness.campaign.raft_core",
     "harness.simulation.search": "harness.campaign.simulated",
     "harness.systems.adapters.chat": "harness.chat.system",
     "harness.systems.verdicts": "harness.systems.expected_verdicts",
@@ -34,6 +33,7 @@ MOVED = {
     "impl.operate.members": "impl.cli.members",
     "impl.quick_loop": "impl.runtime.event_loop",
     "impl.raft.tests.campaigns": "harness.campaign.raft_core",
+    "harness.simulation.campaigns": "harness.campaign.raft_core",  # after its older name, which ``released_name`` gives
     "impl.tls.certificates": "impl.transport.tls.certificates",
     "model_checks.conformance.tests.lockstep_campaign": "harness.campaign.raft_core.lockstep",
     "model_checks.models.two_phase": "model_checks.profiles.two_phase",

@@ -296,7 +296,8 @@ class _Replica:
         with self._fatal("restore a snapshot"):
             state = msgpack.decode(data, type=_State)
             self._machine.restore(state.user_state)
-        self._responses, self._evicted_index = OrderedDict(state.responses), state.evicted_index
+        self._responses = OrderedDict(state.responses)
+        self._evicted_index = state.evicted_index
         self.applied_index = state.applied_index
 
     def digest(self) -> str:
@@ -344,7 +345,8 @@ class Node:
             data = _serialize(command)
         except _CODEC_ERRORS as error:
             raise ValueError(f"Cannot serialize the command: {error}") from error
-        deadline, stopped = _deadline(timeout_s), OutcomeUnknown("The node stopped while the command was in progress")
+        deadline = _deadline(timeout_s)
+        stopped = OutcomeUnknown("The node stopped while the command was in progress")
         response = _Response("expired", index=self._node.driver.core.commit_index)
         while response.status == "expired":  # only if no copy was applied; ends with NotDone at the deadline
             request = _Request(request_id, data, response.index, self._keep_responses)
@@ -468,6 +470,7 @@ async def open_node(
         method = getattr(machine, name, None)
         if not callable(method) or inspect.iscoroutinefunction(method):
             raise ConfigError(f"The state machine must be an object with a synchronous method {name}()")
+
     config = _configure(node_id, peers, Path(data_dir), options)
     queue_default_log()
     with _as_config_error():
@@ -476,9 +479,11 @@ async def open_node(
         opened = await trio.to_thread.run_sync(_recover, machine, config, bootstrap)
         environment = Environment()
         member = core.Node(config, environment, opened, _APPLICATION)
-    node, network = Node(member, config.keep_responses), member.tcp_network(security)
+    node = Node(member, config.keep_responses)
+    network = member.tcp_network(security)
     watch_with = environment.detached_thread, environment.wall_clock_s
     tasks = [partial(security.certificates.watch, *watch_with)] if security else []
+
     failure: BaseException | None = None
     try:
         async with trio.open_nursery() as nursery:

@@ -170,7 +170,8 @@ def is_loopback(scope: Scope) -> bool:
     host = hosts[0].decode("latin-1").lower()
     name, colon, port = host.rpartition(":")
     if not colon or "]" in port:
-        name, port = host, "0"
+        name = host
+        port = "0"
     return name in LOOPBACK_NAMES and port.isascii() and port.isdecimal()
 
 

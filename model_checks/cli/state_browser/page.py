@@ -59,6 +59,7 @@ def render(browser: StateBrowser, choices: Sequence[int], query: Explanation | s
     disabled = browser.disabled(path)
     steps = len(path.actions)
     last = trace.steps[-1] if trace.steps else None
+
     main = Template(asset("explore.html")).substitute(
         constants=constants(trace),
         bar=_navigation(choices, path),
@@ -139,9 +140,8 @@ def _answer(query: Explanation | str | None, next_steps: Sequence[NextStep], cho
 
 def _example(disabled: Sequence[Explanation], next_steps: Sequence[NextStep]) -> str:
     """Return the shortest action text, preferring disabled actions, as an example for the page's query field."""
-    return min(
-        [action_text(answer.action) for answer in disabled] or [one.step.text for one in next_steps] or [""], key=len
-    )
+    actions = [action_text(answer.action) for answer in disabled] or [choice.step.text for choice in next_steps]
+    return min(actions, key=len, default="")
 
 
 def _disabled(answers: Sequence[Explanation]) -> str:

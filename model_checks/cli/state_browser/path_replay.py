@@ -56,12 +56,14 @@ class StateBrowser:
 
     def path(self, choices: Sequence[int]) -> Path:
         """Return the path for ``choices``: an initial state's index, then action indexes. Raises ``InvalidPath``."""
-        specification, constants = self.model.specification, self.model.constants
+        specification = self.model.specification
+        constants = self.model.constants
         if len(choices) > MAX_STEPS:
             raise InvalidPath(f"the path has more than {MAX_STEPS:,} steps: save it as a file and replay it")
         if choices[0] >= len(self.initial):
             raise InvalidPath(f"there is no initial state {choices[0]}: there are {len(self.initial)}")
-        states, actions = [self.initial[choices[0]]], []
+        states = [self.initial[choices[0]]]
+        actions = []
         for step, choice in enumerate(choices[1:], 1):
             enabled = list(specification.actions(constants, states[-1]))
             if choice >= len(enabled):
@@ -74,7 +76,8 @@ class StateBrowser:
 
     def choices_of(self, path: Path) -> list[int]:
         """Return the indexes of the initial state and actions of ``path``, omitting a step that closes a cycle."""
-        specification, constants = self.model.specification, self.model.constants
+        specification = self.model.specification
+        constants = self.model.constants
         choices = [self.initial.index(path.states[0])]
         for state, action in zip(path.states, path.actions[: len(path.states) - 1], strict=False):
             texts = [action_text(enabled) for enabled in specification.actions(constants, state)]
@@ -85,7 +88,8 @@ class StateBrowser:
 
     def next_steps(self, path: Path, known: Set[str] = frozenset()) -> Iterator[NextStep]:
         """Yield a step per enabled action. Properties in ``known`` are not reported again as violated or reached."""
-        specification, constants = self.model.specification, self.model.constants
+        specification = self.model.specification
+        constants = self.model.constants
         before = path.states[-1]
         for number, action in enumerate(specification.actions(constants, before)):
             after = specification.step(constants, before, action)

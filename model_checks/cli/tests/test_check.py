@@ -38,7 +38,8 @@ def answer(*arguments: str) -> dict[str, Any]:
 RAFT_TLA = ("--profile", "raft-tla", "--servers", "2", "--values", "1", "--max-term", "2", "--max-log", "1")
 
 
-def test_raft_tla() -> None:
+@pytest.mark.long
+def test_raft_tla_profile_has_the_expected_state_count() -> None:
     found = answer(*RAFT_TLA, "--max-messages", "2")
     assert found["verdict"] == "valid"
     assert found["exhaustive"] is True
@@ -63,12 +64,13 @@ def test_constants_and_features_are_reported_by_name() -> None:
     assert constants["features"]["fsync"] is False
 
 
-def test_two_phase_of_any_size() -> None:
+@pytest.mark.long
+def test_two_phase_profile_accepts_any_size() -> None:
     assert answer("--profile", "two-phase-3")["distinct"] == 288
     assert answer("--profile", "two-phase-4", "--direct")["distinct"] == answer("--profile", "two-phase-4")["distinct"]
 
 
-def test_text_report() -> None:
+def test_text_report_shows_the_verdict_and_counts() -> None:
     result = run(*RAFT_TLA, "--max-messages", "1")
     assert result.exit_code == 0
     assert "EXHAUSTIVE" in result.stdout
@@ -81,6 +83,7 @@ def test_text_report() -> None:
     assert "raft-tla" in result.stdout
 
 
+@pytest.mark.long
 def test_unknown_exits_with_3() -> None:
     for arguments in (
         ("--max-states", "100"),
@@ -94,7 +97,8 @@ def test_unknown_exits_with_3() -> None:
         assert json.loads(result.stdout)["verdict"] == "unknown"
 
 
-def test_same_seed_same_runs() -> None:
+@pytest.mark.long
+def test_same_seed_gives_the_same_runs() -> None:
     def runs(seed: str) -> dict[str, Any]:
         found = answer(*RAFT_TLA, "--simulate", "20", "--seed", seed, "--weight", "Restart=0.1")
         return {**found, "seconds": 0}
@@ -103,6 +107,7 @@ def test_same_seed_same_runs() -> None:
     assert runs("1") != runs("2")
 
 
+@pytest.mark.long
 def test_a_violation_exits_with_1(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(raft_tla, "properties", lambda c: (NO_LEADER,))
     result = run(*RAFT_TLA, "--max-messages", "2")
@@ -235,7 +240,7 @@ class Screen(io.StringIO):
 
 
 @pytest.mark.parametrize("is_terminal", [True, False])
-def test_progress(is_terminal: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_search_prints_its_progress(is_terminal: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     """One line kept up to date on a terminal, and taken away at the end; a plain line now and then elsewhere."""
     screen = Screen(is_terminal)
     monkeypatch.setattr("sys.stderr", screen)
@@ -267,6 +272,7 @@ def test_every_bound_of_a_profile_is_an_option() -> None:
     assert bounds - set(re.findall(r"--[a-z-]+", run("--help").stdout)) == set()
 
 
+@pytest.mark.long
 def test_too_many_renamings_are_rejected_at_once() -> None:
     for arguments in (("two-phase-8",), ("election", "--servers", "40"), ("raft-tla", "--servers", "40")):
         result = run("--profile", *arguments, "--symmetry")

@@ -127,7 +127,8 @@ def test_a_file_that_is_not_there_is_reported(tmp_path: File) -> None:
 # --- why -------------------------------------------------------------------------------------------------------------
 
 
-def test_why_of_the_published_specification(election: File) -> None:
+@pytest.mark.long
+def test_why_explains_actions_of_raft_tla(election: File) -> None:
     reported = run("why", election, "BecomeLeader(1)")
     assert (
         reported.stdout
@@ -142,6 +143,7 @@ def test_why_of_the_published_specification(election: File) -> None:
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("action", "at", "explanation"),
     [
@@ -183,6 +185,7 @@ def test_a_message_is_reported_once(appended: File) -> None:
     assert "mtype" not in reported.stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("action", "explanation"),
     [
@@ -210,7 +213,7 @@ def test_a_message_is_reported_once(appended: File) -> None:
         ),
     ],
 )
-def test_why_of_the_specification_of_raft(appended: File, action: str, explanation: str) -> None:
+def test_why_explains_actions_of_the_raft_specification(appended: File, action: str, explanation: str) -> None:
     reported = run("why", appended, action, "--at", "4")
     assert (reported.exit_code, reported.stdout) == (0, f"At step 4, {explanation}\n"), reported.stderr
 
@@ -323,7 +326,7 @@ def test_errors_are_reported_in_json(arguments: tuple[str, ...]) -> None:
 @pytest.mark.parametrize(
     ("arguments", "name"), [(("check", "--profile"), "prevote"), (("cover", "--model"), "growing")]
 )
-def test_lists_are_objects_too(arguments: tuple[str, ...], name: str) -> None:
+def test_lists_are_printed_as_json_objects(arguments: tuple[str, ...], name: str) -> None:
     assert name in json.loads(run(*arguments, "list", "--json").stdout)
 
 
@@ -339,7 +342,7 @@ def test_explore_requires_a_profile_or_a_path(arguments: list[str]) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_explore_says_where_and_ends_at_a_signal(election: File, number: signal.Signals) -> None:
+def test_explore_prints_its_url_and_exits_on_a_signal(election: File, number: signal.Signals) -> None:
     code = "from model_checks.cli import model_app; model_app(prog_name='telegraft model')"
     arguments = ["explore", "--path", str(election), "--port", "0", "--json"]
     command = [sys.executable, "-P", "-c", code, *arguments]

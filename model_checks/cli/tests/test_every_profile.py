@@ -21,6 +21,8 @@ from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.explorer.result import Path
 from spec import raft
 
+pytestmark = pytest.mark.long
+
 NAMES = ("two-phase-3", *profiles.PROFILES)
 
 STEPS = 12

@@ -86,7 +86,7 @@ def test_report_names_the_properties_that_were_checked():
     assert "properties: NONE" in check(TANK.replace("[Always", "[Sometimes")).stdout
 
 
-def test_only_an_exhaustive_search_says_that_a_situation_is_never_reached():
+def test_only_an_exhaustive_search_reports_a_situation_as_never_reached():
     source = TANK + "def properties(c): yield Sometimes('full', '', lambda c, tank: tank.level == 9)"
     assert "NEVER REACHED: full" in check(source).stdout
     assert "not reached before the search ended: full" in check(source, "--max-depth 1").stdout
@@ -100,6 +100,7 @@ def test_path_file_alone_does_not_run_the_model_file():
     assert "loading" not in result.output
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("addition", "exit_code", "message"),
     [
@@ -160,6 +161,7 @@ for in_worker in (lambda: True, lambda: "text", lambda: 1 / 0):
 """
 
 
+@pytest.mark.long
 def test_workers_share_a_files_states_and_report_its_errors():
     Path("tank.py").write_text(TANK, "utf-8")
     printed = subprocess.run(

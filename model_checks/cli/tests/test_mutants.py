@@ -74,7 +74,7 @@ def test_the_trace_is_built_with_the_bug_injected(tmp_path: Path) -> None:
     assert "model replay" not in written  # the rules as they are have no such behavior
 
 
-def test_usage_errors() -> None:
+def test_invalid_options_exit_with_2() -> None:
     for arguments, explanation in (
         (("--name", "no such bug"), "no injected bug has no such bug in its name"),
         (("--name", "vote", "--page", "page.html"), "--html is for one injected bug"),

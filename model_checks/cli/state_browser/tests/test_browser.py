@@ -52,6 +52,7 @@ def links(document: Document, kind: str) -> list[str]:
 # --- choosing --------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 async def test_a_violation_is_reached_by_following_links() -> None:
     """Choose by what the page says an action is, five times, and the page says what is violated."""
     url = "/"
@@ -68,7 +69,7 @@ async def test_a_violation_is_reached_by_following_links() -> None:
     assert url == at(BUGGY, paths.two_holders())
 
 
-async def test_each_choice_says_what_it_would_do() -> None:
+async def test_each_choice_shows_its_effect() -> None:
     path = paths.walk(paths.BUGGY, *paths.two_holders().actions[:4])
     words = (await get(BUGGY, at(BUGGY, path))).words()
     assert "What can happen next: " in words
@@ -77,7 +78,7 @@ async def test_each_choice_says_what_it_would_do() -> None:
     assert "servers[2].role" in words
 
 
-async def test_back_goes_to_every_earlier_step() -> None:
+async def test_page_links_to_every_earlier_step() -> None:
     document = await get(BUGGY, at(BUGGY, paths.two_holders()))
     choices = StateBrowser(BUGGY).choices_of(paths.two_holders())
     assert links(document, "row") == [url_for(choices[: number + 1]) for number in range(6)]
@@ -92,7 +93,8 @@ async def test_the_outcome_of_every_property_is_shown() -> None:
     assert rows == ["violated", "violated", "holds", "holds", "holds", "reached", "holds"]
 
 
-async def test_steps_that_lead_back_or_outside_say_so() -> None:
+@pytest.mark.long
+async def test_steps_that_loop_or_exceed_the_bounds_are_marked() -> None:
     words = (await get(LOSSY, at(LOSSY, paths.walk(paths.LOSSY, lock.Ask(2, 1))))).words()
     assert "leads back to the state of step" not in words
     used = paths.walk(paths.LOSSY, *(action for _ in range(2) for action in (lock.Use(1), lock.Leave(1))))
@@ -102,6 +104,7 @@ async def test_steps_that_lead_back_or_outside_say_so() -> None:
     assert "This state is outside the bound max_uses" in (await get(LOSSY, at(LOSSY, outside))).words()
 
 
+@pytest.mark.long
 async def test_a_step_back_to_a_state_of_the_path_is_reported() -> None:
     path = paths.walk(paths.LOSSY, lock.Ask(2, 1), lock.Drop(paths.REQUEST))
     assert "leads back to the state of step 1" in (await get(LOSSY, at(LOSSY, path))).words()
@@ -150,6 +153,7 @@ async def test_the_trace_of_a_path_is_the_whole_page_with_its_own_policy() -> No
 # --- why not ---------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("action", "explanation"),
     [
@@ -160,11 +164,11 @@ async def test_the_trace_of_a_path_is_the_whole_page_with_its_own_policy() -> No
         ("9" * 4001, "an action has at most 4,000 characters"),
     ],
 )
-async def test_why_not(action: str, explanation: str) -> None:
+async def test_query_explains_whether_an_action_is_enabled(action: str, explanation: str) -> None:
     assert explanation in (await get(BUGGY, f"/?path=0&why={quote(action, safe='')}")).words()
 
 
-async def test_what_is_not_enabled_is_listed_with_its_guard() -> None:
+async def test_disabled_actions_are_listed_with_their_guards() -> None:
     document = await get(BUGGY, "/")
     words = document.words()
     assert "server uses the token" in words
@@ -174,7 +178,8 @@ async def test_what_is_not_enabled_is_listed_with_its_guard() -> None:
 # --- hostile input ---------------------------------------------------------------------------------------------------
 
 
-async def test_a_hostile_specification_does_nothing() -> None:
+@pytest.mark.long
+async def test_markup_in_a_specification_is_escaped() -> None:
     for url in ("/", "/?path=0.0.0.0", "/?path=0.0.0.0.0.0&why=" + quote(hostile.ALL, errors="replace")):
         document = await get(HOSTILE, url)
         assert len(document.of("script")) == 1
@@ -183,6 +188,7 @@ async def test_a_hostile_specification_does_nothing() -> None:
 NO_PATHS = ["x", "0.", ".0", "-1", "0..1", "0.x", "0 1", "٠", "0.99999999", "1e3", "<b>", "0\x00", "0\n"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", NO_PATHS)
 async def test_an_invalid_path_is_rejected(path: str) -> None:
     assert "Invalid path" in (await get(BUGGY, f"/?path={quote(path)}", status=400)).words()
@@ -197,6 +203,7 @@ async def test_choices_that_are_not_there_are_rejected(page: str) -> None:
     assert "more than 1,000 steps" in (await get(BUGGY, f"{page}?path={long}", 400)).words()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("host", "answered"),
     [
@@ -239,7 +246,7 @@ async def test_two_hosts_and_no_host_are_not_answered() -> None:
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "PATCH", "OPTIONS"])
-async def test_nothing_can_be_changed(method: str) -> None:
+async def test_writing_methods_are_rejected(method: str) -> None:
     async with client(BUGGY) as http:
         response = await http.request(method, "/")
     assert response.status_code == 405
@@ -296,6 +303,7 @@ class Several:
         return list(lock.actions(constants, state)) * 3
 
 
+@pytest.mark.long
 async def test_several_initial_states_are_offered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(page_module, "MAX_NEXT_STEPS", 4)
     model = BUGGY._replace(specification=Several())
@@ -310,7 +318,7 @@ async def test_several_initial_states_are_offered(monkeypatch: pytest.MonkeyPatc
 # --- on a port -------------------------------------------------------------------------------------------------------
 
 
-async def test_it_serves_on_loopback_until_shutdown() -> None:
+async def test_browser_serves_on_loopback_until_shutdown() -> None:
     urls: list[str] = []
     started, shutdown = trio.Event(), trio.Event()
 

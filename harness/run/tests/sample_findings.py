@@ -1,0 +1,33 @@
+"""The findings of a valid run, for tests to vary."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from harness.chat.run import chat_sanity_rows
+from harness.chat.workloads.chat import KINDS
+from harness.run.checker_process import HistoryCheck
+from harness.run.params import RunParams
+from harness.run.recorder import Tally
+from harness.run.verdict import Findings, decide, sanity_rows
+
+PARAMS = RunParams(seed=1)
+
+
+def findings(markers_moved: int = 40, told: dict[str, int] | None = None, **changes: Any) -> Findings:
+    """A run with nothing to object to, with these changes."""
+    good: dict[str, Any] = {
+        "history_check": HistoryCheck("valid", "all is explained", 0.5, 2000),
+        "operations": {kind: Tally(ok=200, rejected=3) for kind in KINDS},
+        "faults": {"kill": 2, "pause": 1},
+        "leader_changes": 2,
+        "faults_under_load": 3,
+        "succeeded_under_faults": 900,
+        "kinds": KINDS,
+        "workload_rows": chat_sanity_rows(markers_moved, told or {"events": 500, "sync": 290, "socket": 10}),
+    }
+    return Findings(**(good | changes))
+
+
+def verdict(found: Findings, params: RunParams = PARAMS) -> tuple[str, str]:
+    return decide(found, sanity_rows(params, found))

@@ -1,0 +1,64 @@
+"""A system that keeps one table in memory, and runs on it."""
+
+import trio
+
+from harness.faults.schedule import draw_schedule
+from harness.run.checker_process import HistoryCheck
+from harness.run.display import Display
+from harness.run.params import SystemParams
+from harness.run.recorder import Recorder
+from harness.run.run_folder import create
+from harness.systems import System
+from harness.systems.system_run import SystemRun
+from harness.systems.tests.scripted_system import SMALL
+
+VALID = HistoryCheck("valid", "all is explained")
+
+
+class Table(System):
+    """One table in memory, which ``set_up`` creates."""
+
+    rows, set_ups, is_healthy_again, refuses = None, 0, True, ()
+
+    def commands(self, site):
+        return [["sleep", "60"]]
+
+    async def is_healthy(self, sites):
+        return self.is_healthy_again
+
+    async def leader(self, sites): ...
+
+    async def set_up(self, sites):
+        self.set_ups += 1
+        if self.rows is None:
+            self.rows = {}
+
+    async def connect(self, site):
+        return site.node
+
+    async def close(self, connection): ...
+
+    async def ask(self, connection, f, key, value):
+        await trio.sleep(0.01)
+        if self.rows is None or f in self.refuses:
+            raise LookupError("no such table")
+        if f in ("add", "enqueue"):
+            return self.rows.setdefault(key, []).append(value)
+        if self.model == "set":
+            return list(self.rows.get(key, ()))
+        if f == "dequeue":
+            return self.rows[key].pop() if self.rows.get(key) else None
+        old = self.rows.get(key, "" if self.model == "kv" else None)
+        if f == "cas":
+            self.rows[key] = value[1] if old == value[0] else old
+            return old == value[0]
+        return old if f in ("read", "get") else self.rows.update({key: value})
+
+
+def system_run(system, folder, history, **changes):
+    params = SystemParams(seed=1, clients=4, adapter=str(SMALL), model="register", operations=("read", "write"))
+    params = params.model_copy(update=changes)
+    schedule = draw_schedule(params)
+    run = SystemRun(params, schedule, create(folder, params, schedule), Recorder(history, lanes=4), Display())
+    run.system = system
+    return run
