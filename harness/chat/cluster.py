@@ -105,6 +105,10 @@ class Cluster(SupervisedCluster[Node]):
         super().__init__(nodes, links)
         self.tls = tls
 
+    def listen_addresses(self, node_id: int) -> set[Address]:
+        """Return the addresses that a node binds, also in a cluster without proxies."""
+        return {self.nodes[node_id].http, self.nodes[node_id].peer}
+
     def client_urls(self) -> dict[int, str]:
         """Return each node's client URL, which points at its proxy if the cluster has proxies."""
         if not self.links.client:

@@ -295,6 +295,10 @@ class SupervisedCluster(Generic[N]):
     def node_ids(self) -> tuple[int, ...]:
         return tuple(sorted(self.nodes))
 
+    def listen_addresses(self, node_id: int) -> set[tuple[str, int]]:
+        """Return the addresses that a node binds."""
+        return {link.target for (_, target, _), link in self.links.routes.items() if target == node_id}
+
     async def start(self, node_ids: Iterable[int] | None = None) -> None:
         """Start those of these nodes (default: all) that are down, and wait for them. Raises ``NodeFailed``."""
         failures: list[str] = []

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import tomllib
 from collections.abc import Iterator
 from functools import cache
@@ -13,10 +12,9 @@ from typing import Any
 
 import pytest
 import trio
-import typer
 
+from harness.tests.command_lines import flags_of, mistake_in, telegraft
 from impl.api.metrics import metrics_of
-from impl.cli.app import build
 from impl.cli.options import TOKEN_VARIABLE, URL_VARIABLE
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
 from impl.http.counters import HttpCounters
@@ -45,37 +43,9 @@ def find_all(pattern: str) -> list[tuple[str, Any]]:
     return [(name, match) for name, text in TEXTS.items() for match in re.findall(pattern, text)]
 
 
-@cache
-def telegraft() -> Any:
-    """The command, with its sub-commands in ``commands`` and its flags in ``params``."""
-    return typer.main.get_command(build())
-
-
-def flags_of(command: Any) -> set[str]:
-    return {"--help", *(flag for param in command.params for flag in (*param.opts, *param.secondary_opts))}
-
-
 def all_flags(command: Any) -> set[str]:
     below = (all_flags(child) for child in getattr(command, "commands", {}).values())
     return flags_of(command).union(*below)
-
-
-def mistake_in(line: str) -> str:
-    """What a ``telegraft ...`` line names that does not exist; empty if all of it does."""
-    command = telegraft()
-    path = "telegraft"
-    for word in shlex.split(line, comments=True)[1:]:
-        if word.startswith("--"):
-            if word.partition("=")[0] not in flags_of(command):
-                return f"{path} has no flag {word}"
-        elif hasattr(command, "commands"):
-            if re.fullmatch(r"[a-z]+", word) is None:  # such as `telegraft ...`
-                return ""
-            if word not in command.commands:
-                return f"{path} has no command {word}"
-            command = command.commands[word]
-            path = f"{path} {word}"
-    return ""
 
 
 def commands_in(text: str) -> Iterator[str]:

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from harness.tests.test_local_cluster import contiguous_ports
+from harness.tests.local_cluster import contiguous_ports
 from harness.tests.tutorial_runner import DOCS, PAGES, follow
 
 

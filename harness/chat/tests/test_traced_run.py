@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from harness.tests.test_local_cluster import Cluster
+from harness.tests.local_cluster import Cluster
 from model_checks.conformance.traces.tests.corruption import Recorded, changes, find, loaded, renumber, written
 from model_checks.conformance.traces.validation import Result, validate
 

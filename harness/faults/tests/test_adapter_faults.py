@@ -22,7 +22,7 @@ from harness.run.recorder import Recorder
 from harness.run.run_folder import load_params
 from harness.run.runner import Run
 from harness.systems.system_run import SystemRun
-from harness.systems.tests.test_recovery import VALID
+from harness.systems.tests.table_system import VALID
 
 MEMBER = AdapterFault("member", "remove", heal="add", recovered="has_joined", restarts_node=True)
 COMPACT = AdapterFault("compact", "compact", by_default=True)
@@ -142,7 +142,7 @@ async def test_polling_outlasts_only_an_expected_exit_of_the_node(may_exit, atte
 
 ADAPTER = """
 from harness.systems import AdapterFault
-from harness.systems.tests.test_recovery import Table
+from harness.systems.tests.table_system import Table
 
 class Maintained(Table):
     faults = (AdapterFault("flush", "flush", heal="rest", retries=True), *(AdapterFault(n, n) for n in ("jam", "idle")))

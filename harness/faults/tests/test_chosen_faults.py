@@ -17,7 +17,7 @@ from harness.run.checker_process import HistoryCheck
 from harness.run.params import RunParams, SystemParams
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
-from harness.run.tests.test_verdict import findings, verdict
+from harness.run.tests.sample_findings import findings, verdict
 from harness.run.verdict import sanity_rows
 
 SEEDS = range(40)

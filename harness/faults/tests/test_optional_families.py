@@ -16,11 +16,11 @@ from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.tests.test_nemesis import plan, state, target
 from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS, RunParams
 from harness.run.recorder import Recorder
-from harness.run.tests.test_verdict import findings
+from harness.run.tests.sample_findings import findings
 from harness.run.verdict import sanity_rows
 from harness.systems.cluster import prepare
 from harness.systems.registry import load, params_for
-from harness.systems.tests.test_systems import PATIENCE_S, SMALL
+from harness.systems.tests.scripted_system import PATIENCE_S, SMALL
 
 
 def params(**changes):

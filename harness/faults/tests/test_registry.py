@@ -13,10 +13,10 @@ from harness.faults.schedule import draw_schedule
 from harness.run.params import RunParams
 from harness.run.run_folder import load_params
 from harness.run.runner import Run
-from harness.systems.tests.test_recovery import VALID
+from harness.systems.tests.table_system import VALID
 
 ADAPTER = """
-from harness.systems.tests.test_recovery import Table
+from harness.systems.tests.table_system import Table
 class InMemory(Table): ...
 """
 

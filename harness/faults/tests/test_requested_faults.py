@@ -21,9 +21,9 @@ from harness.run.display import Display
 from harness.run.params import DEFAULT_FAULTS, SYSTEM_FAULTS, RunParams
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
-from harness.run.tests.test_verdict import findings
+from harness.run.tests.sample_findings import findings
 from harness.run.verdict import verdict_record
-from harness.systems.tests.test_systems import SMALL
+from harness.systems.tests.scripted_system import SMALL
 
 QUORUM = ("kill", "pause", "partition")
 

@@ -10,8 +10,8 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from harness.systems.registry import load
-from harness.systems.tests.test_run_folder_names import AWKWARD
-from harness.tests.test_local_cluster import PATIENCE_S
+from harness.systems.tests.folder_names import AWKWARD
+from harness.tests.local_cluster import PATIENCE_S
 
 SCHEDULE = [{"family": "kill", "target": "all", "start_s": start_s, "duration_s": 1} for start_s in (3, 10)]
 """Short and early: the only node needs seconds to recover on a busy machine, and must then serve enough operations."""

@@ -16,7 +16,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from harness.cluster.ports import free_ports
 from harness.tests.deployment.programs import DEPLOY, program
-from harness.tests.test_local_cluster import PATIENCE_S, Cluster
+from harness.tests.local_cluster import PATIENCE_S, Cluster
 from impl.api.metrics import metrics_of
 from impl.http.counters import HttpCounters
 from impl.node.alarms import AlarmKind

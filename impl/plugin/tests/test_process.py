@@ -21,7 +21,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import prepare_state
 from impl.chat.tests.custom import KV, entry, program
-from impl.cli.tests.test_node_process import require_end
+from impl.cli.tests.processes import require_end
 from impl.plugin import process
 from impl.plugin.process import PluginProcess
 
