@@ -147,8 +147,8 @@ class NodeConfig(BaseModel):
     advertise_url: Annotated[str, Field(pattern=r"^https?://[^/\s]+$")] | None = None
     """The URL at which clients reach this node, if not at ``http``."""
     allowed_origins: tuple[Origin, ...] = ()
-    """Origins of other [web pages](docs/chat/http_api.md#browsers) than the node's own that may write, such as
-    ``["http://chat.example.org"]``. Set it on every node behind the proxy."""
+    """Origins of other [web pages](docs/chat/http_protocol.md#call-the-api-from-a-web-page) than the node's own that
+    may write, such as ``["http://chat.example.org"]``. Set it on every node behind the proxy."""
     peer_certificate: Path | None = None
     """The certificate that identifies this node to its peers. It enables [TLS](docs/operations/encryption.md) between
     nodes."""
@@ -169,8 +169,8 @@ class NodeConfig(BaseModel):
     ``["10.0.0.5", "10.1.0.0/16"]``. Their ``X-Forwarded-For`` header identifies the client for all per-address
     limits."""
     user_writes_per_s: Annotated[int, Field(ge=0)] = DEFAULT_WRITES_PER_S
-    """The [rate limit](docs/chat/http_api.md#rate-limits) per user and node, in short messages; each message of a batch
-    counts. Above the default, the limits on reads and on work in progress grow in proportion. 0 disables all of
+    """The [rate limit](docs/chat/http_protocol.md#rate-limits) per user and node, in short messages; each message of a
+    batch counts. Above the default, the limits on reads and on work in progress grow in proportion. 0 disables all of
     them."""
     tick_ms: Annotated[int, Field(ge=1, le=10_000)] = 10
     """The time unit of the Raft core. Finer ticks make split votes rarer."""
