@@ -112,14 +112,14 @@ def apply(state: State, command: Command, rules_version: int = RULES_V7) -> tupl
 
     scope = scope_of(command)
     state = advance_time(state, command.proposed_id >> TIME_SHIFT)
-    stored = next((a for a in state.responses if a.scope == scope), None)
+    stored = next((response for response in state.responses if response.scope == scope), None)
     if stored is not None:
         # Tuples of different types may be equal: a join and a leave with the same fields are.
         if type(stored.command) is not type(command) or stored.command != body_of(command):
             return state, Rejected("transaction-reused", as_of_subject(state, command))
         return state, stored.reply
 
-    state, reply = write(state, command, max(state.last_id + 1, command.proposed_id), rules_version)
+    state, reply = write(state, command, next_id(state, command.proposed_id), rules_version)
     response = StoredResponse(scope, body_of(command), reply, state.time_ms)
     return state._replace(responses=(*state.responses, response)), reply
 
@@ -194,7 +194,7 @@ def query(state: State, command: Query) -> Reply:
 
 def create_user(state: State, new_id: int, command: CreateUser) -> tuple[State, Reply]:
     """Add a user under a name that no account has ever had."""
-    if command.username in state.closed_names or any(u.username == command.username for u in state.users):
+    if command.username in state.closed_names or any(user.username == command.username for user in state.users):
         return state, Rejected("username-taken", len(state.users))
 
     users = (*state.users, User(new_id, command.username))
@@ -238,13 +238,14 @@ def open_direct(state: State, new_id: int, command: OpenDirect) -> tuple[State, 
 
 def send(state: State, chat: Chat, new_id: int, command: Send) -> tuple[State, Reply]:
     """Append a text."""
-    return post(state, chat, new_id, "text", command, command.text, chat.members)
+    return post(state, chat, new_id, "text", command, command.text)
 
 
 def send_about(state: State, chat: Chat, new_id: int, command: SendAbout, rules_version: int) -> tuple[State, Reply]:
     """Reply to, react to, edit or delete a text or reply. A reaction can only be deleted."""
     if not 1 <= command.seq <= chat.as_of:
         return state, Rejected("no-such-message", chat.as_of)
+
     (target,) = chat.messages[command.seq - 1 : command.seq]
     deletes_reaction = target.kind == "react" and command.kind == "delete" and rules_version >= RULES_V6
     if target.kind not in ("text", "reply") and not deletes_reaction:
@@ -256,7 +257,7 @@ def send_about(state: State, chat: Chat, new_id: int, command: SendAbout, rules_
         case "delete":
             return delete_message(state, chat, new_id, command, target, rules_version)
         case _:
-            return post(state, chat, new_id, command.kind, command, command.text, chat.members)
+            return post(state, chat, new_id, command.kind, command, command.text)
 
 
 def edit_message(state: State, chat: Chat, new_id: int, command: SendAbout, target: Message) -> tuple[State, Reply]:
@@ -265,7 +266,7 @@ def edit_message(state: State, chat: Chat, new_id: int, command: SendAbout, targ
         return state, Rejected("not-the-author", chat.as_of)
     if is_deleted(target):
         return state, Rejected("no-such-message", chat.as_of)
-    return post(state, chat, new_id, "edit", command, command.text, chat.members)
+    return post(state, chat, new_id, "edit", command, command.text)
 
 
 def delete_message(
@@ -276,7 +277,7 @@ def delete_message(
     if target.author != command.actor and rank_of(chat, command.actor) <= author_rank:
         return state, Rejected("not-allowed", chat.as_of)
 
-    state, reply = post(state, chat, new_id, "delete", command, command.text, chat.members)
+    state, reply = post(state, chat, new_id, "delete", command, command.text)
     return erase_text(state, chat.chat_id, command.seq), reply
 
 
@@ -288,7 +289,7 @@ def describe(state: State, chat: Chat, new_id: int, command: Describe) -> tuple[
     described = chat._replace(name=command.text) if command.kind == "name" else chat._replace(topic=command.text)
     if described == chat:
         return state, Unchanged(chat.as_of)
-    return post(state, described, new_id, command.kind, command, command.text, chat.members)
+    return post(state, described, new_id, command.kind, command, command.text)
 
 
 # --- membership ------------------------------------------------------------------------------------------------
@@ -303,8 +304,10 @@ def join(state: State, chat: Chat, new_id: int, command: Join) -> tuple[State, R
     if chat.guests is not None and not is_admitted(chat, command.actor):
         return state, Rejected("not-invited", chat.as_of)
 
-    chat = with_guest(without_invitation(chat, command.actor), command.actor)
-    return post(state, chat, new_id, "join", command, "", chat.members | {command.actor})
+    chat = without_invitation(chat, command.actor)
+    chat = with_guest(chat, command.actor)  # a member may rejoin after leaving
+    chat = chat._replace(members=chat.members | {command.actor})
+    return post(state, chat, new_id, "join", command)
 
 
 def leave(state: State, chat: Chat, new_id: int, command: Leave) -> tuple[State, Reply]:
@@ -314,8 +317,7 @@ def leave(state: State, chat: Chat, new_id: int, command: Leave) -> tuple[State,
     if is_direct(chat):
         return state, Rejected("not-allowed", chat.as_of)
 
-    chat = without_moderator(chat, command.actor)
-    return post(state, chat, new_id, "leave", command, "", chat.members - {command.actor})
+    return post(state, without_member(chat, command.actor), new_id, "leave", command)
 
 
 def make_private(state: State, chat: Chat, new_id: int, command: MakePrivate) -> tuple[State, Reply]:
@@ -326,7 +328,7 @@ def make_private(state: State, chat: Chat, new_id: int, command: MakePrivate) ->
         return state, Unchanged(chat.as_of)
 
     chat = chat._replace(guests=chat.members | {chat.owner})
-    return post(state, chat, new_id, "private", command, "", chat.members)
+    return post(state, chat, new_id, "private", command)
 
 
 def invite(state: State, chat: Chat, new_id: int, command: Invite, rules_version: int) -> tuple[State, Reply]:
@@ -337,13 +339,14 @@ def invite(state: State, chat: Chat, new_id: int, command: Invite, rules_version
     if user in chat.banned:
         return state, Rejected("banned", chat.as_of)
 
+    # The user need not exist. An id that is out of range gets the message, but no rights.
     if rules_version >= RULES_V6 and 0 < user <= ID_MAX and user not in chat.members:
         if rules_version >= RULES_V7:
             chat = remember_admission(chat, user)
         chat = with_invitation(chat, user, command.actor)
     if abs(user) <= ID_MAX:
         chat = with_guest(chat, user)
-    return post(state, chat, new_id, "invite", command, command.text, chat.members)
+    return post(state, chat, new_id, "invite", command, command.text)
 
 
 def decline(state: State, chat: Chat, new_id: int, command: Decline) -> tuple[State, Reply]:
@@ -354,7 +357,7 @@ def decline(state: State, chat: Chat, new_id: int, command: Decline) -> tuple[St
     chat = without_invitation(chat, command.actor)
     if command.actor != chat.owner:
         chat = without_admission(chat, command.actor)
-    return post(state, chat, new_id, "decline", command, "", chat.members)
+    return post(state, chat, new_id, "decline", command)
 
 
 # --- moderation ------------------------------------------------------------------------------------------------
@@ -388,8 +391,9 @@ def remove(state: State, chat: Chat, new_id: int, command: Manage, rules_version
     """End a user's membership, role and right to rejoin."""
     user = command.user_id
     if user in chat.members:
-        chat = without_moderator(without_admission(chat, user), user)
-        return post(state, chat, new_id, "remove", command, command.text, chat.members - {user})
+        chat = without_admission(chat, user)
+        chat = without_member(chat, user)
+        return post(state, chat, new_id, "remove", command, command.text)
     if rules_version >= RULES_V6:
         return uninvite(state, chat, new_id, command)
     return state, Unchanged(chat.as_of)
@@ -401,7 +405,7 @@ def uninvite(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[St
         return state, Unchanged(chat.as_of)
 
     chat = without_admission(chat, command.user_id)
-    return post(state, chat, new_id, "uninvite", command, command.text, chat.members)
+    return post(state, chat, new_id, "uninvite", command, command.text)
 
 
 def ban(state: State, chat: Chat, new_id: int, command: Manage, rules_version: int) -> tuple[State, Reply]:
@@ -416,7 +420,8 @@ def ban(state: State, chat: Chat, new_id: int, command: Manage, rules_version: i
 
     state = exclude(state, new_id, command, invitees)
     chat = chat_of(state, chat.chat_id)
-    return post(state, chat, max(new_id, state.last_id + 1), "ban", command, command.text, chat.members)
+    ban_id = next_id(state, new_id)  # the removal of a member has taken ``new_id``
+    return post(state, chat, ban_id, "ban", command, command.text)
 
 
 def exclude(state: State, new_id: int, command: Manage, invitees: Iterable[int]) -> State:
@@ -430,7 +435,7 @@ def exclude(state: State, new_id: int, command: Manage, invitees: Iterable[int])
     chat = without_admission(chat, user)._replace(banned=chat.banned | {user})
     for invitee in invitees:
         chat = withdraw_invitation(chat, invitee, user)
-    return state._replace(chats=tuple(chat if c.chat_id == chat.chat_id else c for c in state.chats))
+    return with_chat(state, chat)
 
 
 def unban(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
@@ -439,7 +444,7 @@ def unban(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State
         return state, Unchanged(chat.as_of)
 
     chat = chat._replace(banned=chat.banned - {command.user_id})
-    return post(state, chat, new_id, "unban", command, command.text, chat.members)
+    return post(state, chat, new_id, "unban", command, command.text)
 
 
 def assign_role(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
@@ -450,34 +455,42 @@ def assign_role(state: State, chat: Chat, new_id: int, command: Manage) -> tuple
     if user not in chat.members:
         return state, Rejected("no-such-member", chat.as_of)
 
-    assigned = {
-        "owner": without_moderator(chat, user)._replace(owner=user),
-        "moderator": chat._replace(moderators=chat.moderators | {user}),
-        "member": without_moderator(chat, user),
-    }[command.kind]
+    assigned = without_moderator(chat, user)
+    if command.kind == "owner":
+        assigned = assigned._replace(owner=user)
+    elif command.kind == "moderator":
+        assigned = assigned._replace(moderators=chat.moderators | {user})
+    else:
+        assert command.kind == "member"
+
     if assigned == chat:
         return state, Unchanged(chat.as_of)
-    return post(state, assigned, new_id, command.kind, command, command.text, chat.members)
+    return post(state, assigned, new_id, command.kind, command, command.text)
 
 
 # --- queries ---------------------------------------------------------------------------------------------------
 
 
 def find_user(state: State, command: FindUser) -> Users:
-    return Users(tuple(u for u in state.users if u.username == command.username), len(state.users))
+    users = tuple(user for user in state.users if user.username == command.username)
+    return Users(users, len(state.users))
 
 
 def look_up_users(state: State, command: LookUpUsers) -> Users | Rejected:
     if not user_exists(state, command.actor):
         return Rejected("unknown-user", len(state.users))
-    return Users(tuple(sorted(u for u in state.users if u.user_id in command.user_ids)), len(state.users))
+
+    users = sorted(user for user in state.users if user.user_id in command.user_ids)
+    return Users(tuple(users), len(state.users))
 
 
 def list_chats(state: State, command: ListChats) -> Chats | Rejected:
     if not user_exists(state, command.actor):
         return Rejected("unknown-user", len(state.users))
-    mine = {c.chat_id: summary_for(command.actor, c) for c in state.chats if command.actor in c.members}
-    return Chats(tuple(mine[chat_id] for chat_id in page_of(mine, command.page)), len(state.users))
+
+    joined = {chat.chat_id: chat for chat in state.chats if command.actor in chat.members}
+    summaries = tuple(summary_for(command.actor, joined[chat_id]) for chat_id in page_of(joined, command.page))
+    return Chats(summaries, len(state.users))
 
 
 def list_members(state: State, command: ListMembers) -> Members:
@@ -488,7 +501,8 @@ def list_members(state: State, command: ListMembers) -> Members:
 def read_messages(state: State, command: ReadMessages) -> Messages:
     chat = chat_of(state, command.chat_id)
     start = max(command.after, 0)
-    return Messages(chat.messages[start : start + max(command.limit, 0)], chat.as_of)
+    end = start + max(command.limit, 0)
+    return Messages(chat.messages[start:end], chat.as_of)
 
 
 # --- admission, roles and the log ------------------------------------------------------------------------------
@@ -502,6 +516,11 @@ def without_moderator(chat: Chat, user_id: int) -> Chat:
     return chat._replace(moderators=chat.moderators - {user_id})
 
 
+def without_member(chat: Chat, user_id: int) -> Chat:
+    """Return the chat in which the user is neither a member nor a moderator."""
+    return chat._replace(members=chat.members - {user_id}, moderators=chat.moderators - {user_id})
+
+
 def is_admitted(chat: Chat, user_id: int) -> bool:
     """Return whether the user is a guest of the chat or has a pending invitation to it."""
     return user_id in (chat.guests or ()) or user_id in chat.invited
@@ -509,7 +528,9 @@ def is_admitted(chat: Chat, user_id: int) -> bool:
 
 def with_guest(chat: Chat, user_id: int) -> Chat:
     """Return the chat with the user among its guests, if it is private."""
-    return chat if chat.guests is None else chat._replace(guests=chat.guests | {user_id})
+    if chat.guests is None:
+        return chat
+    return chat._replace(guests=chat.guests | {user_id})
 
 
 def with_invitation(chat: Chat, user_id: int, inviter: int) -> Chat:
@@ -520,10 +541,9 @@ def with_invitation(chat: Chat, user_id: int, inviter: int) -> Chat:
 
 
 def without_invitation(chat: Chat, user_id: int) -> Chat:
-    return chat._replace(
-        invitations=frozenset(pair for pair in chat.invitations if pair[0] != user_id),
-        replaced=frozenset(pair for pair in chat.replaced if pair[0] != user_id),
-    )
+    invitations = frozenset((user, inviter) for user, inviter in chat.invitations if user != user_id)
+    replaced = frozenset((user, inviter) for user, inviter in chat.replaced if user != user_id)
+    return chat._replace(invitations=invitations, replaced=replaced)
 
 
 def replaced_inviters(chat: Chat, user_id: int) -> set[int]:
@@ -549,8 +569,9 @@ def withdraw_invitation(chat: Chat, user_id: int, inviter: int) -> Chat:
         return chat._replace(replaced=chat.replaced - {(user_id, inviter)})
 
     earlier = replaced_inviters(chat, user_id)
-    if others := earlier - {OWN_RIGHT}:
-        return with_invitation(chat, user_id, min(others))
+    other_inviters = earlier - {OWN_RIGHT}
+    if other_inviters:
+        return with_invitation(chat, user_id, min(other_inviters))
     if OWN_RIGHT in earlier or user_id == chat.owner:
         return without_invitation(chat, user_id)
     return without_admission(chat, user_id)
@@ -558,12 +579,16 @@ def withdraw_invitation(chat: Chat, user_id: int, inviter: int) -> Chat:
 
 def without_admission(chat: Chat, user_id: int) -> Chat:
     """Return the chat in which the user is neither invited nor a guest."""
-    return without_invitation(chat, user_id)._replace(guests=None if chat.guests is None else chat.guests - {user_id})
+    chat = without_invitation(chat, user_id)
+    if chat.guests is None:
+        return chat
+    return chat._replace(guests=chat.guests - {user_id})
 
 
 def successor(chat: Chat) -> int:
     """Return the next owner: the oldest account among the moderators, or else among the other members; 0 if none."""
-    return min((chat.moderators or chat.members) - {chat.owner}, default=0)
+    candidates = chat.moderators or chat.members
+    return min(candidates - {chat.owner}, default=0)
 
 
 def with_succession(state: State, chat_id: int) -> State:
@@ -573,39 +598,51 @@ def with_succession(state: State, chat_id: int) -> State:
     queries show this state, and the next command on the chat stores it before it can change who the successor is.
     """
     chat = chat_of(state, chat_id)
-    if not chat.owner or user_exists(state, chat.owner) or not (owner := successor(chat)):
+    if not chat.owner or user_exists(state, chat.owner):
         return state
-    passed = chat._replace(owner=owner, moderators=chat.moderators - {owner})
-    return state._replace(chats=tuple(passed if c.chat_id == chat_id else c for c in state.chats))
+
+    owner = successor(chat)
+    if not owner:
+        return state
+    return with_chat(state, chat._replace(owner=owner, moderators=chat.moderators - {owner}))
 
 
-def post(
-    state: State,
-    chat: Chat,
-    new_id: int,
-    kind: str,
-    command: WriteOnChat,
-    text: str,
-    members: frozenset[int],
-) -> tuple[State, Reply]:
-    """Append one message to a chat."""
+def with_chat(state: State, changed: Chat) -> State:
+    """Return the state with this version of one of its chats."""
+    return state._replace(chats=replace_chat(state.chats, changed))
+
+
+def replace_chat(chats: tuple[Chat, ...], changed: Chat) -> tuple[Chat, ...]:
+    return tuple([changed if chat.chat_id == changed.chat_id else chat for chat in chats])
+
+
+def post(state: State, chat: Chat, new_id: int, kind: str, command: WriteOnChat, text: str = "") -> tuple[State, Reply]:
+    """Append one message to a chat, and store the chat with any changes that the caller has made to it."""
     message = Message(chat.as_of + 1, new_id, kind, command.actor, command.txn_id, text)
-    grown = chat._replace(messages=(*chat.messages, message), members=members)
-    chats = tuple(grown if c.chat_id == chat.chat_id else c for c in state.chats)
-    return state._replace(chats=chats, last_id=new_id), Posted(message.seq, new_id, message.seq)
+    chat = chat._replace(messages=(*chat.messages, message))
+    state = state._replace(chats=replace_chat(state.chats, chat), last_id=new_id)
+    return state, Posted(message.seq, new_id, message.seq)
 
 
 def erase_text(state: State, chat_id: int, seq: int) -> State:
     """Erase the text of a message and its edits. The messages keep their positions."""
     chat = chat_of(state, chat_id)
-    messages = tuple(
-        m._replace(text=without_text(m.kind, m.text))
-        if m.seq == seq or (m.kind == "edit" and m.text.startswith(f"{seq} "))
-        else m
-        for m in chat.messages
-    )
-    emptied = chat._replace(messages=messages)
-    return state._replace(chats=tuple(emptied if c.chat_id == chat_id else c for c in state.chats))
+    messages = []
+    for message in chat.messages:
+        is_its_edit = message.kind == "edit" and message.text.startswith(f"{seq} ")
+        if message.seq == seq or is_its_edit:
+            message = erased(message)
+        messages.append(message)
+    return with_chat(state, chat._replace(messages=tuple(messages)))
+
+
+def erased(message: Message) -> Message:
+    return message._replace(text=without_text(message.kind, message.text))
+
+
+def content_of(message: Message) -> str:
+    """Return what the author wrote: the text without the number of the referenced message, if any."""
+    return message.text.removeprefix(without_text(message.kind, message.text))
 
 
 def is_deleted(message: Message) -> bool:
@@ -615,7 +652,9 @@ def is_deleted(message: Message) -> bool:
 
 def without_text(kind: str, text: str) -> str:
     """Return the text that remains after deletion: the number of the referenced message, if any."""
-    return text[: text.index(" ") + 1] if kind in ABOUT else ""
+    if kind not in ABOUT:
+        return ""
+    return text[: text.index(" ") + 1]
 
 
 def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
@@ -624,38 +663,56 @@ def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
         return reply
     if not isinstance(reply, Rejected | Unchanged):
         return reply
-    return reply._replace(as_of=known_length(chat_of(state, command.chat_id), command.actor, reply.as_of))
+
+    chat = chat_of(state, command.chat_id)
+    return reply._replace(as_of=known_length(chat, command.actor, reply.as_of))
 
 
 def known_length(chat: Chat, user_id: int, length: int) -> int:
     """Return the chat length that a user may learn: ``length`` for a member, the number of the message that ended the
     membership for a former member, that of the ``decline`` for a user who declined, and 0 for anyone else."""
+    # The newest message that shows whether the user is a member decides.
     for message in reversed(chat.messages[:length]):
-        if departing_user(message) == user_id or (message.kind == "decline" and message.author == user_id):
+        has_declined = message.kind == "decline" and message.author == user_id
+        if departing_user(message) == user_id or has_declined:
             return message.seq
-        is_own = message.author == user_id and message.kind != "text"
-        if is_own or (message.kind == "direct" and message.text == str(user_id)):
+
+        acts_as_member = message.author == user_id and message.kind != "text"
+        is_direct_partner = message.kind == "direct" and message.text == str(user_id)
+        if acts_as_member or is_direct_partner:
             return length
     return 0
 
 
 def departing_user(message: Message) -> int | None:
     """Return the user whose membership this message ends, or None."""
-    return affected_members(message)[0] if message.kind in ("leave", "remove") else None
+    if message.kind not in ("leave", "remove"):
+        return None
+    (user_id,) = affected_members(message)
+    return user_id
 
 
 def affected_members(message: Message) -> tuple[int, ...]:
     """Return the users whose membership this message begins or ends."""
-    if message.kind in ("create", "direct", "join", "leave"):
-        return (message.author, int(message.text)) if message.kind == "direct" else (message.author,)
-    return (int(message.text),) if message.kind == "remove" else ()
+    if message.kind in ("create", "join", "leave"):
+        return (message.author,)
+    if message.kind == "direct":
+        return (message.author, int(message.text))
+    if message.kind == "remove":
+        return (int(message.text),)
+    return ()
 
 
 # --- helpers ---------------------------------------------------------------------------------------------------
 
 
 def user_exists(state: State, user_id: int) -> bool:
-    return any(u.user_id == user_id for u in state.users)
+    return any(user.user_id == user_id for user in state.users)
+
+
+def next_id(state: State, proposed_id: int) -> int:
+    """Return the id to assign next. Ids increase in log order, even if the leader's clock is behind."""
+    return max(state.last_id + 1, proposed_id)
 
 
 def chat_of(state: State, chat_id: int) -> Chat:
@@ -673,20 +730,26 @@ def summary_for(user_id: int, chat: Chat) -> ChatSummary:
 
 def other_in(chat: Chat, user_id: int) -> int:
     """Return the other user of a direct chat (the same user in a chat with oneself), or 0 for any other chat."""
-    return 0 if chat.owner else next(iter(chat.members - {user_id}), user_id)
+    if chat.owner:
+        return 0
+    return next(iter(chat.members - {user_id}), user_id)
 
 
 def rank_of(chat: Chat, user_id: int) -> int:
     """Return the rank of a user's role in a chat."""
     if user_id == chat.owner:
         return OWNER_RANK
-    return MODERATOR_RANK if user_id in chat.moderators else NO_RANK
+    if user_id in chat.moderators:
+        return MODERATOR_RANK
+    return NO_RANK
 
 
 def page_of(ids: Iterable[int], page: Page | None) -> tuple[int, ...]:
     """Return, in ascending order, up to ``page.limit`` ids above ``page.after``, or all ids if ``page`` is None."""
-    ordered = tuple(sorted(ids))
-    return ordered if page is None else tuple(i for i in ordered if i > page.after)[: max(page.limit, 0)]
+    if page is None:
+        return tuple(sorted(ids))
+    following = sorted(item_id for item_id in ids if item_id > page.after)
+    return tuple(following[: max(page.limit, 0)])
 
 
 def reject_unknown(state: State, actor: int, chat_id: int) -> Rejected | None:
@@ -737,16 +800,19 @@ def advance_time(state: State, stamp_ms: int) -> State:
     ``LOG_TIME_STEP_MS``, and drop the responses stored for retries that have expired."""
     passed_ms = max(stamp_ms - state.stamp_ms, 0)
     now_ms = state.time_ms + min(passed_ms, LOG_TIME_STEP_MS)
-    kept = tuple(a for a in state.responses if a.time_ms >= now_ms - RETENTION_MS)
+    kept = tuple(response for response in state.responses if response.time_ms >= now_ms - RETENTION_MS)
     return state._replace(time_ms=now_ms, stamp_ms=state.stamp_ms + passed_ms, responses=kept)
 
 
 def correct_clock(state: State, ahead_ms: int, skip_to_ms: int) -> State:
     """Record how far the time in all later ids is ahead. This replaces a correction that no id has followed."""
-    state = state._replace(stamp_ms=max(state.stamp_ms, min(skip_to_ms, ID_MAX >> TIME_SHIFT)))
+    skip_to_ms = min(skip_to_ms, ID_MAX >> TIME_SHIFT)
+    stamp_ms = max(state.stamp_ms, skip_to_ms)
+    ahead_ms = min(max(ahead_ms, 0), stamp_ms)  # a corrected time is never negative
+
     kept = tuple(correction for correction in state.corrections if correction.after_id < state.last_id)
-    ahead_ms = min(max(ahead_ms, 0), state.stamp_ms)
-    return state._replace(corrections=(*kept, Correction(state.last_id, ahead_ms, state.stamp_ms)))
+    added = Correction(state.last_id, ahead_ms, stamp_ms)
+    return state._replace(stamp_ms=stamp_ms, corrections=(*kept, added))
 
 
 def id_ahead_ms(state: State, assigned_id: int) -> int:

@@ -154,12 +154,18 @@ def apply(
 ) -> tuple[State, Reply]:
     """Return the new state and the response for any command, without side effects. Queries leave the state as is."""
     changed, reply = execute(state, command, step_limit, rules_version)
-    return (changed if changed.chat is state.chat else without_orphans(changed)), reply
+    if changed.chat is not state.chat:
+        changed = without_orphans(changed)
+    return changed, reply
 
 
 def without_orphans(state: State) -> State:
     """Drop the mutes of users who are no longer members, and the reset codes of closed accounts."""
-    mutes = frozenset(mute for mute in state.personal.mutes if mute[0] in chat.chat_of(state.chat, mute[1]).members)
+    mutes = frozenset(
+        (user_id, chat_id)
+        for user_id, chat_id in state.personal.mutes
+        if user_id in chat.chat_of(state.chat, chat_id).members
+    )
     codes = tuple(code for code in state.reset_codes if chat.user_exists(state.chat, code.user_id))
     return state._replace(personal=state.personal._replace(mutes=mutes), reset_codes=codes)
 
@@ -215,8 +221,10 @@ def dispatch(
 
 def write_chat(state: State, command: chat.Write, step_limit: int, rules_version: int) -> tuple[State, Reply]:
     """Apply a write of ``spec.chat``. A deletion or ban with too much work for one step does only a part of it."""
+    # Apply the whole command first: a rejection, a retry or a no-op needs no steps.
     changed, reply = chat.apply(state.chat, command, rules_version)
     takes_effect = changed.last_id > state.chat.last_id
+
     if isinstance(command, chat.SendAbout) and command.kind == "delete" and takes_effect:
         edits = excess_edits(state, command, step_limit)
         if edits:
@@ -228,8 +236,9 @@ def write_chat(state: State, command: chat.Write, step_limit: int, rules_version
         invitees = excess_invitees(state, command, step_limit)
         if invitees:
             service = chat.with_succession(state.chat, command.chat_id)
-            new_id = max(service.last_id + 1, command.proposed_id)
-            return state._replace(chat=chat.exclude(service, new_id, command, invitees)), DoneInPart(0)
+            service = chat.exclude(service, chat.next_id(service, command.proposed_id), command, invitees)
+            return state._replace(chat=service), DoneInPart(0)
+
     return state._replace(chat=changed), reply
 
 
@@ -349,7 +358,7 @@ def find_account(state: State, command: FindAccount) -> Account | Rejected:
 def may_register(state: State, command: Register | chat.CreateUser, user_id: int) -> bool:
     """Return whether a user may be created now. ``user_id`` is the session's user, or 0 without a session."""
     scope = chat.scope_of(chat.CreateUser(command.txn_id, command.username))
-    has_stored_response = any(answer.scope == scope for answer in state.chat.responses)
+    has_stored_response = any(stored.scope == scope for stored in state.chat.responses)
     return not state.is_registration_closed or user_id in state.administrators or has_stored_response
 
 
@@ -369,9 +378,10 @@ def offer_claim(state: State, command: OfferClaim) -> tuple[State, Reply]:
     """Add a claim. It never changes whether login is required."""
     if not command.claim or not state.needs_sessions:
         return state, Rejected("wrong-claim", 0)
+
     if command.is_requested:
         state = without_claims(state)
-    elif not state.claim:
+    elif not state.claim:  # a node offers one by itself only while the first claim is pending
         return state, Rejected("wrong-claim", 0)
     return state._replace(offered_claims=state.offered_claims | {command.claim}), Done()
 
@@ -384,7 +394,9 @@ def claim_administration(state: State, command: ClaimAdministration) -> tuple[St
 
 
 def may_operate(state: State, command: MayOperate) -> Done | Rejected:
-    return Done() if may_administer(state, command.actor) else Rejected("not-an-administrator", 0)
+    if not may_administer(state, command.actor):
+        return Rejected("not-an-administrator", 0)
+    return Done()
 
 
 def set_administrator(
@@ -393,10 +405,12 @@ def set_administrator(
     """Grant or revoke the administrator role. Only a user with a password, who can log in, may receive it."""
     if not may_administer(state, command.actor):
         return state, Rejected("not-an-administrator", 0)
+
     if command.is_one:
         if not password_of(state, command.user_id):
             return state, Rejected("no-password", 0)
         return state._replace(administrators=state.administrators | {command.user_id}), Done()
+
     if state.administrators == {command.user_id}:
         return state, Rejected("last-administrator", 0)
     return demote(state, command.user_id, rules_version), Done()

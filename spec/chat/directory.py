@@ -65,17 +65,18 @@ def query(
 
 
 def list_open_chats(service: chat.State, command: ListOpenChats) -> OpenChats:
-    listed = {
-        c.chat_id: OpenChat(c.chat_id, c.name, c.topic, command.actor in c.members)
-        for c in service.chats
-        if c.guests is None
-    }
-    return OpenChats(tuple(listed[chat_id] for chat_id in chat.page_of(listed, command.page)), len(service.users))
+    open_chats = {subject.chat_id: subject for subject in service.chats if subject.guests is None}
+    items = []
+    for chat_id in chat.page_of(open_chats, command.page):
+        subject = open_chats[chat_id]
+        items.append(OpenChat(chat_id, subject.name, subject.topic, is_member=command.actor in subject.members))
+    return OpenChats(tuple(items), len(service.users))
 
 
 def list_users(service: chat.State, command: ListUsers) -> chat.Users:
-    matching = (u for u in service.users if u.username.startswith(command.prefix) and u.username > command.after)
-    by_name = sorted(matching, key=lambda user: user.username)
+    matching = [user for user in service.users if user.username.startswith(command.prefix)]
+    following = [user for user in matching if user.username > command.after]
+    by_name = sorted(following, key=lambda user: user.username)
     return chat.Users(tuple(by_name[: max(command.limit, 0)]), len(service.users))
 
 

@@ -35,11 +35,12 @@ PERIOD_MS = 2**18
 Item = TypeVar("Item")
 
 
-def split_step(items: list[Item], limit: int) -> tuple[list[Item], list[Item]]:
-    """Return the items that one step handles, at one unit each, and those that remain."""
+def split_step(items: list[Item], limit: int, units_per_item: int = 1) -> tuple[list[Item], list[Item]]:
+    """Return the items that one step handles, and those that remain."""
     if not limit:
         return items, []
-    return items[:limit], items[limit:]
+    count = max(limit // units_per_item, 1)  # every step makes progress
+    return items[:count], items[count:]
 
 
 def first_step(messages: Iterable[Message], limit: int) -> list[Message]:
@@ -49,9 +50,13 @@ def first_step(messages: Iterable[Message], limit: int) -> list[Message]:
     for message in messages:
         if units < limit:
             taken.append(message)
-            mentions = min(message.text.count("@"), user_views.MAX_MENTIONS)
-            units += 1 + len(message.text.encode()) // BYTES_PER_UNIT + mentions
+            units += units_to_erase(message)
     return taken
+
+
+def units_to_erase(message: Message) -> int:
+    mentions = min(message.text.count("@"), user_views.MAX_MENTIONS)
+    return 1 + len(message.text.encode()) // BYTES_PER_UNIT + mentions
 
 
 def close_account(
@@ -72,17 +77,20 @@ def close_account(
         state, is_finished = phase(state, command, limit)
         if not is_finished:
             return state, DoneInPart(0)
-    return without_user(demote(state, user_id, rules_version), user_id), Done()
+
+    state = demote(state, user_id, rules_version)
+    return without_user(state, user_id), Done()
 
 
 def leave_chats(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
     """Make the user leave its chats, the oldest first."""
     service = state.chat
-    exits = [writes for each in service.chats if (writes := leave_commands(each, command.user_id))]
-    step, rest = split_step(exits, max(limit // LEAVE_UNITS, 1) if limit else 0)
-    for writes in step:
-        for write in writes:
-            new_id = max(service.last_id + 1, command.proposed_id)
+    to_leave = [subject for subject in service.chats if leave_commands(subject, command.user_id)]
+    step, rest = split_step(to_leave, limit, LEAVE_UNITS)
+
+    for subject in step:
+        for write in leave_commands(subject, command.user_id):
+            new_id = chat.next_id(service, command.proposed_id)
             service, _ = chat.write(service, write, new_id, rules_version=0)  # no succession
     return state._replace(chat=service), not rest
 
@@ -96,15 +104,16 @@ def delete_markers(state: State, command: CloseAccount, limit: int) -> tuple[Sta
 
 def delete_invitations(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
     """Delete the user's pending invitations."""
-    step, rest = split_step([each for each in state.chat.chats if command.user_id in each.invited], limit)
-    for inviting in step:
-        state = with_chat(state, chat.without_invitation(inviting, command.user_id))
+    inviting = [subject for subject in state.chat.chats if command.user_id in subject.invited]
+    step, rest = split_step(inviting, limit)
+    for subject in step:
+        state = with_chat(state, chat.without_invitation(subject, command.user_id))
     return state, not rest
 
 
 def delete_mutes(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
     """Delete the user's mutes of direct chats. The others end with the membership."""
-    direct = {(command.user_id, each.chat_id) for each in state.chat.chats if chat.is_direct(each)}
+    direct = {(command.user_id, subject.chat_id) for subject in state.chat.chats if chat.is_direct(subject)}
     step, rest = split_step(sorted(state.personal.mutes & direct), limit)
     kept = state.personal.mutes.difference(step)
     return state._replace(personal=state.personal._replace(mutes=kept)), not rest
@@ -141,10 +150,13 @@ def leave_commands(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
     successor. Nobody leaves a direct chat: the other user keeps it."""
     if user_id not in subject.members or not subject.owner:
         return ()
+
     leave = chat.Leave(user_id, subject.chat_id, "")
-    if subject.owner != user_id or not chat.successor(subject):
+    successor = chat.successor(subject)
+    if subject.owner != user_id or not successor:
         return (leave,)
-    return chat.Manage(user_id, subject.chat_id, "", "owner", chat.successor(subject)), leave
+    transfer = chat.Manage(user_id, subject.chat_id, "", "owner", successor)
+    return transfer, leave
 
 
 def delete_chat(
@@ -171,7 +183,10 @@ def remove_people(state: State, subject: chat.Chat, limit: int) -> tuple[State, 
     """Make the chat private, and remove its members, guests, invitations and bans in the order of the user ids."""
     guests = subject.members.union(subject.guests or ())
     people = sorted(guests | subject.invited | subject.banned)
-    _, rest = split_step(people, 0 if chat.is_direct(subject) else limit)  # both users leave a direct chat at once
+    if chat.is_direct(subject):
+        limit = 0  # both users leave at once
+    _, rest = split_step(people, limit)
+
     subject = subject._replace(
         members=subject.members.intersection(rest),
         guests=guests.intersection(rest),
@@ -236,40 +251,42 @@ def erase_texts(state: State, command: ForgetTexts, limit: int) -> tuple[State, 
 
 def messages_after(state: State, message_id: int) -> list[Message]:
     """Return the messages of all chats that have a greater id, the oldest first."""
-    later = (message for each in state.chat.chats for message in each.messages if message.message_id > message_id)
+    later: list[Message] = []
+    for subject in state.chat.chats:
+        later += [message for message in subject.messages if message.message_id > message_id]
     return sorted(later, key=lambda message: message.message_id)
 
 
 def written_by(user_id: int, kinds: tuple[str, ...], messages: Iterable[Message]) -> list[Message]:
     """Return the user's messages of these kinds that still have their text."""
-    return [m for m in messages if m.author == user_id and m.kind in kinds and not chat.is_deleted(m)]
+    written = [message for message in messages if message.author == user_id and message.kind in kinds]
+    return [message for message in written if not chat.is_deleted(message)]
 
 
 def excess_edits(state: State, command: chat.SendAbout, limit: int) -> list[Message]:
     """Return the edits that one step erases in place of deleting a message; none if the step can delete it."""
-    edits = [
-        message
-        for message in chat.chat_of(state.chat, command.chat_id).messages
-        if message.kind == "edit" and message.text.startswith(f"{command.seq} ") and not chat.is_deleted(message)
-    ]
+    subject = chat.chat_of(state.chat, command.chat_id)
+    edits = [edit for edit in user_views.edits_of(subject, command.seq) if not chat.is_deleted(edit)]
     step = first_step(edits, limit)
-    return [] if step == edits else step
+    if step == edits:
+        return []
+    return step
 
 
 def excess_invitees(state: State, command: chat.Manage, limit: int) -> list[int]:
     """Return the users whose invitations one step of a ban withdraws; none if the step can complete the ban."""
     invitees = chat.invitees_of(chat.chat_of(state.chat, command.chat_id), command.user_id)
-    step, rest = split_step(invitees, max(limit // WITHDRAWAL_UNITS, 1) if limit else 0)
+    step, rest = split_step(invitees, limit, WITHDRAWAL_UNITS)
     return step if rest else []
 
 
 def without_texts(state: State, messages: Iterable[Message]) -> State:
     """Return the state in which the texts of these messages are erased."""
-    erased = {one.message_id: one._replace(text=chat.without_text(one.kind, one.text)) for one in messages}
-    chats = (
-        each._replace(messages=tuple(erased.get(one.message_id, one) for one in each.messages))
-        for each in state.chat.chats
-    )
+    erased = {message.message_id: chat.erased(message) for message in messages}
+    chats = []
+    for subject in state.chat.chats:
+        log = tuple(erased.get(message.message_id, message) for message in subject.messages)
+        chats.append(subject._replace(messages=log))
     return state._replace(chat=state.chat._replace(chats=tuple(chats)))
 
 
@@ -281,5 +298,6 @@ def without_markers(state: State, markers: Sequence[user_views.Marker]) -> State
 
 def with_chat(state: State, subject: chat.Chat) -> State:
     """Return the state with this version of a chat, or without the chat if it has no messages."""
-    chats = (subject if each.chat_id == subject.chat_id else each for each in state.chat.chats)
-    return state._replace(chat=state.chat._replace(chats=tuple(each for each in chats if each.messages)))
+    chats = chat.replace_chat(state.chat.chats, subject)
+    remaining = tuple(kept for kept in chats if kept.messages)
+    return state._replace(chat=state.chat._replace(chats=remaining))

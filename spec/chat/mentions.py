@@ -34,8 +34,13 @@ def names_in(text: str) -> tuple[str, ...]:
     """Return the names that a text mentions. Trailing dots and dashes may be punctuation
     or part of the username, so such a name counts both with and without them."""
     tokens = TOKEN.finditer(without_code_blocks(text))
-    written = tuple(dict.fromkeys(token["name"].lower() for token in tokens if token["name"]))[:MAX_MENTIONS]
-    return tuple(dict.fromkeys(form for name in written for form in (name.rstrip(".-"), name)))
+    written = [token["name"].lower() for token in tokens if token["name"]]
+    distinct = list(dict.fromkeys(written))
+
+    names = []
+    for name in distinct[:MAX_MENTIONS]:
+        names += [name.rstrip(".-"), name]
+    return tuple(dict.fromkeys(names))
 
 
 def without_code_blocks(text: str) -> str:
@@ -44,9 +49,13 @@ def without_code_blocks(text: str) -> str:
     opening = None  # the fence that began the current block
     may_indent = True  # an indented line would be code
     is_in_list = False
+
     for line in text.replace("\r\n", "\n").split("\n"):
+        # A fenced block within a quote ends with the quote.
         if opening and (not opening["quote"] or re.match(r"[ \t]*>", line)):
-            opening = None if re.fullmatch(rf"[ \t>]*{opening['fence']}[`~]*[ \t]*", line) else opening
+            closing = rf"[ \t>]*{opening['fence']}[`~]*[ \t]*"
+            if re.fullmatch(closing, line):
+                opening = None
             line = ""
         elif not line or (may_indent and line.startswith(("    ", "\t"))):
             opening = None

@@ -109,9 +109,12 @@ def clear_caches() -> None:
 
 @cache
 def _possible(c: Constants) -> Sequence[Action]:
-    own = [Action(name, actor) for actor in _users(c) for name in (*OWN_ACTIONS, "CloseAccount")]
-    pairs = list(product(_users(c), repeat=2))
-    return (Action("Upgrade"), *own, *(Action(name, *pair) for name in ("Invite", *MANAGE_ACTIONS) for pair in pairs))
+    possible = [Action("Upgrade")]
+    for actor in _users(c):
+        possible += [Action(name, actor) for name in (*OWN_ACTIONS, "CloseAccount")]
+    for name in ("Invite", *MANAGE_ACTIONS):
+        possible += [Action(name, actor, user) for actor, user in product(_users(c), repeat=2)]
+    return tuple(possible)
 
 
 def step(c: Constants, state: State, action: Action) -> State:
@@ -119,10 +122,12 @@ def step(c: Constants, state: State, action: Action) -> State:
         if not c.upgrade or state.rules_version:
             raise Disabled("the cluster is upgraded at most once")
         return state._replace(rules_version=RULES_V7)
+
     if action.name in NEW_IN_V6 and not state.rules_version:
         raise Disabled("earlier releases lack this command")
     if action.actor not in state.accounts:
         raise Disabled("the actor's account is closed")
+
     after, reply = _execute(state, action)
     if isinstance(reply, chat.Rejected):
         if after == state:
@@ -133,16 +138,19 @@ def step(c: Constants, state: State, action: Action) -> State:
 
     after = after._replace(told_by=_told_by(state, action))
     told = tuple(_told(state, action, reply, after, user) for user in _users(c))
-    return after._replace(told=told, told_by=frozenset(pair for pair in after.told_by if told[pair[0] - 1] == INVITED))
+    told_by = frozenset((user, inviter) for user, inviter in after.told_by if told[user - 1] == INVITED)
+    return after._replace(told=told, told_by=told_by)
 
 
 def _told_by(before: State, action: Action) -> frozenset[tuple[int, int]]:
     """Return who has invited whom and was not banned since, once a command has been accepted."""
     name, actor, user = action
     if name == "Ban":
-        return frozenset(pair for pair in before.told_by if pair[1] != user)
+        return frozenset((invitee, inviter) for invitee, inviter in before.told_by if inviter != user)
     if name != "Invite":
         return before.told_by
+
+    # A user who could already join the private chat counts as its own inviter, whom no ban of another affects.
     if before.told[user - 1] != INVITED and before.guests is not None and _can_read(before, user):
         return before.told_by | {(user, actor), (user, user)}
     return before.told_by | {(user, actor)}
@@ -155,28 +163,52 @@ def _told_after_ban(after: State, invitee: int) -> str:
         return INVITED
     if inviters:
         return LEFT
-    return "" if invitee == after.owner else REMOVED
+    return _told_without_invitation(after, invitee)
+
+
+def _told_without_invitation(state: State, user: int) -> str:
+    """Return what a user may rely on after the end of its last invitation."""
+    if user == state.owner:  # the owner may always rejoin
+        return ""
+    return REMOVED
 
 
 def _told(before: State, action: Action, reply: Reply, after: State, user: int) -> str:
     """Return what a user was last told, once a command has been accepted."""
-    told = before.told[user - 1]
-    name = action.name
     if user not in after.accounts:
         return ""
-    if user != (action.user or action.actor):
-        return _told_after_ban(after, user) if name == "Ban" and told == INVITED else told
-    if name == "Ban" or told == BANNED:
-        return REMOVED if name == "Unban" else BANNED
-    if name == "Invite" and user not in before.members:
-        return INVITED
-    if name == "Remove" or (name == "Uninvite" and user not in before.members):
-        return REMOVED
-    if name == "Decline" and told == INVITED:
-        return "" if user == after.owner else REMOVED
-    if name == "Leave" and isinstance(reply, chat.Posted) and before.guests is not None:
-        return LEFT
-    return "" if name == "Join" else told
+    subject = action.user or action.actor
+    if user == subject:
+        return _told_to_subject(before, action, reply, after, user)
+
+    told = before.told[user - 1]
+    if action.name == "Ban" and told == INVITED:
+        return _told_after_ban(after, user)
+    return told
+
+
+def _told_to_subject(before: State, action: Action, reply: Reply, after: State, user: int) -> str:
+    """Return what an accepted command tells the user whom it is about."""
+    told = before.told[user - 1]
+    if told == BANNED:
+        return REMOVED if action.name == "Unban" else BANNED
+
+    match action.name:
+        case "Ban":
+            return BANNED
+        case "Invite" if user not in before.members:
+            return INVITED
+        case "Remove":
+            return REMOVED
+        case "Uninvite" if user not in before.members:
+            return REMOVED
+        case "Decline" if told == INVITED:
+            return _told_without_invitation(after, user)
+        case "Leave" if isinstance(reply, chat.Posted) and before.guests is not None:
+            return LEFT
+        case "Join":
+            return ""
+    return told
 
 
 @lru_cache(CACHED_STEPS)
@@ -192,13 +224,26 @@ def _execute(state: State, action: Action) -> tuple[State, Reply]:
         after, reply = chat.write(service.chat, command, CHAT_ID + 1, state.rules_version)
     if after is service.chat:
         return state, reply
-    (one,) = after.chats
+
+    (subject,) = after.chats
     users = frozenset(user.user_id for user in after.users)
-    fields = one.members, one.guests, one.owner, one.moderators, one.banned
     # A closed account cannot join, so who invited it would only multiply the states.
-    invitations = frozenset((user, inviter if user in users else user) for user, inviter in one.invitations)
-    replaced = frozenset(pair for pair in one.replaced if pair[0] in users)
-    return State(state.rules_version, users, state.told, *fields, invitations, replaced, state.told_by), reply
+    invitations = frozenset((user, inviter if user in users else user) for user, inviter in subject.invitations)
+    replaced = frozenset((user, inviter) for user, inviter in subject.replaced if user in users)
+    changed = State(
+        rules_version=state.rules_version,
+        accounts=users,
+        told=state.told,
+        members=subject.members,
+        guests=subject.guests,
+        owner=subject.owner,
+        moderators=subject.moderators,
+        banned=subject.banned,
+        invitations=invitations,
+        replaced=replaced,
+        told_by=state.told_by,
+    )
+    return changed, reply
 
 
 @lru_cache(CACHED_STEPS)
@@ -217,11 +262,20 @@ def command_of(action: Action, chat_id: int = CHAT_ID, txn_id: str = "") -> chat
 @lru_cache(CACHED_STEPS)
 def _service(state: State) -> Service:
     """Return a state of the whole service that has this chat, with only its first message."""
-    log = (chat.Message(1, CHAT_ID, "create", 1, "", ""),)
-    one = chat.Chat(CHAT_ID, "", log, state.members, state.guests, state.owner, state.moderators, "", state.banned)
+    subject = chat.Chat(
+        chat_id=CHAT_ID,
+        name="",
+        messages=(chat.Message(1, CHAT_ID, "create", 1, "", ""),),
+        members=state.members,
+        guests=state.guests,
+        owner=state.owner,
+        moderators=state.moderators,
+        banned=state.banned,
+        invitations=state.invitations,
+        replaced=state.replaced,
+    )
     users = tuple(chat.User(user, f"user{user}") for user in sorted(state.accounts))
-    one = one._replace(invitations=state.invitations, replaced=state.replaced)
-    return Service(chat.State(users, (one,), last_id=CHAT_ID))
+    return Service(chat.State(users, (subject,), last_id=CHAT_ID))
 
 
 def within(c: Constants, state: State) -> str | None:
@@ -243,32 +297,37 @@ def _is_checked(c: Constants, state: State) -> bool:
     return bool(state.rules_version) or not c.upgrade
 
 
-def _users_told(state: State, *what: str) -> list[int]:
-    return [user for user, told in enumerate(state.told, 1) if told in what]
+def _users_told(state: State, *statuses: str) -> list[int]:
+    return [user for user, told in enumerate(state.told, 1) if told in statuses]
 
 
 def _ask(state: State, query: Command) -> Reply:
-    return accounts.apply(_service(state), query)[1]
+    _, reply = accounts.apply(_service(state), query)
+    return reply
 
 
 def _succeeds(state: State, action: Action) -> bool:
-    return not isinstance(_execute(state, action)[1], chat.Rejected)
+    _, reply = _execute(state, action)
+    return not isinstance(reply, chat.Rejected)
 
 
 def _joined(state: State, user: int) -> State:
-    return _execute(state, Action("Join", user))[0]
+    after, _ = _execute(state, Action("Join", user))
+    return after
 
 
 def _can_read(state: State, user: int) -> bool:
     """Return whether the user can read the chat, after joining it if that is necessary."""
-    return isinstance(_ask(_joined(state, user), chat.ReadMessages(user, CHAT_ID, 0, 1)), chat.Messages)
+    reply = _ask(_joined(state, user), chat.ReadMessages(user, CHAT_ID, after=0, limit=1))
+    return isinstance(reply, chat.Messages)
 
 
 def _can_delete(state: State, actor: int, author: int) -> bool:
     """Return whether the actor can delete a message that a member sends now."""
     service, sent = chat.apply(_service(state).chat, chat.Send(author, CHAT_ID, "", "hello"), state.rules_version)
     deletion = chat.SendAbout(actor, CHAT_ID, "", "delete", sent.as_of, "")
-    return isinstance(chat.apply(service, deletion, state.rules_version)[1], chat.Posted)
+    _, reply = chat.apply(service, deletion, state.rules_version)
+    return isinstance(reply, chat.Posted)
 
 
 @lru_cache(CACHED_STEPS)
@@ -289,10 +348,12 @@ def removed_users_stay_out(c: Constants, state: State) -> bool:
 
 
 def banned_users_stay_out(c: Constants, state: State) -> bool:
-    return not any(
-        _can_read(state, user) or any(_succeeds(state, Action("Invite", member, user)) for member in state.members)
-        for user in _users_told(state, BANNED)
-    )
+    for user in _users_told(state, BANNED):
+        if _can_read(state, user):
+            return False
+        if any(_succeeds(state, Action("Invite", member, user)) for member in state.members):
+            return False
+    return True
 
 
 def invitations_can_be_accepted(c: Constants, state: State) -> bool:
@@ -300,8 +361,11 @@ def invitations_can_be_accepted(c: Constants, state: State) -> bool:
 
 
 def invitations_are_listed(c: Constants, state: State) -> bool:
-    lists = {user: _ask(state, user_views.ListInvitations(user, chat.Page(0, 1))) for user in sorted(state.accounts)}
-    listed = [user for user, reply in lists.items() if isinstance(reply, user_views.Invitations) and reply.items]
+    listed = []
+    for user in sorted(state.accounts):
+        reply = _ask(state, user_views.ListInvitations(user, chat.Page(0, 1)))
+        if isinstance(reply, user_views.Invitations) and reply.items:
+            listed.append(user)
     return listed == _users_told(state, INVITED)
 
 
@@ -312,10 +376,14 @@ def former_members_can_return(c: Constants, state: State) -> bool:
 def chat_can_be_administered(c: Constants, state: State) -> bool:
     if not state.members or not _is_checked(c, state):
         return True
+
     owner = _shown_owner(state)
-    present = _joined(state, owner)
-    orders = [Action(name, owner, user) for name in ("Promote", "Remove") for user in state.members - {owner}]
-    return all(_succeeds(present, action) for action in (Action("MakePrivate", owner), *orders))
+    privileged = [Action("MakePrivate", owner)]
+    for user in state.members - {owner}:
+        privileged += [Action("Promote", owner, user), Action("Remove", owner, user)]
+
+    present = _joined(state, owner)  # the owner may have left
+    return all(_succeeds(present, action) for action in privileged)
 
 
 def deletion_follows_roles(c: Constants, state: State) -> bool:
@@ -328,25 +396,32 @@ def deletion_follows_roles(c: Constants, state: State) -> bool:
 def narrow_tokens_change_no_rights(c: Constants, state: State) -> bool:
     if len(state.members) < c.users:  # these states have every role; a scope depends on nothing else
         return True
+
     for scope, action in product(NARROW_SCOPES, _possible(c)):
         if action.name != "Upgrade":
             token = Session(1, action.actor, "", "", opened_ms=0, used_ms=0, scope=scope, only_chat=CHAT_ID)
             service = _service(state)._replace(sessions=(token,))
-            if accounts.apply(service, InSession(token.session_id, command_of(action)))[0] != service:
+            after, _ = accounts.apply(service, InSession(token.session_id, command_of(action)))
+            if after != service:
                 return False
     return True
 
 
 def only_the_owner_gives_up_the_chat(c: Constants, before: State, action: Action, after: State) -> bool:
-    if not _is_checked(c, before) or (
-        action.name in ("Transfer", "CloseAccount") and action.actor == _shown_owner(before)
-    ):
+    if not _is_checked(c, before):
         return True
-    return _shown_owner(before) not in before.accounts or _shown_owner(before) == _shown_owner(after)
+
+    owner = _shown_owner(before)
+    if action.name in ("Transfer", "CloseAccount") and action.actor == owner:
+        return True
+    return owner not in before.accounts or owner == _shown_owner(after)
 
 
 def only_joining_makes_a_member(c: Constants, before: State, action: Action, after: State) -> bool:
-    return after.members - before.members <= ({action.actor} if action.name == "Join" else set())
+    new_members = after.members - before.members
+    if action.name == "Join":
+        return new_members <= {action.actor}
+    return not new_members
 
 
 def properties(c: Constants) -> Sequence[Property]:
@@ -367,8 +442,8 @@ def properties(c: Constants) -> Sequence[Property]:
     )
 
 
-def _is_told(what: str) -> Callable[[Constants, State], bool]:
-    return lambda c, state: state.guests is not None and what in state.told
+def _is_told(status: str) -> Callable[[Constants, State], bool]:
+    return lambda c, state: state.guests is not None and status in state.told
 
 
 def _is_orphaned_by_old_rules(c: Constants, state: State) -> bool:

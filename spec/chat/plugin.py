@@ -53,14 +53,19 @@ class State(NamedTuple):
 def apply(state: State, command: Command, program: Program, users: int = 0) -> tuple[State, Reply | Error | Rejected]:
     """Apply a command and return the new state and the response. ``users`` is the number of the chat's users."""
     for stored, reply in state.responses:
-        if stored[:2] == command[:2]:
-            return state, reply if stored == command else Rejected("transaction-reused", users)
+        if stored == command:
+            return state, reply
+        if (stored.actor, stored.txn_id) == (command.actor, command.txn_id):
+            return state, Rejected("transaction-reused", users)
+
     rows = dict(state.rows)
     reply = program(rows, command.command)
     if isinstance(reply, Reply) and len(reply.value.encode()) > MAX_REPLY_BYTES:
         reply = Error(f"the reply to a command may have {MAX_REPLY_BYTES:,} bytes")
-    after = state.rows if isinstance(reply, Error) else tuple(sorted(rows.items()))
-    return State(after, (*state.responses, StoredResponse(command, reply))), reply
+
+    if not isinstance(reply, Error):
+        state = state._replace(rows=tuple(sorted(rows.items())))
+    return state._replace(responses=(*state.responses, StoredResponse(command, reply))), reply
 
 
 def query(state: State, request: str, program: Program) -> Reply | Error:

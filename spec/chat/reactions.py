@@ -59,12 +59,14 @@ def reactions_in(changes: Iterable[chat.Message], reader: int) -> list[Reaction]
     """Return the reactions that result from the changes of one message, in the order of their oldest entries."""
     reactions = []
     for entries in grouped(changes):
-        given = given_in(entries)
-        users = sorted({user for user, _ in given})
-        own = sorted(spelling for user, spelling in given if user == reader)
+        active = given_in(entries)
+        users = sorted({user for user, _ in active})
+        own_spellings = sorted(spelling for user, spelling in active if user == reader)
         if users:
             text = displayed_spelling(entries)
-            reactions.append(Reaction(text, len(users), tuple(users[:MAX_USERS]), tuple(own[:MAX_OWN_SPELLINGS])))
+            reactions.append(
+                Reaction(text, len(users), tuple(users[:MAX_USERS]), tuple(own_spellings[:MAX_OWN_SPELLINGS]))
+            )
     return reactions
 
 
@@ -72,10 +74,10 @@ def entries_in(changes: Iterable[chat.Message]) -> dict[int, ReactionEntry]:
     """Return the reaction entries among the changes of one message, by sequence number."""
     listed = {}
     for entries in grouped(changes):
-        given = given_in(entries)
+        active = given_in(entries)
         text = displayed_spelling(entries)
         for entry in entries:
-            listed[entry.seq] = ReactionEntry(entry.seq, entry.author, text, (entry.author, entry.text) in given)
+            listed[entry.seq] = ReactionEntry(entry.seq, entry.author, text, (entry.author, entry.text) in active)
     return listed
 
 
@@ -83,8 +85,12 @@ def grouped(changes: Iterable[chat.Message]) -> list[list[chat.Message]]:
     """Return the undeleted entries of each reaction, with their spellings as their texts."""
     groups: dict[str, list[chat.Message]] = {}
     for change in changes:
-        if change.kind == "react" and (spelling := spelling_of(change.text.partition(" ")[2])):
-            groups.setdefault(re.sub("[\ufe0e\ufe0f]", "", spelling), []).append(change._replace(text=spelling))
+        if change.kind != "react":
+            continue
+        spelling = spelling_of(chat.content_of(change))
+        if spelling:
+            without_selectors = re.sub("[\ufe0e\ufe0f]", "", spelling)
+            groups.setdefault(without_selectors, []).append(change._replace(text=spelling))
     return list(groups.values())
 
 
@@ -103,12 +109,14 @@ def spelling_of(text: str) -> str:
     """Return a reaction's text as ``docs/chat/text.md`` requires it. Earlier releases stored any text."""
     composed = re.sub(COMPOSABLE, lambda run: unicodedata.normalize("NFC", run[0]), cleaned(text))
     spelling = cleaned(composed).strip(" ")
-    return spelling if len(spelling) <= MAX_CHARACTERS else spelling[: MAX_CHARACTERS - 1] + "\u2026"
+    if len(spelling) > MAX_CHARACTERS:
+        return spelling[: MAX_CHARACTERS - 1] + "\N{HORIZONTAL ELLIPSIS}"
+    return spelling
 
 
 def cleaned(text: str) -> str:
     """Return a text on one line, without invisible characters and the joiners that shape nothing."""
     text = re.sub(LINE_BREAKS, " ", text)
-    text = re.sub(f"({REGIONAL_FLAG})|{INVISIBLE}", r"\1", text)
+    text = re.sub(f"({REGIONAL_FLAG})|{INVISIBLE}", r"\1", text)  # a flag needs its invisible tags
     text = re.sub(f"{AT_START_OR_AFTER_LATIN}(?!{KEYCAP}){JOINER}+", "", text)
-    return re.sub(f"({JOINER}{{2}}){JOINER}+", r"\1", text)
+    return re.sub(f"({JOINER}{{2}}){JOINER}+", r"\1", text)  # at most two in a row

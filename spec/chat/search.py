@@ -76,11 +76,21 @@ class Hit(NamedTuple):
 
 def words_in(text: str) -> frozenset[str]:
     """Return the normalized words of a text."""
-    known = re.sub(SEPARATOR, " ", SIGN.sub(r" \g<0> ", IGNORED.sub("", text)))
-    plain = ACCENTS.sub("", unicodedata.normalize("NFKD", known))
-    folded = ACCENTS.sub("", unicodedata.normalize("NFKD", plain.casefold()))
-    words = re.sub(SEPARATOR, " ", "".join(PLAIN_LETTERS.get(c, c) for c in folded))
-    return frozenset(OWN_WORD.sub(r" \g<0> ", unicodedata.normalize("NFC", words)).split(" ")) - {""}
+    # Characters that Unicode 14.0 lacks go first, because a newer interpreter might decompose them.
+    text = IGNORED.sub("", text)
+    text = SIGN.sub(r" \g<0> ", text)
+    text = re.sub(SEPARATOR, " ", text)
+
+    # Decomposition can produce capitals, and case folding can produce accents.
+    text = ACCENTS.sub("", unicodedata.normalize("NFKD", text))
+    text = ACCENTS.sub("", unicodedata.normalize("NFKD", text.casefold()))
+    text = "".join(PLAIN_LETTERS.get(character, character) for character in text)
+
+    # Decomposition can also produce separators, and has taken Korean syllables apart.
+    text = re.sub(SEPARATOR, " ", text)
+    text = unicodedata.normalize("NFC", text)
+    text = OWN_WORD.sub(r" \g<0> ", text)
+    return frozenset(text.split(" ")) - {""}
 
 
 def terms_in(text: str) -> frozenset[str]:
@@ -91,8 +101,10 @@ def terms_in(text: str) -> frozenset[str]:
 
 def stems_of(word: str) -> list[str]:
     """Return what may remain of a word without its particles. Of a Hebrew or Arabic word, two letters must."""
-    if "\uac00" <= word[0] <= "\ud7a3":
+    is_korean = "\uac00" <= word[0] <= "\ud7a3"
+    if is_korean:
         return [word[:end] for end in range(1, MAX_KOREAN_STEM + 1)]
+
     particles = PARTICLES.match(word)
     assert particles is not None  # the pattern matches the empty string
     return [word[begin:] for begin in range(particles.end() + 1) if len(word) - begin >= 2]
@@ -100,22 +112,28 @@ def stems_of(word: str) -> list[str]:
 
 def search(service: chat.State, actor: int, query: str) -> tuple[Hit, ...]:
     """Return all matching messages, newest first."""
-    wanted = words_in(query)
-    hits = (hit for c in service.chats if actor in c.members for hit in texts_of(c) if wanted <= terms_in(hit.text))
-    return tuple(sorted(hits, key=lambda hit: -hit.message_id)) if wanted else ()
+    words = words_in(query)
+    if not words:
+        return ()
+
+    hits: list[Hit] = []
+    for subject in service.chats:
+        if actor in subject.members:
+            hits += [hit for hit in texts_of(subject) if words <= terms_in(hit.text)]
+    return tuple(sorted(hits, key=lambda hit: hit.message_id, reverse=True))
 
 
 def texts_of(subject: chat.Chat) -> Iterator[Hit]:
     """Return a ``Hit`` with the latest text for each undeleted text message and reply in a chat."""
-    now: dict[int, str] = {}
+    texts: dict[int, str] = {}
     for message in subject.messages:
         number, _, remark = message.text.partition(" ")
         if message.kind == "text" and not chat.is_deleted(message):
-            now[message.seq] = message.text
+            texts[message.seq] = message.text
         elif message.kind == "reply" and not chat.is_deleted(message):
-            now[message.seq] = remark
-        elif message.kind == "edit" and int(number) in now:
-            now[int(number)] = remark
+            texts[message.seq] = remark
+        elif message.kind == "edit" and int(number) in texts:
+            texts[int(number)] = remark
         elif message.kind == "delete":
-            now.pop(int(number), None)
-    return (Hit(subject.chat_id, subject.messages[seq - 1].message_id, text) for seq, text in now.items())
+            texts.pop(int(number), None)
+    return (Hit(subject.chat_id, subject.messages[seq - 1].message_id, text) for seq, text in texts.items())

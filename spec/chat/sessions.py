@@ -60,7 +60,15 @@ def is_open(state: State, session: Session) -> bool:
 
 def open_session(state: State, session_id: int) -> Session | None:
     """Return the session with this id, unless it has ended or expired."""
-    return next((s for s in state.sessions if s.session_id == session_id and is_open(state, s)), None)
+    for session in state.sessions:
+        if session.session_id == session_id and is_open(state, session):
+            return session
+    return None
+
+
+def session_with_secret(state: State, secret: str) -> Session | None:
+    """Return the session that an earlier attempt of a command has opened, if any."""
+    return next((session for session in state.sessions if session.secret == secret), None)
 
 
 def may_administer(state: State, user_id: int) -> bool:
@@ -74,13 +82,16 @@ def scope_allows(session: Session, request: Request) -> bool:
         return True
     if session.scope == "webhook":
         return isinstance(request, chat.Send) and request.chat_id == session.only_chat
+
     if isinstance(request, AccountWrite | AccountQuery | chat.CreateUser | user_views.SetProfile):
         return False
     if isinstance(request, chat.Write | PersonalWrite) and not allows_write(session.scope, request):
         return False
+
     if isinstance(request, chat.LookUpUsers | chat.FindUser):  # needed to identify the authors in a chat
         return True
-    return session.only_chat in (0, getattr(request, "chat_id", 0))
+    all_chats = 0
+    return session.only_chat in (all_chats, getattr(request, "chat_id", all_chats))
 
 
 def allows_write(scope: str, request: chat.Write | PersonalWrite) -> bool:
@@ -96,43 +107,59 @@ def record_use(state: State, session: Session) -> State:
     """Set the session's last-use time to now, if the recorded one is older than ``USE_STEP_MS``."""
     if state.chat.time_ms - session.used_ms <= USE_STEP_MS:
         return state
-    now = session._replace(used_ms=state.chat.time_ms)
-    return state._replace(sessions=tuple(now if s.session_id == session.session_id else s for s in state.sessions))
+
+    used = session._replace(used_ms=state.chat.time_ms)
+    sessions = tuple(used if other.session_id == session.session_id else other for other in state.sessions)
+    return state._replace(sessions=sessions)
 
 
 def log_in(state: State, command: LogIn) -> tuple[State, Reply]:
     """Open a session, ending the least recently used ones if the user would have too many."""
     if password_of(state, command.user_id) != command.password or not command.password:
         return state, Rejected("password-changed", 0)
-    known = next((s for s in state.sessions if s.secret == command.secret), None)
-    if known is not None:
-        return state, SessionOpened(known.session_id)
+    existing = session_with_secret(state, command.secret)
+    if existing is not None:
+        return state, SessionOpened(existing.session_id)
 
     state = remove_expired_sessions(state, command.user_id)
-    mine = sorted(
-        (s for s in state.sessions if s.user_id == command.user_id and not s.scope),
-        key=lambda s: (s.used_ms, s.session_id),
-    )
-    for session in mine[: -(MAX_SESSIONS - 1)]:
+    logins = [session for session in state.sessions if session.user_id == command.user_id and not session.scope]
+    logins.sort(key=lambda session: (session.used_ms, session.session_id), reverse=True)
+    for session in logins[MAX_SESSIONS - 1 :]:  # leaves room for the new one
         state = remove_session(state, command.user_id, session.session_id)
+
     now_ms = state.chat.time_ms
-    return add_session(state, Session(0, command.user_id, command.secret, command.label, now_ms, now_ms), command)
+    login = Session(0, command.user_id, command.secret, command.label, opened_ms=now_ms, used_ms=now_ms)
+    return add_session(state, login, command)
 
 
 def make_token(state: State, command: MakeToken) -> tuple[State, Reply]:
     """Create an API token."""
-    known = next((s for s in state.sessions if s.secret == command.secret), None)
-    if known is not None:
-        return state, SessionOpened(known.session_id)
+    existing = session_with_secret(state, command.secret)
+    if existing is not None:
+        return state, SessionOpened(existing.session_id)
+
     state = remove_expired_sessions(state, command.actor)
-    if sum(1 for s in state.sessions if s.user_id == command.actor and s.scope) >= MAX_TOKENS:
+    tokens = [session for session in state.sessions if session.user_id == command.actor and session.scope]
+    if len(tokens) >= MAX_TOKENS:
         return state, Rejected("too-many-tokens", 0)
+
     now_ms = state.chat.time_ms
-    scope = command.scope or ("write" if command.may_write else "read")
-    ends_ms = min(now_ms + command.lasts_ms, chat.ID_MAX) if command.lasts_ms else 0
-    only_chat = command.only_chat if abs(command.only_chat) <= chat.ID_MAX else NO_CHAT
-    new = Session(0, command.actor, command.secret, command.label, now_ms, now_ms, scope, only_chat, ends_ms)
-    return add_session(state, new, command)
+    default_scope = "write" if command.may_write else "read"
+    token = Session(
+        session_id=0,
+        user_id=command.actor,
+        secret=command.secret,
+        label=command.label,
+        opened_ms=now_ms,
+        used_ms=now_ms,
+        scope=command.scope or default_scope,
+        only_chat=command.only_chat,
+    )
+    if abs(command.only_chat) > chat.ID_MAX:
+        token = token._replace(only_chat=NO_CHAT)
+    if command.lasts_ms:
+        token = token._replace(ends_ms=min(now_ms + command.lasts_ms, chat.ID_MAX))
+    return add_session(state, token, command)
 
 
 def use_session(state: State, command: UseSession) -> tuple[State, Reply]:
@@ -155,46 +182,51 @@ def end_other_sessions(state: State, command: EndOtherSessions, session_id: int)
 
 def find_session(state: State, command: FindSession) -> Sessions:
     session = open_session(state, command.session_id)
-    return Sessions((session,) if session else (), state.chat.time_ms)
+    if session is None:
+        return Sessions((), state.chat.time_ms)
+    return Sessions((session,), state.chat.time_ms)
 
 
 def list_sessions(state: State, command: ListSessions) -> Sessions:
-    sessions = tuple(s for s in state.sessions if s.user_id == command.actor and is_open(state, s))
+    sessions = tuple(
+        session for session in state.sessions if session.user_id == command.actor and is_open(state, session)
+    )
     return Sessions(sessions, state.chat.time_ms)
 
 
 def add_session(state: State, session: Session, command: LogIn | MakeToken) -> tuple[State, Reply]:
     """Add the session under a new id."""
-    new_id = max(state.chat.last_id + 1, command.proposed_id)
+    new_id = chat.next_id(state.chat, command.proposed_id)
     sessions = (*state.sessions, session._replace(session_id=new_id))
     return state._replace(chat=state.chat._replace(last_id=new_id), sessions=sessions), SessionOpened(new_id)
 
 
 def remove_expired_sessions(state: State, user_id: int) -> State:
     """Drop the user's sessions that have expired."""
-    return state._replace(sessions=tuple(s for s in state.sessions if s.user_id != user_id or is_open(state, s)))
+    kept = tuple(session for session in state.sessions if session.user_id != user_id or is_open(state, session))
+    return state._replace(sessions=kept)
 
 
 def remove_session(state: State, user_id: int, session_id: int) -> State:
     """Remove a session if it belongs to the user."""
-    kept = tuple(s for s in state.sessions if s.session_id != session_id or s.user_id != user_id)
+    kept = tuple(other for other in state.sessions if other.session_id != session_id or other.user_id != user_id)
     return state._replace(sessions=kept)
 
 
 def remove_other_sessions(state: State, user_id: int, session_id: int) -> State:
     """Remove all of the user's sessions except ``session_id``."""
-    kept = tuple(s for s in state.sessions if s.user_id != user_id or s.session_id == session_id)
+    kept = tuple(other for other in state.sessions if other.user_id != user_id or other.session_id == session_id)
     return state._replace(sessions=kept)
 
 
 def password_of(state: State, user_id: int) -> str:
     """Return the user's password hash, or an empty string if there is none."""
-    return next((p.password for p in state.passwords if p.user_id == user_id), "")
+    return next((stored.password for stored in state.passwords if stored.user_id == user_id), "")
 
 
 def with_password(state: State, user_id: int, password: str) -> State:
     """Set a user's password, which voids the user's reset code."""
-    others = tuple(p for p in state.passwords if p.user_id != user_id)
+    others = tuple(stored for stored in state.passwords if stored.user_id != user_id)
     codes = tuple(code._replace(ends_ms=0) if code.user_id == user_id else code for code in state.reset_codes)
     return state._replace(passwords=(*others, Password(user_id, password)), reset_codes=codes)
 
@@ -228,13 +260,22 @@ def issue_reset_code(state: State, command: IssueResetCode, rules_version: int =
         return state, Rejected("not-an-administrator", 0)
     if not chat.user_exists(state.chat, command.user_id):
         return state, Rejected("no-such-user", 0)
+
     issuer = command.actor if rules_version >= chat.RULES_V7 else UNKNOWN_ISSUER
     return with_reset_code(state, command.user_id, command.secret, issuer), Done()
 
 
+def find_reset_code(state: State, user_id: int, secret: str) -> ResetCode | None:
+    """Return the user's reset code if it has this secret, even if it has ended."""
+    for code in state.reset_codes:
+        if (code.user_id, code.secret) == (user_id, secret):
+            return code
+    return None
+
+
 def with_reset_code(state: State, user_id: int, secret: str, issuer: int = UNKNOWN_ISSUER) -> State:
     """Replace a user's reset code, unless it has this secret."""
-    if any(code[:2] == (user_id, secret) for code in state.reset_codes):
+    if find_reset_code(state, user_id, secret) is not None:
         return state
     others = tuple(code for code in state.reset_codes if code.user_id != user_id)
     issued = ResetCode(user_id, secret, state.chat.time_ms + RESET_CODE_MS, issuer)
@@ -245,7 +286,10 @@ def demote(state: State, user_id: int, rules_version: int) -> State:
     """End a user's administrator role, and the reset codes that the user issued or may have issued."""
     if user_id not in state.administrators:
         return state
-    issuers = {user_id, UNKNOWN_ISSUER} if rules_version >= chat.RULES_V7 else {user_id}
+
+    issuers = {user_id}
+    if rules_version >= chat.RULES_V7:
+        issuers.add(UNKNOWN_ISSUER)
     codes = tuple(code._replace(ends_ms=0) if code.issuer in issuers else code for code in state.reset_codes)
     return state._replace(administrators=state.administrators - {user_id}, reset_codes=codes)
 
@@ -256,13 +300,16 @@ def without_claims(state: State) -> State:
 
 def redeem_reset_code(state: State, command: RedeemResetCode) -> tuple[State, Reply]:
     """Set a password with a code. The rejection does not reveal whether the user exists or has a code."""
-    user_id = next((u.user_id for u in state.chat.users if u.username == command.username), 0)
+    user_id = next((user.user_id for user in state.chat.users if user.username == command.username), 0)
     if command.secret in state.offered_claims and user_id in state.administrators:
+        # A claim serves as the code of an administrator who cannot log in.
         state = with_reset_code(without_claims(state), user_id, command.secret)
 
-    code = next((code for code in state.reset_codes if code[:2] == (user_id, command.secret)), None)
+    code = find_reset_code(state, user_id, command.secret)
     if code is not None and password_of(state, user_id) == command.password:  # a retry
         return state, Done()
     if code is None or state.chat.time_ms >= code.ends_ms:
         return state, Rejected("wrong-reset-code", 0)
-    return remove_other_sessions(with_password(state, user_id, command.password), user_id, 0), Done()
+
+    state = with_password(state, user_id, command.password)
+    return remove_other_sessions(state, user_id, 0), Done()

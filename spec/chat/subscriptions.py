@@ -26,14 +26,12 @@ class Event(NamedTuple):
 
 def events_after(state: State, user_id: int, position: int, only_chat: int | None = None) -> tuple[Event, ...]:
     """Return the messages after ``position`` that the user may see, in one chat or all, in log order."""
-    seen = (
-        Event(chat.chat_id, message)
-        for chat in state.chats
-        if only_chat in (None, chat.chat_id)
-        for message in visible(chat, user_id)
-        if message.message_id > position
-    )
-    return tuple(sorted(seen, key=lambda one: one.message.message_id))
+    events: list[Event] = []
+    for chat in state.chats:
+        if only_chat in (None, chat.chat_id):
+            messages = visible(chat, user_id)
+            events += [Event(chat.chat_id, message) for message in messages if message.message_id > position]
+    return tuple(sorted(events, key=lambda event: event.message.message_id))
 
 
 def visible(chat: Chat, user_id: int) -> tuple[Message, ...]:
@@ -41,5 +39,8 @@ def visible(chat: Chat, user_id: int) -> tuple[Message, ...]:
     last message that ended a membership. The deletion of a chat removes members without a message."""
     membership_changes = [message for message in chat.messages if user_id in affected_members(message)]
     if user_id in chat.members:
-        return chat.messages[membership_changes[-1].seq - 1 :]
-    return tuple(message for message in membership_changes if departing_user(message) == user_id)[-1:]
+        last_join = membership_changes[-1]
+        return chat.messages[last_join.seq - 1 :]
+
+    departures = [message for message in membership_changes if departing_user(message) == user_id]
+    return tuple(departures[-1:])

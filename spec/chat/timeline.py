@@ -132,21 +132,24 @@ def read_timeline(subject: chat.Chat, command: ReadTimeline) -> Timeline:
     if not page:
         return timeline
 
-    previous = page[0] if page[0] > seqs[0] else 0
-    following = page[-1] if page[-1] < seqs[-1] else 0
-    return timeline._replace(previous=previous, next=following)
+    if page[0] > seqs[0]:
+        timeline = timeline._replace(previous=page[0])
+    if page[-1] < seqs[-1]:
+        timeline = timeline._replace(next=page[-1])
+    return timeline
 
 
 def select_page(seqs: list[int], command: ReadTimeline) -> list[int]:
     limit = max(command.limit, 0)
-    older = sum(seq < command.seq for seq in seqs)
+    older = len([seq for seq in seqs if seq < command.seq])
     match command.direction:
         case "before":
             return seqs[max(older - limit, 0) : older]
         case "after":
             return [seq for seq in seqs if seq > command.seq][:limit]
         case _:
-            begin = max(min(older - limit // 2, len(seqs) - limit), 0)
+            centered = older - limit // 2
+            begin = max(min(centered, len(seqs) - limit), 0)  # shifted to stay within the chat
             return seqs[begin : begin + limit]
 
 
@@ -158,7 +161,9 @@ def find_items(subject: chat.Chat, command: FindTimelineItems) -> Timeline:
 def affected_item(subject: chat.Chat, seq: int) -> int:
     """Return the number of the item that an entry is or changes. The deletion of a reaction is two steps from it."""
     entry = subject.messages[seq - 1]
-    return affected_item(subject, target_of(entry)) if entry.kind in CHANGES else seq
+    if entry.kind in CHANGES:
+        return affected_item(subject, target_of(entry))
+    return seq
 
 
 def list_reactions(subject: chat.Chat, command: ListReactions) -> ReactionEntries | Rejected:
@@ -212,7 +217,7 @@ def current_text(message: Message, changes: Changes) -> str:
         return ""
     edits = [change for change in changes[message.seq] if change.kind == "edit"]
     last = edits[-1] if edits else message
-    return last.text.removeprefix(chat.without_text(last.kind, last.text))
+    return chat.content_of(last)
 
 
 def item_seqs(subject: chat.Chat) -> list[int]:

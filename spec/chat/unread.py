@@ -21,6 +21,9 @@ MAX_SEGMENTS = 512
 
 def unread_messages(subject: chat.Chat, user_id: int, read: int) -> list[chat.Message]:
     """Return the unread messages of a member whose read marker is at message number ``read``."""
-    texts = [m for m in subject.messages[read:] if m.kind in ("text", "reply") and not chat.is_deleted(m)]
-    segments = sorted({m.seq // SEGMENT_LENGTH for m in texts})[-MAX_SEGMENTS:]
-    return [m for m in texts if m.author != user_id and m.seq // SEGMENT_LENGTH >= segments[0]]
+    texts = [message for message in subject.messages[read:] if message.kind in ("text", "reply")]
+    texts = [message for message in texts if not chat.is_deleted(message)]
+
+    segments = sorted({message.seq // SEGMENT_LENGTH for message in texts})
+    searched = set(segments[-MAX_SEGMENTS:])
+    return [message for message in texts if message.author != user_id and message.seq // SEGMENT_LENGTH in searched]

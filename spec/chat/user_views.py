@@ -312,7 +312,7 @@ def set_profile(state: State, service: chat.State, command: SetProfile) -> tuple
     if not chat.user_exists(service, command.actor):
         return state, Rejected("unknown-user", len(service.users))
 
-    others = tuple(p for p in state.profiles if p.user_id != command.actor)
+    others = tuple(other for other in state.profiles if other.user_id != command.actor)
     profile = Profile(command.actor, command.name, command.about)
     return state._replace(profiles=(*others, profile)), Granted(len(service.users))
 
@@ -332,7 +332,9 @@ def move_marker(state: State, subject: chat.Chat, command: MoveMarker) -> tuple[
     if command.seq <= before:
         return state, MarkerMoved(before, subject.as_of)
 
-    others = tuple(m for m in state.markers if (m.user_id, m.chat_id) != (command.actor, command.chat_id))
+    others = tuple(
+        marker for marker in state.markers if (marker.user_id, marker.chat_id) != (command.actor, command.chat_id)
+    )
     moved = Marker(command.actor, command.chat_id, command.seq)
     return state._replace(markers=(*others, moved)), MarkerMoved(command.seq, subject.as_of)
 
@@ -340,7 +342,9 @@ def move_marker(state: State, subject: chat.Chat, command: MoveMarker) -> tuple[
 def reject_non_member(service: chat.State, actor: int, subject: chat.Chat, chat_id: int) -> Rejected | None:
     """Return None if the actor is a member of the chat, or else a rejection that hides the chat's current length."""
     rejection = chat.reject_outsider(service, actor, chat_id)
-    return rejection and rejection._replace(as_of=chat.known_length(subject, actor, rejection.as_of))
+    if rejection is None:
+        return None
+    return rejection._replace(as_of=chat.known_length(subject, actor, rejection.as_of))
 
 
 def query(
@@ -412,43 +416,46 @@ def invited_to(subject: chat.Chat, command: ListInvited) -> chat.Members:
 
 
 def chats_of(state: State, service: chat.State, command: ListOwnChats) -> OwnChats:
-    mine = {c.chat_id: c for c in service.chats if command.actor in c.members}
-    name = username_of(service, command.actor)
-    items = tuple(own_chat(state, mine[chat_id], command.actor, name) for chat_id in chat.page_of(mine, command.page))
+    joined = {subject.chat_id: subject for subject in service.chats if command.actor in subject.members}
+    username = username_of(service, command.actor)
+    page = chat.page_of(joined, command.page)
+    items = tuple(own_chat(state, joined[chat_id], command.actor, username) for chat_id in page)
     return OwnChats(items, len(service.users))
 
 
 def invitations_of(service: chat.State, command: ListInvitations) -> Invitations:
-    pending = {
-        c.chat_id: Invitation(c.chat_id, c.name, c.guests is not None, invited_by)
-        for c in service.chats
-        for user_id, invited_by in c.invitations
-        if user_id == command.actor
-    }
-    return Invitations(tuple(pending[chat_id] for chat_id in chat.page_of(pending, command.page)), len(service.users))
+    pending = {}
+    for subject in service.chats:
+        is_private = subject.guests is not None
+        for user_id, invited_by in subject.invitations:
+            if user_id == command.actor:
+                pending[subject.chat_id] = Invitation(subject.chat_id, subject.name, is_private, invited_by)
+
+    items = tuple(pending[chat_id] for chat_id in chat.page_of(pending, command.page))
+    return Invitations(items, len(service.users))
 
 
-def with_profiles(state: State, found: chat.Users, administrators: frozenset[int]) -> Users:
+def with_profiles(state: State, users: chat.Users, administrators: frozenset[int]) -> Users:
     """Add profiles and the administrator role to the result of a user lookup."""
-    known = {profile.user_id: profile for profile in state.profiles}
-    items = (
-        User(*user, *known.get(user.user_id, Profile(user.user_id))[1:], user.user_id in administrators)
-        for user in found.items
-    )
-    return Users(tuple(items), found.as_of)
+    profiles = {profile.user_id: profile for profile in state.profiles}
+    items = []
+    for user_id, username in users.items:
+        profile = profiles.get(user_id, Profile(user_id))
+        items.append(User(user_id, username, profile.name, profile.about, is_administrator=user_id in administrators))
+    return Users(tuple(items), users.as_of)
 
 
 def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> OwnChat:
     """Return a chat's summary for one member, with the read marker and the unread and mention counts."""
     read = marker_of(state, user_id, subject.chat_id)
-    mentions = sum(is_mentioned(user_id, username, m) for m in subject.messages[read:])
+    mentions = [message for message in subject.messages[read:] if is_mentioned(user_id, username, message)]
     return OwnChat(
         chat_id=subject.chat_id,
         name=subject.name,
         as_of=subject.as_of,
         read=read,
         unread=min(len(unread_messages(subject, user_id, read)), UNREAD_WINDOW),
-        mentions=min(mentions, UNREAD_WINDOW),
+        mentions=min(len(mentions), UNREAD_WINDOW),
         topic=subject.topic,
         user_id=chat.other_in(subject, user_id),
         private=subject.guests is not None,
@@ -458,19 +465,20 @@ def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> O
 
 
 def texts_of(service: chat.State, command: ListOwnTexts) -> OwnTexts:
-    own = {
-        m.message_id: Found(c.chat_id, m)
-        for c in service.chats
-        for m in c.messages
-        if m.author == command.actor and m.kind in ("text", "reply", "edit", "react") and not chat.is_deleted(m)
-    }
-    return OwnTexts(tuple(own[message_id] for message_id in chat.page_of(own, command.page)))
+    kinds = ("text", "reply", "edit", "react")
+    texts = {}
+    for subject in service.chats:
+        for message in subject.messages:
+            if message.author == command.actor and message.kind in kinds and not chat.is_deleted(message):
+                texts[message.message_id] = Found(subject.chat_id, message)
+    return OwnTexts(tuple(texts[message_id] for message_id in chat.page_of(texts, command.page)))
 
 
 def messages_around(subject: chat.Chat, command: ReadAround) -> chat.Messages:
     """Return a page of messages centered on message ``command.seq``, oldest first, with their edits applied."""
     limit = max(command.limit, 0)
-    begin = max(min(command.seq - 1 - limit // 2, subject.as_of - limit), 0)
+    centered = command.seq - 1 - limit // 2
+    begin = max(min(centered, subject.as_of - limit), 0)  # shifted to stay within the chat
     items = subject.messages[begin : begin + limit]
     return chat.Messages(tuple(as_edited(subject, message) for message in items), subject.as_of)
 
@@ -480,36 +488,56 @@ def as_edited(subject: chat.Chat, message: Message) -> Message:
     without having read the last one ends up with the right text. A deleted message has no text."""
     if message.kind not in ("text", "reply", "edit") or chat.is_deleted(message):
         return message
-    edited = message.text.partition(" ")[0] if message.kind == "edit" else str(message.seq)
-    edits = [m for m in subject.messages if m.kind == "edit" and m.text.startswith(f"{edited} ")]
+
+    original_seq = timeline.target_of(message) if message.kind == "edit" else message.seq
+    edits = edits_of(subject, original_seq)
     if not edits:
         return message
-    return message._replace(text=chat.without_text(message.kind, message.text) + edits[-1].text.partition(" ")[2])
+
+    reference = chat.without_text(message.kind, message.text)
+    return message._replace(text=reference + chat.content_of(edits[-1]))
+
+
+def edits_of(subject: chat.Chat, seq: int) -> list[Message]:
+    """Return the edits of a message, the oldest first."""
+    return [message for message in subject.messages if message.kind == "edit" and message.text.startswith(f"{seq} ")]
 
 
 def mentions_of(service: chat.State, command: ListMentions) -> FoundMessages:
     """Return a page of messages that mention the actor, newest first. It may be short or empty although more follow."""
-    name = username_of(service, command.actor)
-    mentions = (
-        Found(c.chat_id, m)
-        for c in service.chats
-        for m in c.messages
-        if is_mentioned(command.actor, name, m) and m.message_id < command.before
-    )
-    scanned = sorted(mentions, key=lambda found: -found.message.message_id)[:MENTION_SCAN_LIMIT]
+    scanned = mentions_before(service, command.actor, command.before)[:MENTION_SCAN_LIMIT]
+    readable = [mention for mention in scanned if command.actor in chat.chat_of(service, mention.chat_id).members]
     limit = max(command.limit, 0)
-    items = tuple(f for f in scanned if command.actor in chat.chat_of(service, f.chat_id).members)[:limit]
+    items = tuple(readable[:limit])
+
+    # The next page continues after a full page, or where the scan stopped.
+    cursor = 0
     if len(items) == limit:
-        return FoundMessages(items, items[-1].message.message_id if items else 0, len(service.users))
-    following = scanned[-1].message.message_id if len(scanned) == MENTION_SCAN_LIMIT else 0
-    return FoundMessages(items, following, len(service.users))
+        if items:
+            cursor = items[-1].message.message_id
+    elif len(scanned) == MENTION_SCAN_LIMIT:
+        cursor = scanned[-1].message.message_id
+    return FoundMessages(items, cursor, len(service.users))
+
+
+def mentions_before(service: chat.State, user_id: int, before: int) -> list[Found]:
+    """Return the messages of all chats that mention the user and have ids below ``before``, newest first."""
+    username = username_of(service, user_id)
+    mentions = []
+    for subject in service.chats:
+        for message in subject.messages:
+            if is_mentioned(user_id, username, message) and message.message_id < before:
+                mentions.append(Found(subject.chat_id, message))
+    return sorted(mentions, key=lambda mention: mention.message.message_id, reverse=True)
 
 
 def is_mentioned(user_id: int, username: str, message: Message) -> bool:
     """Return whether the message mentions this user."""
-    if message.kind not in ("text", "reply") or message.author == user_id or message.message_id < user_id:
+    if message.kind not in ("text", "reply") or message.author == user_id:
         return False
-    return username in names_in(message.text.removeprefix(chat.without_text(message.kind, message.text)))
+    if message.message_id < user_id:  # the message is older than the account
+        return False
+    return username in names_in(chat.content_of(message))
 
 
 def remove_user(state: State, user_id: int) -> State:
@@ -518,9 +546,12 @@ def remove_user(state: State, user_id: int) -> State:
 
 
 def username_of(service: chat.State, user_id: int) -> str:
-    return next(u.username for u in service.users if u.user_id == user_id)
+    return next(user.username for user in service.users if user.user_id == user_id)
 
 
 def marker_of(state: State, user_id: int, chat_id: int) -> int:
     """Return the number of the last message that the user has read, or 0."""
-    return next((m.seq for m in state.markers if (m.user_id, m.chat_id) == (user_id, chat_id)), 0)
+    for marker in state.markers:
+        if (marker.user_id, marker.chat_id) == (user_id, chat_id):
+            return marker.seq
+    return 0

@@ -80,6 +80,8 @@ class Executor:
             case steps.CallPlugin():
                 self._plugin_state, reply = plugin.call(self.lockstep, self._plugin_state, step)
                 return reply
+
+            # The remaining steps have no result.
             case steps.Tokenize():
                 reads.tokenize(step)
             case steps.WaitUntil():
@@ -174,6 +176,7 @@ class Executor:
             case Event.COMPARE_STATES:
                 self.lockstep.compare_states()
                 side_effects.check_database(machine)
+
             case Event.COMMIT:
                 side_effects.commit(machine)
             case Event.ROLL_BACK:
@@ -186,6 +189,7 @@ class Executor:
                 self._move_to_another_replica()
             case Event.NEW_TERM:
                 self.lockstep.apply([NO_OP])
+
             case Event.SMALL_LIMITS:
                 self._limits = SMALL_LIMITS
                 machine.set_limits(SMALL_LIMITS)

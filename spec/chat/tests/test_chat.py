@@ -48,6 +48,13 @@ RARE_OUTCOMES = [
 """Reaches the outcomes that random programs often miss."""
 
 
+def test_invariants_hold_for_rare_outcomes() -> None:
+    program = (*OPENING, *RARE_OUTCOMES)
+    replies = [step.reply for step in run(program, INVARIANTS)]
+    assert "banned" in [reply.reason for reply in replies if isinstance(reply, Rejected)]
+
+
+@pytest.mark.long
 def test_every_invariant_holds() -> None:
     outcomes: set[str] = set()
 
@@ -74,6 +81,7 @@ def test_every_invariant_holds() -> None:
     assert outcomes == wanted, "some outcome was never reached: the invariants say nothing about it"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", CHAT_BUGS, ids=[bug.name for bug in CHAT_BUGS])
 def test_an_injected_bug_breaks_an_invariant(bug: Bug) -> None:
     @settings(EXAMPLES, phases=[Phase.generate], report_multiple_bugs=False)  # any failure will do
@@ -85,6 +93,7 @@ def test_an_injected_bug_breaks_an_invariant(bug: Bug) -> None:
         keeps_them()
 
 
+@pytest.mark.long
 @settings(EXAMPLES, max_examples=100)
 @given(programs, st.data())
 def test_a_command_may_be_repeated_at_any_later_point_within_the_retention(
@@ -122,7 +131,7 @@ ANN, TEA = 1, 2
 ANN_HAS_TEA = (CreateUser("t", "ann"), CreateChat(ANN, "t", "tea"))
 
 
-def test_a_typical_conversation() -> None:
+def test_typical_conversation_gets_the_expected_replies() -> None:
     state, replies = applied_commands(
         *ANN_HAS_TEA,
         CreateUser("t", "bob"),
@@ -228,7 +237,7 @@ def test_ids_follow_the_stamp_but_never_go_back() -> None:
 @pytest.mark.parametrize(
     ("after", "limit", "seqs"), [(0, 9, [1, 2, 3]), (1, 1, [2]), (3, 5, []), (-4, 2, [1, 2]), (0, 0, []), (0, -1, [])]
 )
-def test_what_a_read_returns(after: int, limit: int, seqs: list[int]) -> None:
+def test_read_returns_the_page_after_a_position_up_to_the_limit(after: int, limit: int, seqs: list[int]) -> None:
     state, _ = applied_commands(*ANN_HAS_TEA, Send(ANN, TEA, "a", ""), Send(ANN, TEA, "b", ""))
     page = spec.query(state, ReadMessages(ANN, TEA, after, limit))
     assert isinstance(page, Messages)

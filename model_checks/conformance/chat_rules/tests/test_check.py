@@ -25,6 +25,14 @@ def failure_of(*scenarios):
     return first_failure(scenarios, BranchCoverage([]), Counter())
 
 
+def scenarios_with_two_moderators():
+    """Yield those of the check's own scenarios that can show a bug which needs two moderators."""
+    for scenario in roles.role_scenarios(in_every_state=False):
+        actions = [action.name for action in scenario.keywords["path"]]
+        if actions.count("Promote") >= 2:
+            yield scenario
+
+
 @pytest.fixture
 def edit(monkeypatch):
     """Replace a piece of a function's source."""
@@ -42,7 +50,7 @@ def edit(monkeypatch):
 @pytest.mark.long
 def test_a_moderator_who_may_act_on_a_moderator_is_shown_in_the_fewest_steps(edit):
     edit(chats.manage, "rank <= other", "not rank or other == 2 or command.actor == command.user_id")
-    result = check({"roles": roles.role_scenarios(in_every_state=False)})
+    result = check({"roles": scenarios_with_two_moderators()})
     assert result.verdict == "invalid"
     assert "at step 9," in result.reason  # three users, a chat, two joins, two promotions and the removal
     assert "specification: Rejected(reason='not-allowed'" in result.details
@@ -53,7 +61,7 @@ def test_a_moderator_who_may_act_on_a_moderator_is_shown_in_the_fewest_steps(edi
 def test_a_difference_that_depends_on_the_role_of_a_third_user_is_found(edit):
     moderators = "list_roles(state, commands.ListRoles(command.actor, command.chat_id), membership).moderators"
     edit(chats.manage, "rank <= other", f"rank <= other or (kind == 'ban' and len({moderators}) > 1)")
-    assert failure_of(*roles.role_scenarios(in_every_state=False)).divergence.found.reason == "not-allowed"
+    assert failure_of(*scenarios_with_two_moderators()).divergence.found.reason == "not-allowed"
 
 
 @pytest.mark.long
@@ -62,6 +70,7 @@ def test_the_default_states_have_every_combination_of_roles_in_the_model():
     assert default == {roles.without_names(state) for state, _ in roles.model_states(every_state=True)}
 
 
+@pytest.mark.long
 def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
     def scenario(driver):
         ann, bob, cat = driver.create_users("ann", "bob", "cat")
@@ -76,6 +85,7 @@ def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
     assert len(shrunk.trace) == 5  # a user, a chat, a text, its deletion and the edit
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("error", [-1, 1])
 @pytest.mark.parametrize(
     ("module", "limit", "scenario"),
@@ -110,6 +120,7 @@ def test_a_limit_that_is_off_by_one_is_found(module, limit, scenario, error, mon
     assert counterexample.replay(failure.trace) is None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("function", "old", "new", "what"),
     [
@@ -140,6 +151,7 @@ def test_command_that_lacks_its_rules_version_is_found(edit, rule, scenario):
     assert failure_of(scenario) is not None
 
 
+@pytest.mark.long
 def test_a_closed_account_that_stays_cached_in_its_newest_direct_chat_is_found(edit):
     edit(erasure.delete_user, "state.cache.forget_user(user_id)", "pass")
     assert failure_of(boundaries.many_direct_chats).divergence.wanted.reason == "unknown-user"
@@ -150,11 +162,13 @@ def test_a_deleted_chat_whose_messages_stay_cached_is_found(edit):
     assert "still cached" in failure_of(boundaries.deleting_in_steps).divergence.what
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("scenario", [boundaries.extreme_ids, boundaries.extreme_guests, boundaries.empty_texts])
 def test_both_sides_agree_on_arguments_that_the_api_never_sends(scenario):
     assert failure_of(scenario) is None
 
 
+@pytest.mark.long
 def test_a_crash_of_the_state_machine_is_invalid_and_shrunk(edit):
     edit(chats.join, "if membership.is_member:", "if False:")
     failure = counterexample.shrink(failure_of(*(partial(walks.walk, seed=seed) for seed in "123")))
@@ -163,6 +177,7 @@ def test_a_crash_of_the_state_machine_is_invalid_and_shrunk(edit):
     assert "state machine: raises IntegrityError" in failure.text()
 
 
+@pytest.mark.long
 def test_a_state_machine_that_cannot_start_is_invalid(monkeypatch):
     monkeypatch.setattr(ChatStateMachine, "open", lambda path: 1 / 0)
     result = check({"some": [sequences.mentions]})
@@ -171,11 +186,12 @@ def test_a_state_machine_that_cannot_start_is_invalid(monkeypatch):
 
 
 def test_a_crash_of_the_specification_is_not_blamed_on_the_state_machine(edit):
-    edit(chat.send, "chat.members", "1 / 0")
+    edit(chat.send, "command.text", "1 / 0")
     with pytest.raises(ZeroDivisionError):
         failure_of(sequences.mentions)
 
 
+@pytest.mark.long
 def test_a_check_that_misses_branches_is_unknown_and_names_them():
     result = check({"some": [sequences.mentions]})
     assert result.verdict == "unknown"
@@ -190,6 +206,7 @@ def test_every_branch_is_taken_without_the_random_walks():
     assert check(parts_of(SIZES["ci"]._replace(walks=0))).verdict == "valid"
 
 
+@pytest.mark.long
 def test_the_command_prints_a_difference_as_json_and_exits_with_1(edit):
     edit(chats.create_chat, "ChatCreated(new_id, 1)", "ChatCreated(new_id, 0)")
     done = CliRunner().invoke(model_app, ["chat", "--json", "--no-shrink"])
