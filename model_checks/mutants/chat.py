@@ -15,8 +15,9 @@ def _without_stored_responses(original: Original, state: spec.State, stamp_ms: i
 def _without_removals(
     original: Original, state: spec.State, chat: spec.Chat, new_id: int, kind: str, *more: Any
 ) -> Any:
-    *others, members = more
-    return original(state, chat, new_id, kind, *others, chat.members if kind == "remove" else members)
+    if kind == "remove":
+        chat = chat._replace(members=spec.chat_of(state, chat.chat_id).members)
+    return original(state, chat, new_id, kind, *more)
 
 
 def _moderators_first(original: Original, chat: spec.Chat, user_id: int) -> Any:

@@ -66,10 +66,9 @@ def posting(kind, change):
     """Return a ``chat.post`` that changes the chat and its members when it appends a message of this kind."""
     post = chat.post
 
-    def wrong(state, subject, new_id, posted, command, text, members):
-        subject = subject._replace(members=members)
+    def wrong(state, subject, new_id, posted, command, text=""):
         subject = change(subject, command) if posted == kind else subject
-        return post(state, subject, new_id, posted, command, text, subject.members)
+        return post(state, subject, new_id, posted, command, text)
 
     return wrong
 
