@@ -56,6 +56,9 @@ def columns(text: str) -> int:
 
 def prefix(text: str, limit: int) -> str:
     """Return the longest prefix of ``text`` that fits in ``limit`` columns."""
+    if text.isascii():
+        return text[: max(limit, 0)]
+
     used = 0
     for position, char in enumerate(text):
         used += columns(char)

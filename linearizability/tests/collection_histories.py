@@ -12,7 +12,7 @@ from collections.abc import Hashable
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability.history import UNKNOWN, Operation, Outcome
+from linearizability.history import UNKNOWN, Operation, Outcome, rewrite
 from linearizability.models import find
 
 
@@ -62,7 +62,7 @@ def played(rng: random.Random, name: str, most: int = 7, values: int = 0) -> lis
             inside.append(op.input[1])
         if not is_lost or rng.random() < 0.5:
             for answer in answers:
-                op = replace(op, output=answer)
+                op = rewrite(op, op.input, answer)
                 (rewritten,) = next(iter(model.partition([op]).values()))
                 after = list(model.step(state, rewritten.input, rewritten.output))
                 if after:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Hashable, Iterable
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability.history import UNKNOWN, Operation, Outcome
+from linearizability.history import UNKNOWN, Operation, Outcome, rewrite
 from linearizability.model import Model
 from linearizability.models import find
 from linearizability.values import MISMATCH
@@ -241,7 +241,7 @@ def _played(rng: random.Random, subject: Subject, operations: list[Operation]) -
     done: dict[int, Operation] = {}
     states: dict[Hashable, Any] = {}
     for op in instants:
-        answered = _answered(op, subject.reply(rng, op.input))
+        answered = rewrite(op, op.input, subject.reply(rng, op.input))
         if rng.random() < PLAYED:
             for _ in range(REPLIES_TRIED):
                 ((label, (projected,)),) = model.partition([answered]).items()
@@ -249,26 +249,22 @@ def _played(rng: random.Random, subject: Subject, operations: list[Operation]) -
                 if nexts:
                     states[label] = rng.choice(nexts)
                     break
-                answered = _answered(op, subject.reply(rng, op.input))
+                answered = rewrite(op, op.input, subject.reply(rng, op.input))
         done[op.index] = answered
     return [done[op.index] for op in operations]
 
 
-def _answered(op: Operation, output: Any) -> Operation:
-    """As ``replace``, in a third of the time."""
-    return Operation(op.index, op.process, op.call, op.ret, op.input, output, op.outcome)
-
-
 def forgotten(rng: random.Random, op: Operation) -> Operation:
     """The operation with less known about it."""
-    return rng.choice(
+    ret, output, outcome = rng.choice(
         (
-            replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN),
-            replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN),
-            replace(op, ret=None, output=UNKNOWN, outcome=Outcome.PENDING),
-            replace(op, ret=None, outcome=Outcome.UNKNOWN),
-            replace(op, output=UNKNOWN, outcome=Outcome.UNKNOWN),
-            replace(op, outcome=Outcome.UNKNOWN),
-            replace(op, output=UNKNOWN),
+            (None, UNKNOWN, Outcome.UNKNOWN),
+            (None, UNKNOWN, Outcome.UNKNOWN),
+            (None, UNKNOWN, Outcome.PENDING),
+            (None, op.output, Outcome.UNKNOWN),
+            (op.ret, UNKNOWN, Outcome.UNKNOWN),
+            (op.ret, op.output, Outcome.UNKNOWN),
+            (op.ret, UNKNOWN, op.outcome),
         )
     )
+    return replace(op, ret=ret, output=output, outcome=outcome)

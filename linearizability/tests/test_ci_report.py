@@ -17,7 +17,7 @@ UNKNOWN = CheckResult("third", Verdict.UNKNOWN, 0.5, "run third", "timed out")
     ("results", "verdict"),
     [([], "unknown"), ([VALID], "valid"), ([VALID, UNKNOWN], "unknown"), ([UNKNOWN, INVALID, VALID], "invalid")],
 )
-def test_overall_verdict(results, verdict):
+def test_the_overall_verdict_is_the_worst_of_all_checks(results, verdict):
     assert overall_verdict(results) == verdict
 
 

@@ -12,39 +12,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import typer
-from typer.testing import CliRunner, Result
+from typer.testing import Result
 
 from linearizability import Model, models
 from linearizability.__main__ import main
-from linearizability.cli import register
-
-Run = Callable[..., Result]
-
-
-@pytest.fixture
-def run() -> Run:
-    app = typer.Typer()
-    app.callback()(lambda: None)
-    register(app)
-
-    def invoke(*arguments: object) -> Result:
-        return CliRunner().invoke(app, ["check", *map(str, arguments)])
-
-    return invoke
-
-
-def history(tmp_path: Path, *values: int | None) -> Path:
-    """A register is written 1 and then 2; then these values are read, one after the other."""
-    calls = [("write", 1, 1), ("write", 2, 2), *(("read", None, value) for value in values)]
-    lines = []
-    for n, (f, requested, reported) in enumerate(calls):
-        common = {"process": 0, "f": f}
-        lines.append({"index": 2 * n, "time": 2 * n, "type": "invoke", "value": requested, **common})
-        lines.append({"index": 2 * n + 1, "time": 2 * n + 1, "type": "ok", "value": reported, **common})
-    path = tmp_path / "history.jsonl"
-    path.write_text("".join(json.dumps(line) + "\n" for line in lines))
-    return path
+from linearizability.tests.command_line import Run, history
 
 
 def only_object(outcome: Result) -> dict[str, Any]:
@@ -54,7 +26,7 @@ def only_object(outcome: Result) -> dict[str, Any]:
     return found
 
 
-def test_valid(run: Run, tmp_path: Path) -> None:
+def test_a_linearizable_history_is_valid(run: Run, tmp_path: Path) -> None:
     outcome = run(history(tmp_path, 2), "--model", "register", "--json")
     assert outcome.exit_code == 0
     found = only_object(outcome)
@@ -80,7 +52,7 @@ def test_valid(run: Run, tmp_path: Path) -> None:
     assert outcome.stderr.startswith("valid (3 operations, model register")
 
 
-def test_invalid(run: Run, tmp_path: Path) -> None:
+def test_a_history_with_a_violation_is_invalid(run: Run, tmp_path: Path) -> None:
     outcome = run(history(tmp_path, 2, 1), "--model", "register", "--json", "--explain")
     assert outcome.exit_code == 1
     found = only_object(outcome)
@@ -91,7 +63,7 @@ def test_invalid(run: Run, tmp_path: Path) -> None:
     ]
 
 
-def test_text_output(run: Run, tmp_path: Path) -> None:
+def test_text_output_has_the_verdict_and_reason(run: Run, tmp_path: Path) -> None:
     outcome = run(history(tmp_path, 2, 1), "--model", "register", "--explain")
     assert outcome.exit_code == 1
     assert outcome.stderr == ""
@@ -130,7 +102,7 @@ def test_a_report_that_cannot_be_written_gives_no_verdict(run: Run, tmp_path: Pa
     assert "Traceback" not in outcome.output
 
 
-def test_unknown_at_the_deadline(run: Run, tmp_path: Path) -> None:
+def test_the_deadline_gives_unknown(run: Run, tmp_path: Path) -> None:
     outcome = run(history(tmp_path, 2), "--model", "register", "--deadline", "0", "--json")
     assert outcome.exit_code == 3
     assert only_object(outcome)["verdict"] == "unknown"
@@ -141,7 +113,7 @@ FAULT = '{"index":0,"time":0,"process":"nemesis","type":"info","f":"kill","value
 
 
 @pytest.mark.parametrize("text", [FAULT, "[]\n"])
-def test_nothing_to_check_is_unknown_and_the_reason_is_printed_once(run: Run, tmp_path: Path, text: str) -> None:
+def test_a_history_with_nothing_to_check_is_unknown_with_one_reason(run: Run, tmp_path: Path, text: str) -> None:
     path = tmp_path / "history.jsonl"
     path.write_text(text)
     outcome = run(path, "--model", "register", "--json")
@@ -150,6 +122,7 @@ def test_nothing_to_check_is_unknown_and_the_reason_is_printed_once(run: Run, tm
     assert outcome.stderr.count("nothing to check: the history has no operations") == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("as_json", [True, False])
 @pytest.mark.parametrize(
     ("text", "arguments", "message"),
@@ -162,7 +135,7 @@ def test_nothing_to_check_is_unknown_and_the_reason_is_printed_once(run: Run, tm
         ("{}\n", [], "no model was given"),
     ],
 )
-def test_unusable_input(
+def test_unusable_input_is_a_usage_error(
     run: Run, tmp_path: Path, text: str | None, arguments: list[str], message: str, as_json: bool
 ) -> None:
     path = tmp_path / "history.jsonl"
@@ -204,9 +177,7 @@ def test_a_model_that_crashes_is_unknown(run: Run, tmp_path: Path, monkeypatch: 
     assert "Traceback" not in outcome.output
 
 
-def test_a_model_that_crashes_has_a_report_that_reports_so(
-    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_report_names_a_crash_of_the_model(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(models.BUILT_IN, "crashing", Crashing)
     outcome = run(history(tmp_path, 2), "--model", "crashing", "--out", tmp_path / "report.html")
     assert outcome.exit_code == 3
@@ -334,6 +305,7 @@ def test_following_ends_at_the_mark(run_entry_point: Callable[..., Any], tmp_pat
     assert "followed up to the end-of-run mark" in message
 
 
+@pytest.mark.long
 def test_an_interrupt_gives_no_verdict(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     class Interrupted(Crashing):
         def step(self, state: int, input: Any, output: Any) -> Iterable[int]:

@@ -13,7 +13,7 @@ import pytest
 from linearizability import command, formats
 from linearizability.__main__ import main
 from linearizability.models.register import Register
-from linearizability.tests.test_cli import history, run  # noqa: F401
+from linearizability.tests.command_line import history
 
 
 def failing(error):
@@ -27,6 +27,7 @@ def junit_tag(path):
     return ElementTree.parse(path).find("testsuite/testcase")[0].tag
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("error", "cause"), [(MemoryError(), "out of memory"), (RecursionError("deep"), "deep"), (SystemExit(0), "Exit")]
 )
@@ -36,6 +37,7 @@ def junit_tag(path):
 )
 def test_a_crash_gives_no_verdict(owner, name, error, cause, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(owner, name, failing(error))
+    monkeypatch.setattr("gc.collect", lambda: 0)  # it would scan all of pytest's objects
     reports = ["--out", str(tmp_path / "r.html"), "--junit", str(tmp_path / "r.xml"), "--json"]
     assert main([str(history(tmp_path, 2)), "--model", "register", *reports]) in (2, 3)
     printed = capsys.readouterr()
@@ -80,7 +82,7 @@ def test_a_process_that_runs_out_of_memory_exits_with_3(tmp_path):
         (2, ["--model", "queue"], 2, "error"),
     ],
 )
-def test_ci_reports_from_both_entry_points(read, options, code, tag, tmp_path, run):  # noqa: F811
+def test_both_entry_points_write_ci_reports(read, options, code, tag, tmp_path, run):
     junit, markdown = tmp_path / "ci" / "r.xml", tmp_path / "ci" / "r.md"
     fragment = [str(history(tmp_path, read)), *options, "--junit", str(junit), "--markdown", str(markdown)]
     for entry_point in (main, lambda fragment: run(*fragment).exit_code):

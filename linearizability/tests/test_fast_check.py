@@ -148,7 +148,7 @@ def test_an_unknown_fast_result_leaves_the_verdict_to_the_search(model, is_repla
     assert result.partitions[0].method != "mine"
 
 
-def test_an_unknown_fast_result_is_no_violation_to_a_monitor() -> None:
+def test_a_monitor_ignores_an_unknown_fast_result() -> None:
     monitor = RecentValues(WithFastCheck(FastResult(Verdict.UNKNOWN, "mine")))
     monitor.called(WRITE)
     monitor.ended(WRITE)

@@ -51,7 +51,7 @@ def hard(key: str, writers: int, first_index: int = 0) -> list[Operation]:
 DEADLINE_S = 500
 
 
-def test_without_the_deadline_that_history_is_invalid() -> None:
+def test_the_hard_history_is_invalid_without_a_deadline() -> None:
     assert check(find("kv"), hard("x", 5)).verdict is Verdict.INVALID
 
 
@@ -147,7 +147,7 @@ def counters(last: int) -> list[Operation]:
     ],
     ids=["searched", "searched and wrong", "fast", "fast and wrong"],
 )
-def test_whenever_the_deadline_comes_it_ends_the_check_and_nothing_else(
+def test_a_deadline_at_any_point_ends_the_check_cleanly(
     model: Model[Any], history: list[Operation], verdict: Verdict, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("linearizability.limits.ITEMS_PER_TICK", 2)  # the clock is read all the while
@@ -180,7 +180,7 @@ def test_one_bad_partition_ends_the_whole_however_hard_the_others_are() -> None:
     ],
     ids=["empty", "only unknown", "only failed"],
 )
-def test_nothing_to_check_is_unknown(operations: list[Operation]) -> None:
+def test_a_history_with_nothing_to_check_is_unknown(operations: list[Operation]) -> None:
     result = check(find("register"), operations)
     assert result.verdict is Verdict.UNKNOWN
     assert result.progress.startswith("nothing to check")
@@ -304,7 +304,7 @@ class Slow(KeyValue):
         tick()
 
 
-def test_before_there_are_partitions_unknown_reports_what_was_done() -> None:
+def test_a_limit_before_partitioning_reports_the_phase() -> None:
     model = Slow()
     operations = [Operation(0, 0, 0, 1, ("put", "x", "1"), None)]
     result = check(model, operations, deadline_s=0.5, clock=lambda: model.now_s)

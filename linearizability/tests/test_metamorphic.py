@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
+from functools import cache
 
 import pytest
 
@@ -12,48 +13,52 @@ from linearizability import Operation, Outcome, Verdict, check
 from linearizability.history import UNKNOWN
 from linearizability.tests.histories import SUBJECTS, Subject, draw
 
+pytestmark = pytest.mark.long
+
 HISTORIES_PER_MODEL = 80
 
 MOST_OPERATIONS = 12
 """More than brute force could do: here the checker is compared with itself."""
 
 
-def samples() -> Iterator[tuple[random.Random, Subject, list[Operation]]]:
+@cache
+def checked_histories() -> list[tuple[Subject, list[Operation], Verdict]]:
+    histories = []
     for name, subject in SUBJECTS.items():
         for seed in range(HISTORIES_PER_MODEL):
-            rng = random.Random(f"metamorphic {name} {seed}")
-            yield rng, subject, draw(rng, subject, MOST_OPERATIONS)
+            operations = draw(random.Random(f"metamorphic {name} {seed}"), subject, MOST_OPERATIONS)
+            histories.append((subject, operations, verdict(subject, operations)))
+    return histories
 
 
 def verdict(subject: Subject, operations: list[Operation]) -> Verdict:
-    return check(subject.model(), operations, explain=False).verdict
+    return check(subject.model(), operations, explain=False, max_bytes=None).verdict
 
 
 def at_other_times(operations: list[Operation], moved: Callable[[int], int]) -> list[Operation]:
     return [replace(op, call=moved(op.call), ret=None if op.ret is None else moved(op.ret)) for op in operations]
 
 
-@pytest.mark.long
 def test_shifting_or_stretching_time_changes_nothing() -> None:
-    for _, subject, operations in samples():
+    for subject, operations, original in checked_histories():
         moved = at_other_times(operations, lambda t: t * 1000 - 10**15)
-        assert verdict(subject, moved) is verdict(subject, operations)
+        assert verdict(subject, moved) is original
 
 
-@pytest.mark.long
 def test_names_of_processes_and_order_of_the_list_change_nothing() -> None:
-    for rng, subject, operations in samples():
+    rng = random.Random(0)
+    for subject, operations, original in checked_histories():
         renamed = [replace(op, index=100 - op.index, process=f"client {op.process}") for op in operations]
         rng.shuffle(renamed)
-        assert verdict(subject, renamed) is verdict(subject, operations)
+        assert verdict(subject, renamed) is original
 
 
-@pytest.mark.long
 def test_less_knowledge_never_turns_valid_into_invalid() -> None:
     """Wider intervals, forgotten replies and outcomes, and leaving out what only reads."""
     seen = 0
-    for rng, subject, operations in samples():
-        if verdict(subject, operations) is not Verdict.VALID:
+    rng = random.Random(0)
+    for subject, operations, original in checked_histories():
+        if original is not Verdict.VALID:
             continue
         seen += 1
         wider = [
@@ -70,11 +75,11 @@ def test_less_knowledge_never_turns_valid_into_invalid() -> None:
     assert seen > HISTORIES_PER_MODEL // 2
 
 
-@pytest.mark.long
-def test_what_happens_after_a_violation_never_heals_it() -> None:
+def test_later_operations_never_make_an_invalid_history_valid() -> None:
     seen = 0
-    for rng, subject, operations in samples():
-        if verdict(subject, operations) is not Verdict.INVALID:
+    rng = random.Random(0)
+    for subject, operations, original in checked_histories():
+        if original is not Verdict.INVALID:
             continue
         seen += 1
         end = max(op.ret or op.call for op in operations) + 1

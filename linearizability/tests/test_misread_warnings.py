@@ -6,7 +6,7 @@ import pytest
 
 from linearizability import HistoryError, Verdict, check
 from linearizability.models import find
-from linearizability.tests.test_models import sequence
+from linearizability.tests.support import sequence
 from linearizability.values import Keyword, Tagged
 
 PUT = (("put", ["k", "a"]), None)
@@ -45,7 +45,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("name", "calls", "fix"), REFUSED)
-def test_rejected_with_the_fix(name, calls, fix):
+def test_a_misread_history_is_rejected_with_advice(name, calls, fix):
     with pytest.raises(HistoryError, match=r"^operation \d") as refused:
         check(find(name), sequence(*calls))
     assert fix in refused.value.advice

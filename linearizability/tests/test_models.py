@@ -13,19 +13,11 @@ import pytest
 from linearizability import HistoryError, Model, ModelError, Operation, Outcome, Verdict, check, models
 from linearizability.history import UNKNOWN
 from linearizability.models import find
+from linearizability.tests.support import sequence, verdict
 from linearizability.values import class_key, literal
 
 
-def sequence(*calls: tuple[Any, Any]) -> list[Operation]:
-    """One call after the other."""
-    return [Operation(n, 0, 2 * n, 2 * n + 1, input, output) for n, (input, output) in enumerate(calls)]
-
-
-def verdict(model: str, *calls: tuple[Any, Any]) -> Verdict:
-    return check(find(model), sequence(*calls)).verdict
-
-
-def test_register() -> None:
+def test_a_register_returns_the_last_written_value() -> None:
     assert verdict("register", (("read", None), None), (("write", 3), 3), (("read", None), 3)) is Verdict.VALID
     assert verdict("register", (("write", [1]), None), (("read", None), [1])) is Verdict.VALID
     assert verdict("register", (("write", 3), 3), (("read", None), None)) is Verdict.INVALID
@@ -62,7 +54,7 @@ def test_values_that_cannot_be_hashed_are_compared_as_they_are(model: str, one: 
         assert literal(other) in result.reason, "in the words of the recording"
 
 
-def test_compare_and_set() -> None:
+def test_compare_and_set_succeeds_only_on_the_expected_value() -> None:
     cas = ("cas", [None, 1])
     assert verdict("cas-register", (cas, [None, 1]), (("read", None), 1)) is Verdict.VALID
     assert verdict("cas-register", (cas, "mismatch"), (("read", None), None)) is Verdict.INVALID
@@ -74,7 +66,7 @@ def test_compare_and_set() -> None:
         assert check(find("cas-register"), [perhaps, *reads]).verdict is Verdict.VALID
 
 
-def test_key_value() -> None:
+def test_the_key_value_model_checks_each_key() -> None:
     put, more = ("put", {"key": "k", "value": "a"}), ("append", ("k", "b"))
     assert verdict("kv", (put, None), (more, None), (("get", "k"), "ab"), (("get", "other"), "")) is Verdict.VALID
     assert verdict("kv", (put, None), (more, None), (("get", {"key": "k"}), "ba")) is Verdict.INVALID
@@ -105,7 +97,7 @@ def test_unknown_name_lists_the_known_ones() -> None:
     ("value", "message"),
     [("linearizability.nowhere:model", "could not be loaded"), ("builtins:dict", "which is not a Model")],
 )
-def test_package_that_provides_no_model(monkeypatch: pytest.MonkeyPatch, value: str, message: str) -> None:
+def test_an_entry_point_without_a_model_is_rejected(monkeypatch: pytest.MonkeyPatch, value: str, message: str) -> None:
     points = [EntryPoint("mine", value, models.GROUP)]
     monkeypatch.setattr(models, "entry_points", lambda group: points)
     assert "mine" in models.names()
@@ -113,7 +105,7 @@ def test_package_that_provides_no_model(monkeypatch: pytest.MonkeyPatch, value: 
         find("mine")
 
 
-def test_package_that_provides_a_model(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_model_is_found_by_its_entry_point(monkeypatch: pytest.MonkeyPatch) -> None:
     points = [EntryPoint("mine", f"{__name__}:Tagged", models.GROUP)]
     monkeypatch.setattr(models, "entry_points", lambda group: points)
     assert type(find("mine")).__name__ == "Tagged"
@@ -143,7 +135,7 @@ def test_requests_of_different_types_are_different() -> None:
     assert check(Tagged(), sequence((Join(1), None), (Join(1), None))).verdict is Verdict.INVALID
 
 
-def test_class_keys() -> None:
+def test_class_keys_distinguish_different_values() -> None:
     different: list[Any] = [1, True, 1.0, "1", (1,), [1], {"a": 1}, {"a": True}, {1}, frozenset({1}), None, Join(1)]
     assert len({class_key(value) for value in different}) == len(different)
     assert class_key({"a": [1, {"b": 2}], "c": 3}) == class_key({"c": 3, "a": [1, {"b": 2}]})
@@ -203,7 +195,7 @@ class TwoCells(Model[Any]):
         return (new,) if old == state else ()
 
 
-def test_one_operation_in_several_partitions() -> None:
+def test_an_operation_may_be_in_several_partitions() -> None:
     good = sequence(({"a": (0, 1), "b": (0, 2)}, None), ({"a": (1, 2), "b": (2, 1)}, None))
     assert check(TwoCells(), good).verdict is Verdict.VALID
     bad = sequence(({"a": (0, 1), "b": (0, 2)}, None), ({"a": (1, 2), "b": (1, 2)}, None))

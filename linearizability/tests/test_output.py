@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 CHECK = (
     "import typer; from linearizability.cli import register; app = typer.Typer(); "
     "app.callback()(lambda: None); register(app); app()"
@@ -59,7 +61,6 @@ def test_a_verdict_that_cannot_be_written_gives_no_verdict(
     assert (code, message) == (2, f"error: the verdict (valid) cannot be written to standard output: {why}\n")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", ["history.jsonl", "nothing"])
 def test_a_failed_write_to_stderr_keeps_the_exit_code(history: Path, name: str) -> None:
     if not FULL.exists():

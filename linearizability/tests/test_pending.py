@@ -11,9 +11,11 @@ import pytest
 
 from linearizability import Operation, Outcome, check
 from linearizability.log.tests import histories as logs
-from linearizability.log.tests.test_other_logs import group_history, joined_history, sparse_history
+from linearizability.log.tests.seeded_histories import group_history, joined_history, sparse_history
 from linearizability.models import BUILT_IN, find
 from linearizability.tests.histories import SUBJECTS, draw
+
+pytestmark = pytest.mark.long
 
 HISTORIES = 100
 

@@ -104,7 +104,7 @@ EXPECTED = {
 
 
 @pytest.mark.long
-def test_a_run_with_the_fixture(tmp_path: Path) -> None:
+def test_the_fixture_checks_the_recordings_of_each_test(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(TESTS)
     plugins = ["-p", "linearizability.pytest_plugin", "-p", "pytest_trio.plugin", "-p", "no:cacheprovider"]
     command = [sys.executable, "-P", "-m", "pytest", "-v", "--rootdir", str(tmp_path), *plugins, str(tmp_path)]

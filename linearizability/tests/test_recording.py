@@ -48,7 +48,7 @@ def in_threads(*calls: Callable[[], object]) -> None:
         assert not thread.is_alive()
 
 
-def test_calls_one_after_the_other() -> None:
+def test_sequential_calls_are_recorded_in_order() -> None:
     recording = Recording("register", raised={ConnectionRefusedError: Outcome.FAIL, ValueError: "refused"})
     register = recording.of(Register())
     register.write([1, 2])
@@ -100,7 +100,7 @@ def test_a_proxy_forwards_len_and_bool() -> None:
     assert (len(stack), list(recording.of({"x": 1}))) == (0, ["x"])
 
 
-def test_arguments_and_names() -> None:
+def test_calls_are_recorded_with_their_names_and_arguments() -> None:
     class Anything:
         def f(self, *args: object, **named: object) -> None: ...
 
@@ -134,7 +134,7 @@ def test_arguments_and_names() -> None:
     assert reported == [*(("g", value) for value in values), ("get", 5), ("call", None)]
 
 
-def test_threads_that_overlap() -> None:
+def test_overlapping_threads_are_recorded_as_concurrent() -> None:
     """A write waits in the middle while another thread reads: both orders are possible, and one was seen."""
     began, go_on = threading.Event(), threading.Event()
 
@@ -196,7 +196,7 @@ def test_a_lost_update_is_found_and_drawn() -> None:
     assert drawn[-1].endswith("read 1")
 
 
-def test_objects_of_the_standard_library() -> None:
+def test_standard_library_objects_can_be_recorded() -> None:
     recording = Recording("queue", names={"put_nowait": "enqueue", "get_nowait": "dequeue"}, raised={queue.Empty: None})
     shared: queue.Queue[tuple[int, int]] = recording.of(queue.Queue())
 
@@ -253,7 +253,7 @@ def test_a_with_statement_over_a_lock_acquires_and_releases_it() -> None:
     assert "not linearizable" in (broken.failure() or "")
 
 
-async def test_so_does_one_of_tasks() -> None:
+async def test_async_with_over_a_lock_acquires_and_releases_it() -> None:
     recording = Recording("mutex")
     lock = recording.of(trio.Lock())
 
@@ -287,7 +287,7 @@ class AsyncRegister(Register):
         await self.pause()
 
 
-async def test_trio_tasks() -> None:
+async def test_calls_of_trio_tasks_are_recorded() -> None:
     recording = Recording("register")
     register = recording.of(AsyncRegister(trio.lowlevel.checkpoint))
     async with trio.open_nursery() as nursery:
@@ -307,7 +307,7 @@ async def test_trio_tasks() -> None:
     assert recording.failure() is None
 
 
-def test_asyncio_tasks() -> None:
+def test_calls_of_asyncio_tasks_are_recorded() -> None:
     recording = Recording("register")
     register = recording.of(AsyncRegister(lambda: asyncio.sleep(0)))
 
@@ -347,7 +347,7 @@ class Fluent(threading.Condition):
         return self
 
 
-def test_what_a_with_statement_gives_back_is_not_a_reply():
+def test_the_value_of_a_with_statement_is_not_recorded_as_a_reply():
     recording = Recording("mutex", names={"acquire": "acquire", "release": "release"})
     lock = recording.of(Fluent())
     with lock:

@@ -8,7 +8,7 @@ import pytest
 import linearizability
 from linearizability import Operation, Verdict, check
 from linearizability.models import BUILT_IN
-from linearizability.tests.test_subclass_overrides import sequential
+from linearizability.tests.support import sequential
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,7 @@ def test_an_old_module_name_imports_the_same_module(old, new):
     assert module.__spec__.name == f"linearizability.{new}"
 
 
-def test_the_wrapper_that_a_released_error_message_recommends():
+def test_the_wrapper_named_in_a_released_error_message_works():
     from linearizability import wrapped
 
     result = check(wrapped.Copying(BUILT_IN["register"]()), sequential([("write", 1, None), ("read", None, 2)]))

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from linearizability import ModelError, Operation, Verdict, check
+from linearizability import ModelError, Verdict, check
 from linearizability.model_wrappers import CopyingModel
 from linearizability.models import BUILT_IN
 from linearizability.models.counter import Counter
@@ -16,6 +16,7 @@ from linearizability.models.register import Register
 from linearizability.models.set import Set
 from linearizability.models.unique_ids import UniqueIds
 from linearizability.subclass_overrides import about_of, has_built_in_partition, online_of, overrides_rules
+from linearizability.tests.support import sequential
 
 
 class Lossy(Queue):
@@ -54,13 +55,6 @@ class Watched(Queue):
         return super().step(state, input, output)
 
 
-def sequential(calls, key=None):
-    return [
-        Operation(n, 0, 2 * n, 2 * n + 1, (f, value if key is None else {"key": key, "value": value}), reply)
-        for n, (f, value, reply) in enumerate(calls)
-    ]
-
-
 TWO = [("enqueue", 1, None), ("enqueue", 2, None)]
 
 
@@ -76,7 +70,7 @@ TWO = [("enqueue", 1, None), ("enqueue", 2, None)]
         (StartsNonEmpty(), [("contains", 1, False), ("add", 1, None)], Verdict.INVALID),
     ],
 )
-def test_the_verdict_is_that_of_its_own_rules(model, calls, verdict, key):
+def test_a_subclass_is_checked_by_its_own_rules(model, calls, verdict, key):
     built_in = type(model).__base__()
     if key is not None:
         model, built_in = Keyed(model, "key"), Keyed(built_in, "key")
@@ -84,7 +78,7 @@ def test_the_verdict_is_that_of_its_own_rules(model, calls, verdict, key):
     assert check(built_in, sequential(calls, key)).verdict not in (verdict, Verdict.UNKNOWN)
 
 
-def test_an_order_that_its_rules_allow_needs_no_search():
+def test_an_order_that_a_subclass_allows_needs_no_search():
     result = check(Watched(), sequential([*TWO, ("dequeue", None, 1)]))
     assert (result.verdict, result.partitions[0].method) == (Verdict.VALID, "unique-queue")
 
@@ -98,7 +92,7 @@ def test_a_register_with_another_first_value_keeps_its_fast_check():
     assert (result.verdict, result.partitions[0].method) == (Verdict.INVALID, "unique-register")
 
 
-def test_its_mistakes_are_named_as_those_of_any_model():
+def test_errors_of_a_subclass_are_reported_as_for_any_model():
     class Pairs(Set):
         def step(self, state, input, output):
             return False, state
@@ -116,7 +110,7 @@ def test_its_mistakes_are_named_as_those_of_any_model():
 
 
 @pytest.mark.parametrize("key", [None, "x"])
-def test_no_calls_are_left_out_of_its_history_while_it_is_followed(key):
+def test_following_a_subclass_drops_no_calls(key):
     class Consecutive(UniqueIds):
         def step(self, state, input, output):
             return super().step(state, input, output) if output == len(state) else ()
@@ -127,7 +121,7 @@ def test_no_calls_are_left_out_of_its_history_while_it_is_followed(key):
     assert about_of(built_in, op) is not None
 
 
-def test_it_is_not_followed_by_the_rules_of_a_log():
+def test_a_log_subclass_is_not_followed_by_the_built_in_rules():
     class Forgetful(Log):
         def step(self, state, input, output):
             return [*super().step(state, input, output), state]

@@ -13,7 +13,7 @@ operation 12, process a       |--------...  cas
 operation 13, process b           |         read"""
 
 
-def test_bars() -> None:
+def test_operations_are_drawn_as_bars() -> None:
     operations = [
         Operation(0, 0, 10, 500, "write"),
         Operation(3, 1, 777, 9_000, "read"),
@@ -26,7 +26,7 @@ def test_bars() -> None:
     assert lines == DRAWN.splitlines()
 
 
-def test_of_many_the_first_are_drawn() -> None:
+def test_a_long_timeline_shows_its_first_operations() -> None:
     lines = _draw_timeline(
         [Operation(n, 0, n, n, "read") for n in range(MAX_TIMELINE_OPERATIONS + 3)], lambda op: op.input
     )

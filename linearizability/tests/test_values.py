@@ -14,9 +14,9 @@ import pytest
 from linearizability import UNKNOWN, Outcome, Verdict, check
 from linearizability.models import BUILT_IN, find
 from linearizability.models.keyed import Keyed
-from linearizability.models.tests.test_initial_values import INITIAL_VALUES
+from linearizability.models.tests.initial_values import INITIAL_VALUES
 from linearizability.tests.histories import SUBJECTS, draw
-from linearizability.tests.test_models import sequence
+from linearizability.tests.support import sequence
 from linearizability.values import ByContent, Keyword, Tagged, literal
 
 VALID, INVALID = Verdict.VALID, Verdict.INVALID
@@ -76,6 +76,7 @@ def assert_no_python(model, operations, result):
         assert not PYTHON.search(text), text
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("use", USES)
 def test_values_and_keys_are_compared_alike_in_every_model(use):
     model = find(use.partition(",")[0])
@@ -125,6 +126,7 @@ def test_no_python_notation_in_any_built_in_model(name):
         assert_no_python(model, [*operations, *lost], check(model, [*operations, *lost], fast=fast))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", SUBJECTS)
 def test_no_python_notation_in_the_reasons_of_random_histories(name):
     model = SUBJECTS[name].model()

@@ -44,7 +44,7 @@ def foreign_imports(source: str) -> set[str]:
 
 
 @pytest.mark.long
-def test_nothing_is_imported_but_the_standard_library() -> None:
+def test_the_package_imports_only_the_standard_library() -> None:
     found = {str(path.relative_to(PACKAGE)): foreign_imports(path.read_text()) for path in modules()}
     assert {name: packages for name, packages in found.items() if packages} == ALLOWED
     assert PROJECT["dependencies"] == []

@@ -41,7 +41,7 @@ def test_every_named_operation_and_the_reason_are_on_the_page(tmp_path: Path) ->
     assert page.count(REASON) == 1
 
 
-def test_the_same_as_plain_text(tmp_path: Path) -> None:
+def test_the_contradiction_is_also_rendered_as_plain_text(tmp_path: Path) -> None:
     stale_read(tmp_path)
     lines = contradiction_text(tmp_path).splitlines()
     assert lines[1].startswith("#3 client 0")

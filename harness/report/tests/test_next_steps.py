@@ -78,7 +78,7 @@ def test_operations_are_found_in_the_logs_by_the_time_of_day(tmp_path: Path) -> 
         ("7:M 01 Jan 2026 12:00:11.001 * Synced", "12:00:"),
     ],
 )
-def test_the_logs_are_searched_for_times_as_they_write_them(line: str, text: str, tmp_path: Path) -> None:
+def test_log_search_uses_the_timestamp_format_of_the_logs(line: str, text: str, tmp_path: Path) -> None:
     page = violation(tmp_path, logs={"1.log": "", "2.log": f"started\n{line}\n"})
     assert commands(page)["logs"] == f"grep {text} {RUN_DIR}/nodes/*.log"
 
@@ -93,7 +93,7 @@ def test_the_search_is_as_exact_as_the_logs_allow(line: str, text: str, tmp_path
 
 
 @pytest.mark.parametrize("log", ["", "node 1 follows node 2 at port 12001\n", "2026-01-01T14:00:13+02:00 ready\n"])
-def test_logs_without_the_time_are_named_with_what_to_look_for(log: str, tmp_path: Path) -> None:
+def test_logs_without_matching_times_get_search_hints(log: str, tmp_path: Path) -> None:
     (tmp_path / "nodes" / "2").mkdir(parents=True)
     page = violation(tmp_path, logs={"1.log": log, "2.log": log})
     assert "logs" not in commands(page)
@@ -104,14 +104,14 @@ def test_logs_without_the_time_are_named_with_what_to_look_for(log: str, tmp_pat
     assert "answered by node 2: <code>2.log</code>, and its data in <code>2/</code>" in steps
 
 
-def test_recordings_without_the_time_of_day_open(tmp_path: Path) -> None:
+def test_a_recording_without_wall_clock_times_is_rendered(tmp_path: Path) -> None:
     page = violation(tmp_path, utc=False)
     assert f"<code>{RUN_DIR}/nodes</code>" in page
     assert "logs" not in commands(page)
     assert data_of(page)["utc"] == []
 
 
-def test_without_a_violation_there_is_nothing_to_look_for(tmp_path: Path) -> None:
+def test_a_run_without_a_violation_has_no_next_steps(tmp_path: Path) -> None:
     assert "next-steps" not in violation(tmp_path, verdict="valid")
 
 

@@ -61,8 +61,9 @@ def test_lines_are_grouped_by_node_between_events(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("text", HOSTILE)
-def test_a_line_stays_text(tmp_path: Path, text: str) -> None:
+def test_log_lines_are_escaped(tmp_path: Path, text: str) -> None:
     page = run_with(tmp_path, {1: [(20_000, text), (20_001, json.dumps({"msg": text, text: text}))]})
     harmless = run_with(tmp_path / "harmless", {1: [(20_000, "one"), (20_001, "two")]})
     assert len(checked(page).tags) == len(checked(harmless).tags) + text.count("\n")
@@ -80,7 +81,7 @@ def test_the_rarest_lines_are_kept_and_long_ones_are_cut(tmp_path: Path) -> None
     assert len(page[page.index('<section id="node-logs"') : page.index('<section id="next-steps"')]) < 10_000
 
 
-def test_without_a_contradiction_or_notes_there_are_no_lines(tmp_path: Path) -> None:
+def test_node_logs_are_omitted_without_a_contradiction_or_timestamps(tmp_path: Path) -> None:
     assert "node-logs" not in run_with(tmp_path / "valid", {1: [(20_000, "x")]}, verdict="valid")
     assert "node-logs" not in run_with(tmp_path / "other", {1: [(3_000, "x")]})
     assert "node-logs" in run_with(tmp_path / "copied", {1: [(20_000, "x")], 2: [(20_000, "y")]})
@@ -91,7 +92,7 @@ def test_without_a_contradiction_or_notes_there_are_no_lines(tmp_path: Path) -> 
         write_report(tmp_path / "copied")
 
 
-def test_a_line_that_was_seen_in_two_parts_belongs_to_its_beginning(tmp_path: Path) -> None:
+def test_a_line_read_in_two_parts_has_the_time_of_the_first(tmp_path: Path) -> None:
     path = tmp_path / "1.log"
     path.write_bytes(b"one\ntwo\nthree\n")
     growth = Growth([10, 20, 30], [4, 6, 14])

@@ -74,6 +74,7 @@ def test_a_read_of_messages_that_all_agree_upon_is_one_run(tmp_path: Path) -> No
     assert [message[6] for message in data["messages"]] == ["a", "b", "other", "c"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("text", HOSTILE)
 def test_untrusted_text_cannot_add_markup(tmp_path: Path, text: str) -> None:
     page = write_report(everything(tmp_path / "hostile", "invalid", text)).read_text()
@@ -114,7 +115,7 @@ def possible(plot: dict[str, Any], at: int) -> int:
     return int(plot["unbounded"]) + sum(instant <= at for instant in accumulate(plot["earliest"]))
 
 
-def test_a_verdict_of_another_run_is_noticed(tmp_path: Path) -> None:
+def test_a_verdict_of_another_run_is_rejected(tmp_path: Path) -> None:
     history = History()
     history.send(1, 2, 0, "x", 1)
     history.write(tmp_path, operations={"send": {"ok": 2, "fail": 0, "unknown": 0}})
@@ -173,7 +174,7 @@ def test_histories_of_other_systems_are_shown_as_they_are(tmp_path: Path) -> Non
     assert data["responses"] == ['{"type": "swapped", "value": 2}']
 
 
-def test_a_report_that_cannot_be_written_says_so(tmp_path: Path) -> None:
+def test_an_unwritable_report_raises_an_error(tmp_path: Path) -> None:
     folder = History().write(tmp_path)
     (folder / "report.html").mkdir()
     with pytest.raises(ReportError, match=r"report\.html cannot be written"):

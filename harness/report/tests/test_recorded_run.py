@@ -12,7 +12,7 @@ from harness.report.tests.fixtures import MS, History
 from linearizability.report.outcome_symbols import DisplayOutcome
 
 
-def test_outcomes_and_latencies(tmp_path: Path) -> None:
+def test_outcomes_and_latencies_are_read_from_the_history(tmp_path: Path) -> None:
     history = History()
     history.send(10, 14, 0, "hello", 1)
     request = {"actor": "1", "chat": "2"}
@@ -96,7 +96,7 @@ def test_faults_are_paired_by_family_kind_and_nodes(tmp_path: Path) -> None:
     assert run.faults[1].end_or(run.end) == 60 * MS
 
 
-def test_leaders_hold_until_the_next_other_one(tmp_path: Path) -> None:
+def test_a_leader_interval_ends_when_the_leader_changes(tmp_path: Path) -> None:
     history = History()
     for at, node, term in ((5, 1, 2), (6, 1, 2), (9, 3, 3)):
         history.add(at, "cluster", "info", "leader", {"node": node, "term": term})

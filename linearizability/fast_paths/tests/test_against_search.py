@@ -18,19 +18,16 @@ from linearizability.models import find
 from linearizability.search import ENGINES
 from linearizability.search.just_in_time import UNLIMITED_MOVES
 from linearizability.search.minimal_core import optional
-from linearizability.search.tests.test_minimal_core import of_one_object
+from linearizability.search.tests.cores import of_one_object
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import Subject, draw
+from linearizability.tests.support import no_tick
 
 HISTORIES = 500
 
 FOUND_EMPTY = 0.2
 """The fraction of dequeues with a response that found the queue empty."""
-
-
-def no_tick() -> None:
-    """A ``tick`` callback without a deadline."""
 
 
 class Case(NamedTuple):
@@ -115,6 +112,7 @@ def _all_known(rng: random.Random, operations: list[Operation]) -> list[Operatio
     return found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", CASES)
 def test_fast_verdict_matches_brute_force(name: str) -> None:
     model = find(CASES[name].model)

@@ -35,6 +35,7 @@ def simulated(seed, calls=300, clients=10, capacity=8):
     return done
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_an_unknown_capacity_needs_no_general_search(seed):
     result = check(find("bounded-queue"), simulated(seed), max_configurations=1_000)

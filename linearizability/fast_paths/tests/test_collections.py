@@ -10,18 +10,16 @@ import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from linearizability.fast_paths import minimal_conflicts
+from linearizability.fast_paths.tests.comparison import compare
 from linearizability.models import find
 from linearizability.search import ENGINES
-from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.collection_histories import KINDS, played
+from linearizability.tests.support import long_except
 
 HISTORIES = 800
 
 MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
-
-MAX_UNDECIDED = 0.02
-"""The share of the histories that a fast check may leave open."""
 
 
 @pytest.fixture(autouse=True)
@@ -30,38 +28,7 @@ def _fast_path_explanations(monkeypatch):
     monkeypatch.setattr(minimal_conflicts, "MAX_SHORT_HISTORY", 0)
 
 
-def compare(name, seeds):
-    """Assert that the fast path agrees with brute force and both engines, explains violations, and mostly decides."""
-    model, seen = find(name), Counter()
-    for seed in seeds:
-        recorded = played(random.Random(f"collections {name} {seed}"), name)
-        if not any(op.outcome is Outcome.OK for op in recorded):
-            continue
-        (operations,) = model.partition(recorded).values()
-        found = model.fast_check(operations, lambda: None)
-        if found is None:
-            seen["left"] += 1
-            continue
-        expected = explainable(model, operations)
-        assert (found.verdict is Verdict.VALID) == expected, f"seed {seed}: {operations}"
-        if seed % 5 == 0:
-            for engine in ENGINES:
-                searched = check(model, recorded, explain=False, fast=False, engine=engine)
-                assert searched.verdict is found.verdict, f"{engine}, seed {seed}: {recorded}"
-        seen[found.verdict] += 1
-        if expected:
-            assert replay_error(model, operations, found.order, lambda: None) is None, f"seed {seed}: {operations}"
-        else:
-            assert found.contradiction is not None, f"seed {seed}: {operations}"
-            assert 1 <= len(found.contradiction.operations) <= 5, f"seed {seed}: {operations}"
-            assert set(found.contradiction.operations) <= set(operations)
-            seen["long"] += len(found.contradiction.operations) > 4
-    assert seen["left"] <= MAX_UNDECIDED * len(seeds), seen
-    assert seen["long"] <= len(seeds) // 500, seen
-    assert min(seen[Verdict.VALID], seen[Verdict.INVALID]) > len(seeds) // 8, seen
-
-
-@pytest.mark.parametrize("name", KINDS)
+@pytest.mark.parametrize("name", long_except("stack", KINDS))
 def test_verdict_matches_brute_force(name):
     compare(name, range(HISTORIES))
 
@@ -74,7 +41,7 @@ def test_verdict_matches_brute_force_on_more_histories(name):
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", KINDS)
-def test_a_history_with_repeated_values_is_cut_only_where_that_changes_nothing(name):
+def test_splitting_a_history_with_repeated_values_keeps_its_verdict(name):
     """The verdicts of the parts combine to the brute-force verdict on the whole history."""
     model, seen = find(name), Counter()
     for seed in range(6 * HISTORIES):
@@ -196,7 +163,7 @@ KNOWN_CASES = {
 
 
 @pytest.mark.parametrize("name", KNOWN_CASES)
-def test_known_verdicts_and_reasons(name):
+def test_examples_have_their_known_verdicts_and_reasons(name):
     """Engines that share a function agree in its mistakes."""
     model, calls, reason = KNOWN_CASES[name]
     result = check(find(model), written(*calls))

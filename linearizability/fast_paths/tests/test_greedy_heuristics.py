@@ -6,7 +6,7 @@ import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from linearizability.fast_paths import greedy_heuristics, set_element, unique_priority_queue, unique_stack
-from linearizability.fast_paths.tests.test_collections import compare
+from linearizability.fast_paths.tests.comparison import compare
 from linearizability.models import find
 from linearizability.search.witness import replay_error
 from linearizability.tests.collection_histories import KINDS, played
@@ -24,15 +24,17 @@ def disable_exact_checks(patch):
     patch.setattr(unique_priority_queue, "_by_levels", lambda *given: None)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
-def test_without_the_pass_verdict_matches_brute_force(name, monkeypatch):
+def test_the_exact_check_without_the_greedy_pass_matches_brute_force(name, monkeypatch):
     monkeypatch.setattr("linearizability.fast_paths.minimal_conflicts.MAX_SHORT_HISTORY", 0)
     disable_single_pass(monkeypatch)
     compare(name, range(500))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
-def test_the_pass_finds_an_order_of_valid_histories_without_peeks(name, monkeypatch):
+def test_the_greedy_pass_orders_valid_histories_without_peeks(name, monkeypatch):
     model, valid, missed = find(name), 0, []
     for seed in range(600):
         recorded = [op for op in played(random.Random(seed), name, 9) if op.input[0] != KINDS[name].peeks]

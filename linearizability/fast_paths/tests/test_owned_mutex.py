@@ -5,13 +5,14 @@ from __future__ import annotations
 import random
 from collections import Counter
 
+import pytest
+
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.fast_paths import minimal_conflicts
-from linearizability.fast_paths.tests.test_against_search import no_tick
 from linearizability.models import find
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
-from linearizability.tests.test_models import sequence
+from linearizability.tests.support import no_tick, sequence
 
 HISTORIES = 600
 
@@ -39,6 +40,7 @@ def random_history(rng, refusals=0):
     return sorted(operations, key=lambda op: (op.call, op.index))
 
 
+@pytest.mark.long
 def test_verdict_matches_brute_force():
     model, seen = find("mutex"), Counter()
     for seed in range(HISTORIES):
@@ -63,6 +65,7 @@ def test_verdict_matches_brute_force():
     assert min(seen.values()) > HISTORIES // 10
 
 
+@pytest.mark.long
 def test_refusals_are_explained_as_brute_force_does(monkeypatch):
     monkeypatch.setattr(
         minimal_conflicts, "MAX_SHORT_HISTORY", 0
@@ -98,7 +101,7 @@ def test_calls_of_one_process_at_one_instant_are_left_to_the_search():
     assert model.fast_check(model.partition(given)["whole history"], no_tick) is None
 
 
-def test_two_holders_after_many_rounds():
+def test_two_holders_are_found_after_many_rounds():
     """Every process calls again before the next one has it, so that all calls hang together."""
     rounds = [Operation(3 * n, n % 3, 10 * n, 10 * n + 25, ("acquire", None), None) for n in range(20)]
     releases = [Operation(3 * n + 1, n % 3, 10 * n + 26, 10 * n + 27, ("release", None), None) for n in range(19)]

@@ -14,7 +14,7 @@ from linearizability.models import find
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import forgotten
-from linearizability.tests.test_models import sequence
+from linearizability.tests.support import sequence
 
 HISTORIES = 3_000
 
@@ -54,6 +54,7 @@ def compare(seeds):
     assert min(seen.values()) > len(seeds) // 8, seen
 
 
+@pytest.mark.long
 def test_verdict_matches_brute_force():
     compare(range(HISTORIES))
 
@@ -79,7 +80,7 @@ ADD, REMOVE, CONTAINS = ("add", 1), ("remove", 1), ("contains", 1)
         ([(ADD, None), (CONTAINS, True), (REMOVE, None), (CONTAINS, False)], None),
     ],
 )
-def test_known_verdicts_and_reasons(calls, reason):
+def test_examples_have_their_known_verdicts_and_reasons(calls, reason):
     result = check(find("set"), sequence(*calls))
     assert result.verdict is (Verdict.VALID if reason is None else Verdict.INVALID)
     assert (reason or "") in result.reason

@@ -70,7 +70,7 @@ def values(text: str) -> list[Any]:
         ("#a/b #c [1]", Tagged("a/b", Tagged("c", (1,)))),
     ],
 )
-def test_values(text: str, value: Any) -> None:
+def test_edn_values_are_parsed(text: str, value: Any) -> None:
     read = values(f"0\n{text}\n")
     assert read == [0, value]
     assert type(read[1]) is type(value)
@@ -114,7 +114,7 @@ def test_a_set_of_collections_is_checked(added: list[str], read: str, verdict: V
     assert check(find("set"), formats.read(path).operations).verdict is verdict
 
 
-def test_records_one_after_the_other_or_in_one_vector() -> None:
+def test_records_are_read_in_sequence_or_from_one_vector() -> None:
     assert (
         values("{:a 1}\n\n{:a 2} {:a 3}")
         == values("; all\n[{:a 1}\n {:a\n 2},{:a 3}\n]\n")
@@ -138,7 +138,11 @@ def written(value: Any) -> str:
 scalars = st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False)
 texts = st.text(st.characters(exclude_categories=["Cs"], max_codepoint=0xFFFF))
 trees = st.recursive(
-    scalars | texts | st.from_regex(r"[a-z][a-z0-9-]{0,5}", fullmatch=True).filter(lambda n: n != "nil").map(Keyword),
+    scalars
+    | texts
+    | st.from_regex(r"[a-z][a-z0-9-]{0,5}", fullmatch=True, alphabet=st.characters(max_codepoint=127))
+    .filter(lambda n: n != "nil")
+    .map(Keyword),
     lambda inner: st.lists(inner, max_size=4).map(tuple) | st.dictionaries(texts, inner, max_size=4),
     max_leaves=20,
 )
@@ -200,7 +204,7 @@ KNOSSOS = """; an old history: no times, no indices
 """
 
 
-def test_a_history_without_times(tmp_path: Path) -> None:
+def test_a_history_without_times_is_ordered_by_its_records(tmp_path: Path) -> None:
     path = tmp_path / "history.edn"
     path.write_text(KNOSSOS)
     history = formats.read(path)
@@ -223,7 +227,7 @@ JEPSEN = """{:type :invoke, :f :write, :value 1, :process 0, :time 10, :index 0}
 """
 
 
-def test_with_times_the_order_of_lines_means_nothing(tmp_path: Path) -> None:
+def test_recorded_times_override_the_order_of_lines(tmp_path: Path) -> None:
     path = tmp_path / "history.edn"
     path.write_text(JEPSEN)
     history = formats.read(path, "edn")
@@ -271,7 +275,7 @@ def test_a_file_that_was_cut_off_is_rejected(text: str, tmp_path: Path) -> None:
         formats.read(path)
 
 
-def test_nothing_comes_after_the_end_of_a_run(tmp_path: Path) -> None:
+def test_a_record_after_the_end_of_run_mark_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "history.edn"
     end = "{:process :cluster, :type :info, :f :end-of-run}\n"
     seen = "{:process :cluster, :type :info, :f :leader, :value 1}\n"
@@ -319,6 +323,7 @@ def as_edn(operations: list[Operation]) -> str:
     return "".join(lines)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["register", "cas-register", "set", "counter", "queue", "stack"])
 def test_edn_and_json_give_the_same_history(name: str, tmp_path: Path) -> None:
     path, model, seen = tmp_path / "history.edn", find(name), set()
@@ -348,6 +353,7 @@ def outcome(take):
         return str(error)
 
 
+@pytest.mark.long
 def test_the_fast_path_agrees_with_the_scanner():
     rng, quick = random.Random(1), 0
 

@@ -28,7 +28,7 @@ def written(tmp_path: Path, *lines: dict[str, Any] | str) -> Path:
     return path
 
 
-def test_json_lines(tmp_path: Path) -> None:
+def test_json_lines_are_read_as_operations(tmp_path: Path) -> None:
     request = {"actor": "1"}
     path = written(
         tmp_path,
@@ -114,7 +114,7 @@ TWO = json.dumps(GOOD) + "\n" + json.dumps(record(1, 1, "ok", value="é")) + "\n
     ],
     ids=["no last newline", "crlf", "cr", "empty lines", "byte-order mark", "utf-16", "gzip", "both"],
 )
-def test_the_same_history_in_every_encoding(kept: bytes, tmp_path: Path) -> None:
+def test_every_encoding_gives_the_same_history(kept: bytes, tmp_path: Path) -> None:
     path = tmp_path / "history"
     path.write_bytes(kept)
     for found in (formats.read(path), jsonl.read(path)):
@@ -165,7 +165,7 @@ INFO  jepsen.util - 3\t:ok\t:read\t4
 """
 
 
-def test_jepsen_log(tmp_path: Path) -> None:
+def test_a_jepsen_log_is_read_as_operations(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
     path.write_text(JEPSEN)
     history = formats.read(path)
@@ -206,7 +206,7 @@ TODAY = """0\t:invoke\t:write\t[:a 0x1f]
         "\x1b[34mINFO\x1b[0;39m jepsen.print \x1b[1m",
     ],
 )
-def test_the_layouts_of_jepsen_today(tmp_path, before):
+def test_current_jepsen_log_layouts_are_read(tmp_path, before):
     """The records are those of its EDN history, and mean the same: a compare-and-set that failed did not happen."""
     path = tmp_path / "jepsen.log"
     note = "2024-03-30 15:28:10,000{GMT}\tINFO\t[main] jepsen.core: Running test\n" if before else ""
@@ -246,7 +246,7 @@ def test_no_jepsen_operation_is_skipped(tmp_path, before, damaged, message):
         formats.read(path)
 
 
-def test_a_log_with_a_long_setup_and_spaces_for_tabs(tmp_path):
+def test_a_log_with_a_long_setup_and_spaces_for_tabs_is_read(tmp_path):
     setup = "10:00:00 INFO [main] jepsen.db: n1.example replied {:process 0 :type :ok :f :start :value 1}\n" * 1_000
     operations = (
         "10:00:01 INFO [w] my.test: 4   :invoke :add  1\n10:00:02 INFO [w] my.test: 4   :fail   :add  1 :full\n"
@@ -272,7 +272,7 @@ RECORDS = [record(0, 1, "invoke", value={"a": ["[", "\\"]}), record(1, "clocks",
     ],
     ids=["one line", "indented", "a record in each line", "commas first", "indented without an array"],
 )
-def test_records_need_not_stand_one_in_each_line(tmp_path, text):
+def test_records_may_span_or_share_lines(tmp_path, text):
     path = tmp_path / "history.json"
     path.write_text(text)
     found = formats.read(path)
@@ -306,7 +306,7 @@ PORCUPINE = """{:process 0, :type :invoke, :f :append, :key "0", :value "x 0 0 y
 """
 
 
-def test_porcupine_key_value(tmp_path: Path) -> None:
+def test_a_porcupine_history_is_read_as_operations(tmp_path: Path) -> None:
     path = tmp_path / "c01.txt"
     path.write_text(PORCUPINE)
     history = formats.read(path)
@@ -348,7 +348,7 @@ def test_an_empty_file_is_rejected_in_every_format(tmp_path: Path, format: str |
         formats.read(path, format)
 
 
-def test_the_line_of_an_operation(tmp_path: Path) -> None:
+def test_line_of_finds_the_line_of_an_operation(tmp_path: Path) -> None:
     path = written(tmp_path, GOOD, record(1, 2, "invoke", "read"), record(2, 1, "ok"), record(3, 2, "ok", "read"))
     assert formats.line_of(path, None, lambda op: op.input[0] == "read") == 2
     assert formats.line_of(path, "jsonl", lambda op: op.ret is not None) == 3

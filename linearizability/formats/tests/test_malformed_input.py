@@ -125,7 +125,7 @@ def test_impossible_records_are_rejected(name: str, format: str, tmp_path: Path)
 
 
 @pytest.mark.parametrize("format", SPELLED)
-def test_without_the_damage_it_is_read(format: str, tmp_path: Path) -> None:
+def test_the_undamaged_history_is_accepted(format: str, tmp_path: Path) -> None:
     path = tmp_path / "history"
     path.write_text(SPELLED[format]((INVOKED, Line(2, "invoke", "write", "8"), DONE)))
     history = formats.read(path)

@@ -76,6 +76,7 @@ def random_records(rng: random.Random, numbers: list[str]) -> list[dict[str, Any
     return records
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("numbers", [[], ["index"], ["time"], ["index", "time"]], ids=str)
 def test_the_same_records_give_the_same_history(numbers: list[str], tmp_path: Path) -> None:
     refused = 0
@@ -111,6 +112,7 @@ def test_a_fault_without_numbers_may_come_first(layout: str, tmp_path: Path) -> 
     assert [(op.index, op.call) for op in read(layout, [fault, call], tmp_path).operations] == [(0, 5)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("layout", ["json lines", "edn"])
 def test_the_order_of_lines_of_different_clients_changes_no_verdict(layout: str, tmp_path: Path) -> None:
     model, seen = find("register"), set()

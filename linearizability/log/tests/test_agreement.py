@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import os
-import random
 import sys
 from collections import Counter
 
@@ -16,24 +15,17 @@ from linearizability import Operation, Outcome, Verdict, check
 from linearizability.log.check import METHOD, check_log
 from linearizability.log.diagnosis import prefix_through
 from linearizability.log.tests.corners import CORNERS
-from linearizability.log.tests.histories import draw
+from linearizability.log.tests.seeded_histories import history
 from linearizability.models.log import Log
 from linearizability.search import ENGINES
 from linearizability.search.minimal_core import until
-from linearizability.search.tests.test_against_brute_force import PARTS
+from linearizability.search.tests.comparison import PARTS
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
+from linearizability.tests.support import no_tick
 
 DEFAULT_HISTORIES = 1_500
 SLOW_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
-
-
-def no_tick() -> None:
-    """A ``tick`` callback without a deadline."""
-
-
-def history(seed: int) -> list[Operation]:
-    return draw(random.Random(f"agreement {seed}"), 8, simple=seed % 2 == 0)
 
 
 def compare(seeds: range) -> Counter[str]:
@@ -79,7 +71,7 @@ def _is_first(model: Log, seed: int, operations: list[Operation], offending: Ope
 
 
 @pytest.mark.long
-def test_agrees_with_the_search_and_with_brute_force() -> None:
+def test_the_log_check_agrees_with_the_search_and_brute_force() -> None:
     seen = compare(range(DEFAULT_HISTORIES))
     assert seen["valid"] > DEFAULT_HISTORIES // 3
     assert seen["invalid"] > DEFAULT_HISTORIES // 5
@@ -88,7 +80,7 @@ def test_agrees_with_the_search_and_with_brute_force() -> None:
 
 
 @pytest.mark.parametrize("name", CORNERS)
-def test_agrees_in_corner_cases(name: str) -> None:
+def test_the_log_check_agrees_in_corner_cases(name: str) -> None:
     model, operations = Log(), CORNERS[name]
     expected = Verdict.VALID if explainable(model, operations) else Verdict.INVALID
     result = check(model, operations)
@@ -98,12 +90,13 @@ def test_agrees_in_corner_cases(name: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
-def test_agrees_on_more_histories(part: int) -> None:
+def test_the_log_check_agrees_on_more_histories(part: int) -> None:
     first = DEFAULT_HISTORIES + part * SLOW_HISTORIES // PARTS
     seen = compare(range(first, first + SLOW_HISTORIES // PARTS))
     assert min(seen.values()) > 0
 
 
+@pytest.mark.long
 def test_the_general_explanation_also_uses_only_the_prefix() -> None:
     """Its prefix keeps the replies of pending operations, so it never ends later than that of the log check."""
     model = Log()
@@ -122,7 +115,7 @@ def test_the_general_explanation_also_uses_only_the_prefix() -> None:
     assert compared > 100
 
 
-def test_the_model_uses_the_check() -> None:
+def test_the_log_model_uses_the_fast_check() -> None:
     operations = [Operation(0, 0, 0, 1, ("append", "a"), 1), Operation(1, 1, 2, 3, ("read", None), ["a"])]
     assert check(Log(), operations).partitions[0].method == METHOD
     twice = [*operations, Operation(2, 0, 4, 5, ("append", "a"), 2)]

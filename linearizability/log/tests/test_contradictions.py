@@ -18,7 +18,7 @@ def test_every_class_has_an_example() -> None:
 
 
 @pytest.mark.parametrize("anomaly", ANOMALIES.values(), ids=ANOMALIES)
-def test_class_core_and_clock_error(anomaly: Anomaly) -> None:
+def test_each_anomaly_has_its_class_core_and_clock_error(anomaly: Anomaly) -> None:
     result = check(Log(), anomaly.operations)
     assert (result.verdict, result.partitions[0].method) == (Verdict.INVALID, "log")
     assert (result.anomaly, [op.index for op in result.core]) == (anomaly.kind, anomaly.core), result.reason

@@ -17,6 +17,8 @@ from linearizability.log.tests.corners import ANOMALIES
 from linearizability.log.tests.histories import draw
 from linearizability.models.log import Log, Logs
 
+pytestmark = pytest.mark.long
+
 SMALL_HISTORIES = 200
 MAX_OPERATIONS = 16
 
@@ -50,12 +52,11 @@ def at_other_times(operations: list[Operation], factor: int, shift: int) -> list
     ]
 
 
-@pytest.mark.parametrize(("factor", "shift"), [(1, 10**15), (1000, 0), (7, -(10**12))])
-def test_shifting_or_stretching_time_changes_nothing(factor: int, shift: int) -> None:
-    for _, operations in small():
-        assert verdict(at_other_times(operations, factor, shift)) is verdict(operations)
-    for operations, expected in known():
-        assert verdict(at_other_times(operations, factor, shift)) is expected
+def test_shifting_or_stretching_time_changes_nothing() -> None:
+    checked = [(operations, verdict(operations)) for _, operations in small()]
+    for operations, expected in (*checked, *known()):
+        for factor, shift in ((1, 10**15), (1000, 0), (7, -(10**12))):
+            assert verdict(at_other_times(operations, factor, shift)) is expected
 
 
 def test_names_of_processes_and_the_order_of_the_list_change_nothing() -> None:
@@ -84,7 +85,7 @@ def test_less_knowledge_never_turns_valid_into_invalid() -> None:
         assert verdict([op for op in good if op is not left_out]) is Verdict.VALID
 
 
-def test_what_happens_after_a_violation_never_heals_it() -> None:
+def test_later_operations_never_make_an_invalid_history_valid() -> None:
     later = log_history(Shape(200, clients=5))
     for operations, expected in known():
         if expected is Verdict.VALID:

@@ -14,7 +14,8 @@ from linearizability.history import UNKNOWN
 from linearizability.log.check import check_log
 from linearizability.log.online import FIRST_CAPACITY, Following, _RunningBounds
 from linearizability.log.tests.corners import ANOMALIES, Anomaly
-from linearizability.log.tests.test_agreement import history, no_tick
+from linearizability.log.tests.seeded_histories import history
+from linearizability.tests.support import no_tick
 
 DETECTED_IMMEDIATELY = {"stale-read", "time-travel", "diverged", "duplicate", "impossible-reply"}
 """The anomalies that the online check detects immediately. The others may depend on holes."""
@@ -65,15 +66,17 @@ def compare(seeds: range) -> Counter[str]:
     return seen
 
 
-@pytest.mark.parametrize("histories", [1_000, pytest.param(10_000, marks=pytest.mark.slow)])
-def test_it_stops_at_the_first_bad_reply_and_only_then(histories: int) -> None:
+@pytest.mark.parametrize(
+    "histories", [pytest.param(1_000, marks=pytest.mark.long), pytest.param(10_000, marks=pytest.mark.slow)]
+)
+def test_the_online_check_stops_exactly_at_the_first_impossible_reply(histories: int) -> None:
     seen = compare(range(histories))
     assert seen["at once"] > histories // 20
     assert seen["at once, too"] > 5 * seen["later"]
 
 
 @pytest.mark.parametrize("anomaly", ANOMALIES.values(), ids=ANOMALIES)
-def test_every_anomaly_stops_it_or_shows_at_the_end(anomaly: Anomaly) -> None:
+def test_the_online_check_finds_every_anomaly_by_the_end(anomaly: Anomaly) -> None:
     following, stopped_at = follow(anomaly.operations)
     if anomaly.kind in ("lost-write", "wrong-predicate"):
         finished = following.finish()

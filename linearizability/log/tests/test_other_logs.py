@@ -6,181 +6,32 @@ Predicates over lengths (who was a member, what was refused) are checked on the 
 from __future__ import annotations
 
 import os
-import random
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import pytest
 
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
 from linearizability.log.claims import NO_BOUND, Range
 from linearizability.log.solver import Change, ranges_where
+from linearizability.log.tests.seeded_histories import (
+    group_history,
+    joined_history,
+    sparse_history,
+)
 from linearizability.models import find
 from linearizability.models.group_log import GroupLog
 from linearizability.models.joined_logs import JoinedLogs
 from linearizability.models.sparse_log import SparseLog
 from linearizability.monitors import run_monitor
 from linearizability.search import ENGINES
-from linearizability.search.tests.test_against_brute_force import PARTS
-from linearizability.search.tests.test_minimal_core import contradict_each_other
+from linearizability.search.tests.comparison import PARTS
+from linearizability.search.tests.cores import contradict_each_other
 from linearizability.tests.brute_force import explainable
 
 SLOW_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
-
-
-def sparse_history(seed: int) -> list[Operation]:
-    rng = random.Random(f"sparse {seed}")
-    index, log, operations = 0, [], []
-    laid_out = []
-    for n in range(rng.randint(2, 6)):
-        call = rng.randint(0, 8)
-        laid_out.append((rng.uniform(call, call + 4), n, call, call + rng.randint(0, 5)))
-    for at, n, call, ret in sorted(laid_out):
-        ret = max(ret, int(at) + 1)
-        index += rng.choice((0, 0, 1, 2))
-        value: Any
-        output: Any
-        if rng.random() < 0.5:
-            index += 1
-            log.append([index, f"m{n}"])
-            f, value, output = "append", f"m{n}", index
-        else:
-            f, value = "read", rng.choice((None, {"from": rng.randint(1, 4)}, {"from": 1, "limit": rng.randint(0, 2)}))
-            window = value or {}
-            output = [m for m in log if m[0] >= window.get("from", 1)][: window.get("limit", 99)]
-            if rng.random() < 0.4:
-                output = {"messages": output, "as_of": index}
-        operations.append(Operation(n, n, call, ret, (f, value), output))
-    for _ in range(rng.choice((0, 1, 1, 2))):
-        place = rng.randrange(len(operations))
-        operations[place] = _corrupted_sparse(rng, operations[place])
-    return sorted(operations, key=lambda op: (op.call, op.index))
-
-
-def _corrupted_sparse(rng: random.Random, op: Operation) -> Operation:
-    kind, output = rng.randrange(4), op.output
-    if kind == 0 and op.input[0] == "append" and op.index > 0:
-        return replace(op, output=UNKNOWN, outcome=Outcome.UNKNOWN, ret=None)
-    if kind == 1 and op.ret is not None:
-        moved = rng.choice((-3, -1, 1, 3))
-        return replace(op, call=op.call + moved, ret=op.ret + moved)
-    if kind == 2 and op.input[0] == "append" and rng.random() < 0.3:
-        return replace(op, output=None)
-    if type(output) is int:
-        return replace(op, output=max(1, output + rng.choice((-2, -1, 1, 2))))
-    if isinstance(output, dict):
-        return replace(op, output={**output, "as_of": max(0, output["as_of"] + rng.choice((-1, 1)))})
-    if isinstance(output, list) and output:
-        kept = list(output)
-        del kept[rng.randrange(len(kept))]
-        return replace(op, output=kept)
-    return op
-
-
-def joined_history(seed: int) -> list[Operation]:
-    """Long intervals, and lists of sizes of which some saw the two logs at different instants."""
-    rng = random.Random(f"product {seed}")
-    logs: dict[str, list[str]] = {"x": [], "y": []}
-    written: dict[str, list[float]] = {"x": [], "y": []}
-    laid_out = []
-    for n in range(rng.randint(4, 7)):
-        call = rng.randint(0, 6)
-        ret = call + rng.randint(0, 9)
-        laid_out.append(
-            (rng.uniform(call, ret), n, call, ret, rng.choice(("append", "append", "read", "sizes", "sizes")))
-        )
-    operations = []
-    for at, n, call, ret, f in sorted(laid_out):
-        name = rng.choice("xy")
-        value: Any = ["x", "y"]
-        output: Any = UNKNOWN
-        if f == "append":
-            logs[name].append(f"m{n}")
-            written[name].append(at)
-            value, output = [name, f"m{n}"], len(logs[name])
-        elif f == "read":
-            value, output = [name, None], list(logs[name])
-        operations.append(Operation(n, n, call, ret, (f, value), output))
-    instant = {n: at for at, n, *_ in laid_out}
-    for place, op in enumerate(operations):
-        if op.input[0] == "sizes":
-            instants = {k: instant[op.index] if rng.random() < 0.5 else rng.uniform(op.call, op.ret or 0) for k in "xy"}
-            output = {k: sum(at <= instants[k] for at in written[k]) for k in "xy"}
-            operations[place] = replace(op, output=output)
-    for _ in range(rng.choice((0, 0, 1, 2))):
-        place = rng.randrange(len(operations))
-        operations[place] = _corrupted_joined(rng, operations[place])
-    return sorted(operations, key=lambda op: (op.call, op.index))
-
-
-def _corrupted_joined(rng: random.Random, op: Operation) -> Operation:
-    if op.ret is not None and rng.random() < 0.4:
-        moved = rng.choice((-4, -2, 2, 4))
-        return replace(op, call=op.call + moved, ret=op.ret + moved)
-    if isinstance(op.output, dict):
-        name = rng.choice("xy")
-        return replace(op, output={**op.output, name: max(0, op.output[name] + rng.choice((-1, 1)))})
-    if op.input[0] == "append" and rng.random() < 0.5:
-        return replace(op, output=UNKNOWN, ret=None, outcome=Outcome.UNKNOWN)
-    return op
-
-
-def group_history(seed: int) -> list[Operation]:
-    rng = random.Random(f"ranks {seed}")
-    laid_out = []
-    for n in range(rng.randint(3, 8)):
-        call = rng.randint(0, 10)
-        ret = call + rng.randint(0, 7)
-        laid_out.append((rng.uniform(call, ret), n, call, ret))
-    length, operations = 0, []
-    members: set[str] = set()
-    tells = rng.choice((0.0, 0.3, 1.0))
-    for _, n, call, ret in sorted(laid_out):
-        user = rng.choice("ab")
-        f = rng.choice(("join", "join", "leave", "append", "is_member", "members", "size"))
-        value: Any = [user, f"e{n}"]
-        output: Any
-        told = length if rng.random() < tells else None
-        if f in ("join", "leave", "append"):
-            if (user in members) == (f == "join"):
-                output = {"refused": told}
-            else:
-                length += 1
-                output = length
-                members = members | {user} if f == "join" else members - {user} if f == "leave" else members
-        elif f == "is_member":
-            value, output = user, user in members
-            output = output if told is None else {"holds": output, "as_of": told}
-        elif f == "members":
-            value, output = None, sorted(members)
-            output = output if told is None else {"members": output, "as_of": told}
-        else:
-            value, output = None, length
-        operations.append(Operation(n, n, call, ret, (f, value), output))
-    for _ in range(rng.choice((0, 1, 1, 2))):
-        place = rng.randrange(len(operations))
-        operations[place] = _corrupted_group(rng, operations[place])
-    return sorted(operations, key=lambda op: (op.call, op.index))
-
-
-def _corrupted_group(rng: random.Random, op: Operation) -> Operation:
-    if op.ret is None or rng.random() < 0.5:
-        moved = rng.choice((-5, -3, 3, 5))
-        return replace(op, call=op.call + moved, ret=None if op.ret is None else op.ret + moved)
-    if rng.random() < 0.1:
-        return replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
-    f, output = op.input[0], op.output
-    if type(output) is int and f == "append":
-        return replace(op, input=(f, [rng.choice("ab"), op.input[1][1]]))
-    if f == "is_member":
-        return replace(op, output=not output if isinstance(output, bool) else {**output, "holds": not output["holds"]})
-    if f == "members":
-        return replace(op, output=rng.choice([[], ["a"], ["b"], ["a", "b"]]))
-    if f in ("join", "leave", "append") and isinstance(output, dict):
-        return replace(op, output={"refused": rng.choice((None, 0, 1, 2))})
-    return op
 
 
 class Case(NamedTuple):
@@ -223,7 +74,7 @@ def compare(name: str, seeds: range) -> Counter[str]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", CASES)
-def test_agrees_with_the_search_and_with_brute_force(name: str) -> None:
+def test_the_log_check_agrees_with_the_search_and_brute_force(name: str) -> None:
     case = CASES[name]
     seen = compare(name, range(case.histories))
     invalid = sum(times for how, times in seen.items() if how.startswith("invalid"))
@@ -234,7 +85,7 @@ def test_agrees_with_the_search_and_with_brute_force(name: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.parametrize("name", CASES)
-def test_agrees_on_more_histories(name: str, part: int) -> None:
+def test_the_log_check_agrees_on_more_histories(name: str, part: int) -> None:
     first = CASES[name].histories + part * SLOW_HISTORIES // PARTS
     compare(name, range(first, first + SLOW_HISTORIES // PARTS))
 
@@ -251,6 +102,7 @@ def monitored(name: str, seeds: range) -> None:
     assert found > len(seeds) // 100
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", CASES)
 def test_the_monitor_has_no_false_positives(name: str) -> None:
     monitored(name, range(1_000))
@@ -262,7 +114,7 @@ def test_the_monitor_has_no_false_positives_in_more_histories(name: str) -> None
     monitored(name, range(1_000, 1_000 + SLOW_HISTORIES // 5))
 
 
-def test_the_ranges_of_a_predicate() -> None:
+def test_ranges_cover_the_lengths_at_which_a_predicate_holds() -> None:
     changes = [Change(2, True), Change(4, True), Change(5, False), Change(9, True)]
     assert ranges_where(changes, True) == (Range(2, 4), Range(9, NO_BOUND))
     assert ranges_where(changes, False) == (Range(0, 1), Range(5, 8))
@@ -298,7 +150,7 @@ def test_two_torn_reads_make_a_cycle() -> None:
     assert check(JoinedLogs(), operations[:3]).verdict is Verdict.VALID
 
 
-def test_time_passes_from_one_log_to_another() -> None:
+def test_time_bounds_propagate_between_logs() -> None:
     operations = [
         Operation(0, 0, 50, 60, ("append", ["x", "a"]), 1),
         Operation(1, 1, 0, 100, ("sizes", ["x", "y"]), {"x": 1, "y": 0}),
@@ -320,7 +172,7 @@ def test_a_message_omitted_from_a_window_is_a_gap() -> None:
     assert check(SparseLog(), [*operations[:2], replace(operations[2], output=[[3, "a"], [9, "b"]])]).reason
 
 
-def test_an_index_that_goes_back_is_noticed_without_messages() -> None:
+def test_a_decreasing_index_is_invalid_even_without_messages() -> None:
     late = {"messages": [], "as_of": 7}
     early = {"messages": [], "as_of": 5}
     operations = [Operation(0, 0, 0, 1, ("read", None), late), Operation(1, 0, 2, 3, ("read", None), early)]

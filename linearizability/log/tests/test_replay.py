@@ -12,9 +12,10 @@ from harness.bench.histories.objects import log_history
 from linearizability import HistoryError, Operation, Outcome, check
 from linearizability.history import UNKNOWN
 from linearizability.log.check import MutableLog, check_log, replay_error
-from linearizability.log.tests.test_agreement import history, no_tick
+from linearizability.log.tests.seeded_histories import history
 from linearizability.models.log import EMPTY, Entries, Log
 from linearizability.search import witness
+from linearizability.tests.support import no_tick
 
 GOOD = log_history(Shape(300, clients=6))
 
@@ -56,6 +57,7 @@ def test_swapping_dependent_neighbors_is_rejected() -> None:
     assert refused > 10
 
 
+@pytest.mark.long
 def test_step_and_replay_are_the_same_sequential_object() -> None:
     compared = 0
     for seed in range(1_500):

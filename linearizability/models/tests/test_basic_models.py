@@ -9,7 +9,7 @@ import pytest
 from linearizability import HistoryError, Operation, Outcome, Verdict, check
 from linearizability.history import UNKNOWN
 from linearizability.models import find
-from linearizability.tests.test_models import sequence, verdict
+from linearizability.tests.support import sequence, verdict
 
 Calls = list[tuple[Any, Any]]
 
@@ -47,13 +47,13 @@ INVALID: dict[str, tuple[str, Calls]] = {
 
 
 @pytest.mark.parametrize("name", VALID)
-def test_valid(name: str) -> None:
+def test_a_linearizable_history_is_valid(name: str) -> None:
     model, calls = VALID[name]
     assert verdict(model, *calls) is Verdict.VALID
 
 
 @pytest.mark.parametrize("name", INVALID)
-def test_invalid(name: str) -> None:
+def test_a_history_with_a_violation_is_invalid(name: str) -> None:
     model, calls = INVALID[name]
     assert verdict(model, *calls) is Verdict.INVALID
 
@@ -74,7 +74,7 @@ UNKNOWNS: dict[str, tuple[str, tuple[str, Any], Calls, Calls]] = {
 
 
 @pytest.mark.parametrize("name", UNKNOWNS)
-def test_an_unknown_outcome_may_be_either(name: str) -> None:
+def test_an_unknown_operation_may_have_happened_or_not(name: str) -> None:
     model, request, happened, not_happened = UNKNOWNS[name]
     unknown = Operation(100, 9, 0, None, request, UNKNOWN, Outcome.UNKNOWN)
     for calls in (happened, not_happened):
@@ -96,7 +96,7 @@ def test_an_unknown_outcome_may_be_either(name: str) -> None:
         ("mutex", ("lock", None), None),
     ],
 )
-def test_what_a_model_cannot_read_is_rejected(model: str, input: Any, output: Any) -> None:
+def test_malformed_operations_are_rejected(model: str, input: Any, output: Any) -> None:
     with pytest.raises(HistoryError, match="operation 0"):
         check(find(model), sequence((input, output)))
 
@@ -123,7 +123,7 @@ SENTENCES: dict[str, tuple[str, Calls, str]] = {
 
 
 @pytest.mark.parametrize("name", SENTENCES)
-def test_violation_reasons(name: str) -> None:
+def test_violations_have_model_specific_reasons(name: str) -> None:
     model, calls, message = SENTENCES[name]
     result = check(find(model), sequence(*calls))
     assert result.verdict is Verdict.INVALID
@@ -154,7 +154,7 @@ DESCRIBED: list[tuple[str, tuple[str, Any], Any, str]] = [
 
 
 @pytest.mark.parametrize(("model", "input", "output", "message"), DESCRIBED)
-def test_operation_descriptions(model: str, input: tuple[str, Any], output: Any, message: str) -> None:
+def test_models_describe_their_operations(model: str, input: tuple[str, Any], output: Any, message: str) -> None:
     chosen = find(model)
     ((_, (op,)),) = chosen.partition(sequence((input, output))).items()
     assert chosen.describe_operation(op) == message

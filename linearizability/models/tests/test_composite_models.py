@@ -7,7 +7,7 @@ import pytest
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
 from linearizability.models import find
 from linearizability.search import ENGINES
-from linearizability.tests.test_models import sequence
+from linearizability.tests.support import sequence
 
 VALID, INVALID = Verdict.VALID, Verdict.INVALID
 
@@ -60,7 +60,7 @@ VERDICTS = [
 
 
 @pytest.mark.parametrize(("model", "calls", "verdict"), VERDICTS)
-def test_verdicts(model, calls, verdict):
+def test_examples_have_their_known_verdicts(model, calls, verdict):
     operations = sequence(*calls)
     result = check(find(model), operations)
     assert result.verdict is verdict
@@ -100,7 +100,7 @@ def test_registers_that_no_transaction_ties_together_are_checked_apart():
         ("bounded-queue", ("enqueue", 1), "full"),
     ],
 )
-def test_what_a_model_cannot_read_is_rejected(model, input, output):
+def test_malformed_operations_are_rejected(model, input, output):
     with pytest.raises(HistoryError, match="operation 0") as refused:
         check(find(model), sequence((input, output)))
     assert refused.value.advice
@@ -125,7 +125,7 @@ DESCRIBED = [
 
 
 @pytest.mark.parametrize(("model", "input", "output", "message"), DESCRIBED)
-def test_operation_descriptions(model, input, output, message):
+def test_models_describe_their_operations(model, input, output, message):
     chosen = find(model)
     ((_, (op,)),) = chosen.partition(sequence((input, output))).items()
     assert chosen.describe_operation(op) == message

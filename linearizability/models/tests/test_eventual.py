@@ -64,7 +64,9 @@ def in_sequence(calls: Sequence[Call]) -> list[Operation]:
         ([add(1), read([]), final(UNKNOWN, FAIL), final(UNKNOWN, INFO)], "unknown", {}, "no final read"),
     ],
 )
-def test_set_examples(calls: list[Call], verdict: str, anomalies: dict[str, int], words: str) -> None:
+def test_set_examples_have_their_known_verdicts(
+    calls: list[Call], verdict: str, anomalies: dict[str, int], words: str
+) -> None:
     result = check(find("eventual-set"), in_sequence(calls))
     assert (result.verdict, result.anomalies) == (verdict, anomalies)
     assert words in result.reason
@@ -82,7 +84,7 @@ def test_set_examples(calls: list[Call], verdict: str, anomalies: dict[str, int]
         ([add(None), read(1), add(1)], "unknown", "unknown"),
     ],
 )
-def test_counter_examples(calls: list[Call], eventual: str, bounded: str) -> None:
+def test_counter_examples_have_their_known_verdicts(calls: list[Call], eventual: str, bounded: str) -> None:
     results = [check(find(name), in_sequence(calls)) for name in ("eventual-counter", "counter-bounds")]
     assert [result.anomaly or result.verdict for result in results] == [eventual, bounded]
 
@@ -173,6 +175,7 @@ def parts(operations: list[Operation]) -> tuple[list[Operation], list[Operation]
     return adds, reads, finals, any(op in late for op in finals)
 
 
+@pytest.mark.long
 def test_the_set_agrees_with_its_definition() -> None:
     rng, seen = random.Random(1), Counter[str]()
     for _ in range(2_000):
@@ -194,6 +197,7 @@ def test_the_set_agrees_with_its_definition() -> None:
     assert min(seen.values()) > 50
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["eventual-counter", "counter-bounds"])
 def test_the_counter_agrees_with_the_sums_of_all_subsets(name: str) -> None:
     rng, seen = random.Random(2), Counter[str]()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from functools import cache
 from typing import Any
 
 import pytest
@@ -14,6 +15,7 @@ from linearizability.models.keyed import Keyed
 from linearizability.tests.histories import SUBJECTS, draw
 
 
+@cache
 def drawn(seed: str, name: str) -> list[Operation]:
     return draw(random.Random(seed), SUBJECTS[name], 5)
 
@@ -29,6 +31,7 @@ def with_position(key: Any, value: Any) -> Any:
 KEY_STYLES = {"key": with_field, "0": with_position}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("spelling", KEY_STYLES)
 @pytest.mark.parametrize("name", ["register", "cas-register", "set", "counter", "queue", "mutex"])
 def test_the_verdict_is_that_of_each_key(name: str, spelling: str) -> None:
@@ -46,7 +49,7 @@ def test_the_verdict_is_that_of_each_key(name: str, spelling: str) -> None:
             for place, (key, history) in enumerate(zip(keys, histories, strict=True))
             for op in history
         ]
-        alone = {check(model, history).verdict for history in histories}
+        alone = {check(model, history, explain=False).verdict for history in histories}
         found = check(Keyed(model, spelling), together)
         expected = Verdict.INVALID if Verdict.INVALID in alone else Verdict.VALID
         assert found.verdict is expected, (seed, found.reason)
@@ -56,7 +59,7 @@ def test_the_verdict_is_that_of_each_key(name: str, spelling: str) -> None:
     assert seen == {Verdict.VALID, Verdict.INVALID}
 
 
-def test_the_logs_of_each_key() -> None:
+def test_each_key_has_its_own_logs() -> None:
     operations = [
         operation("append", ["x", "hello"], ["x", 1], 0),
         operation("append", [1, "there"], [1, 1], 2),
@@ -86,7 +89,9 @@ def operation(f: str, sent: Any, reported: Any = None, index: int = 0) -> Operat
         ("0", ["x", 1, 2], False, [1, 2], False),
     ],
 )
-def test_what_is_left_of_a_value(key: str, sent: Any, reported: Any, rest: Any, reply: Any) -> None:
+def test_removing_the_key_leaves_the_rest_of_the_value(
+    key: str, sent: Any, reported: Any, rest: Any, reply: Any
+) -> None:
     (part,) = Keyed(Anything(), key).partition([operation("f", sent, reported)]).values()
     assert [(op.input, op.output) for op in part] == [(("f", rest), reply)]
 
@@ -108,7 +113,7 @@ class Anything(type(find("register"))):  # type: ignore[misc]
         ("0", [1, None], [True, 3], "read of 1 has a reply of true"),
     ],
 )
-def test_what_cannot_be_split_is_rejected(key: str, sent: Any, reported: Any, fragment: str) -> None:
+def test_an_operation_without_a_usable_key_is_rejected(key: str, sent: Any, reported: Any, fragment: str) -> None:
     with pytest.raises(HistoryError) as caught:
         check(Keyed(find("register"), key), [operation("read", sent, reported)])
     assert fragment in caught.value.fault
@@ -120,7 +125,7 @@ def test_a_model_that_splits_by_itself_reports_so() -> None:
         check(Keyed(find("kv"), "key"), [operation("put", {"key": "x", "value": "y"})])
 
 
-def test_parts_are_named() -> None:
+def test_partitions_are_named_by_their_keys() -> None:
     for model, sent, named in (
         (Keyed(find("register"), "key"), {"key": "x"}, "key 'x'"),
         (Keyed(find("register"), "bucket"), {"bucket": 7}, "bucket 7"),

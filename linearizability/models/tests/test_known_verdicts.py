@@ -229,7 +229,7 @@ def operations_of(history):
 
 
 @pytest.mark.parametrize(("model", "history", "verdict", "reason"), ROWS)
-def test_verdict(model, history, verdict, reason):
+def test_examples_have_their_known_verdicts(model, history, verdict, reason):
     operations = operations_of(history)
     found = check(find(model), operations)
     assert found.verdict is verdict, f"{reason}, but: {found.reason}"
@@ -239,7 +239,7 @@ def test_verdict(model, history, verdict, reason):
         assert searched.verdict is verdict, f"{reason}, but: {searched.reason}"
 
 
-def test_there_are_more_than_a_hundred():
+def test_the_table_yields_over_a_hundred_examples():
     assert len(ROWS) > 100
 
 

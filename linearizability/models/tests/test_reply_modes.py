@@ -7,10 +7,10 @@ import pytest
 from linearizability import ModelError, Verdict, check
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
-from linearizability.monitors.tests import test_monitors
-from linearizability.search.tests import test_against_brute_force
+from linearizability.monitors.tests.support import assert_no_false_alarm
+from linearizability.search.tests.comparison import compare_with_brute_force
 from linearizability.tests.histories import SUBJECTS, Subject
-from linearizability.tests.test_models import sequence
+from linearizability.tests.support import sequence
 
 PUT, PAY = ("put", ["k", "a"]), ("deposit", {"account": "x", "amount": 5})
 
@@ -85,6 +85,7 @@ def test_a_meaning_that_does_not_apply_is_rejected(name, meaning):
         find(name, replies=meaning)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "meaning", "replies"),
     [
@@ -103,6 +104,6 @@ def test_searches_fast_paths_and_monitors_agree_with_brute_force(name, meaning, 
         return rng.choice(replies[requested[0]]) if requested[0] in replies else plain.reply(rng, requested)
 
     monkeypatch.setitem(SUBJECTS, name, Subject(lambda: find(name, replies=meaning), plain.request, reply))
-    test_against_brute_force.compare(name, range(120))
+    compare_with_brute_force(name, range(120))
     if name != "set":
-        test_monitors.compare(name, range(60))
+        assert_no_false_alarm(name, range(60))

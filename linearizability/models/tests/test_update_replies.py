@@ -7,7 +7,7 @@ import pytest
 from linearizability import HistoryError, Operation, Outcome, Verdict, check
 from linearizability.models import find
 from linearizability.search import ENGINES
-from linearizability.tests.test_models import sequence
+from linearizability.tests.support import sequence
 from linearizability.values import Keyword, literal
 
 VALID, INVALID = Verdict.VALID, Verdict.INVALID
@@ -60,7 +60,7 @@ VERDICTS = [
 
 
 @pytest.mark.parametrize(("model", "calls", "verdict"), VERDICTS)
-def test_verdicts(model, calls, verdict):
+def test_examples_have_their_known_verdicts(model, calls, verdict):
     operations = sequence(*calls)
     assert check(find(model), operations).verdict is verdict
     for engine in ENGINES:
@@ -130,9 +130,10 @@ IDENTIFIERS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("output", IDENTIFIERS, ids=repr)
 @pytest.mark.parametrize("model", UPDATES)
-def test_an_update_may_be_answered_by_what_only_identifies_it(model, output):
+def test_an_identifier_acknowledges_an_update(model, output):
     assert check(find(model), sequence((UPDATES[model], output))).verdict is VALID
     if model == "mutex":
         rounds = [(UPDATES[model], output), (("release", None), output)] * 2
@@ -142,6 +143,7 @@ def test_an_update_may_be_answered_by_what_only_identifies_it(model, output):
 MAYBE_NOT = ["not owner", "PreconditionFailedException", "error 17", {"error": 17}, {"ok": False}, {"value": 7}, []]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("output", MAYBE_NOT, ids=repr)
 @pytest.mark.parametrize("model", UPDATES)
 def test_a_reply_that_may_be_a_rejection_is_an_error(model, output):

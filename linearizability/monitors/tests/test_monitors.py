@@ -1,8 +1,6 @@
 """Monitors have no false positives, and find simple violations however hard the search is."""
 
 import os
-import random
-from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -11,83 +9,33 @@ from linearizability import UNKNOWN, Operation, Outcome, Verdict, check, checker
 from linearizability.models import find
 from linearizability.models.counter import Counter as CounterModel
 from linearizability.models.keyed import Keyed
-from linearizability.monitors import run_monitor
 from linearizability.monitors.last_writes import LastWrites
-from linearizability.online.tests.test_check_scheduler import events
-from linearizability.online.tests.test_incremental_check import ended
+from linearizability.monitors.tests.support import (
+    assert_no_false_alarm,
+    incrementally,
+    on_complete_history,
+    sequential,
+)
 from linearizability.subclass_overrides import monitor_of
-from linearizability.tests.histories import SUBJECTS, draw
+from linearizability.tests.histories import SUBJECTS
+from linearizability.tests.support import no_tick
 
 MONITORED = [name for name, subject in SUBJECTS.items() if monitor_of(subject.model()) is not None]
 
 HISTORIES = 250
 MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000")) // 5
 
-LONGEST = 14
-"""Operations: lost answers have to be used up, and needed again."""
 
-
-def no_limit():
-    pass
-
-
-def on_complete_history(model, operations):
-    parts = model.partition(sorted(operations, key=lambda op: (op.call, op.index))).values()
-    return next(filter(None, (run_monitor(model, part, no_limit) for part in parts)), None)
-
-
-def incrementally(model, operations):
-    """Feed the events in recorded order, and poll the monitor after each."""
-    monitors, labels = {}, {}
-    for op in events(operations):
-        if op.index not in labels:
-            labels[op.index] = projected = model.projections(op)
-            for label, own in projected.items():
-                monitors.setdefault(label, monitor_of(model)).called(own)
-        elif op.outcome is not Outcome.PENDING:
-            failed = op.outcome is Outcome.FAIL
-            for label, own in (dict.fromkeys(labels[op.index], op) if failed else model.projections(op)).items():
-                monitors[label].ended(own)
-        if found := next(filter(None, (monitor.contradiction(no_limit) for monitor in monitors.values())), None):
-            return found
-    return None
-
-
-def compare(name, seeds):
-    model, seen = SUBJECTS[name].model(), Counter()
-    for seed in seeds:
-        rng = random.Random(f"monitor {name} {seed}")
-        drawn = draw(rng, SUBJECTS[name], LONGEST)
-        growing = [ended(op) for op in drawn]
-        growing = [replace(op, outcome=Outcome.FAIL, output=UNKNOWN) if rng.random() < 0.05 else op for op in growing]
-        for operations, way in ((drawn, on_complete_history), (growing, incrementally)):
-            is_invalid = check(model, operations, explain=False, fast=False).verdict is Verdict.INVALID
-            found = way(model, operations)
-            assert is_invalid or found is None, (seed, found.words, operations)
-            assert found is None or 1 <= len(found.operations) <= 4
-            seen[is_invalid, found is not None] += 1
-    assert min(seen[False, False], seen[True, True]) > len(seeds) // 20, seen
-
-
+@pytest.mark.long
 @pytest.mark.parametrize("name", MONITORED)
-def test_no_false_alarm(name):
-    compare(name, range(HISTORIES))
+def test_monitors_reject_no_valid_history(name):
+    assert_no_false_alarm(name, range(HISTORIES))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MONITORED)
-def test_no_false_alarm_in_more_histories(name):
-    compare(name, range(HISTORIES, HISTORIES + MORE_HISTORIES))
-
-
-def sequential(*calls):
-    """Return the calls as sequential operations. A call without a reply has an unknown outcome."""
-    return [
-        Operation(n, n, 2 * n, 2 * n + 1, (f, value), *reply)
-        if reply
-        else Operation(n, n, 2 * n, None, (f, value), UNKNOWN, Outcome.UNKNOWN)
-        for n, (f, value, *reply) in enumerate(calls)
-    ]
+def test_monitors_reject_no_valid_history_in_a_larger_sample(name):
+    assert_no_false_alarm(name, range(HISTORIES, HISTORIES + MORE_HISTORIES))
 
 
 def read(value):
@@ -141,7 +89,7 @@ MOVE = ("transfer", {"from": "a", "to": "b", "amount": 2})
         ("bounded-queue", [put(1), put(2), put(3, False), ("dequeue", None, 2)], [0, 3], "dequeue 2"),
     ],
 )
-def test_monitor_findings_and_reasons(name, calls, core, message):
+def test_monitors_find_and_explain_simple_violations(name, calls, core, message):
     model, operations = find(name), sequential(*calls)
     assert on_complete_history(model, operations[:-1]) is None
     for found in (on_complete_history(model, operations), incrementally(model, operations)):
@@ -149,7 +97,7 @@ def test_monitor_findings_and_reasons(name, calls, core, message):
         assert message in found.words
 
 
-def test_a_read_of_a_write_that_fails_afterwards():
+def test_a_read_of_a_write_that_later_fails_is_a_violation():
     failed = Operation(0, 0, 0, 9, ("write", 1), UNKNOWN, Outcome.FAIL)
     seen = Operation(1, 1, 2, 3, ("read", None), 1)
     assert incrementally(find("register"), [replace(failed, outcome=Outcome.OK), seen]) is None
@@ -168,6 +116,7 @@ def test_a_model_with_other_rules_inherits_no_monitor():
     assert None not in (monitor_of(Renamed()), monitor_of(Keyed(Renamed(), "key")))
 
 
+@pytest.mark.long
 def test_a_check_asks_the_monitor_when_the_search_takes_long(monkeypatch):
     monkeypatch.setattr(checker, "MONITOR_AFTER_MOVES", 4_000)
     operations = sequential(*(("add", 1 << n) for n in range(25)), read(1 << 25))
@@ -185,4 +134,4 @@ def test_reads_of_a_pending_write_are_checked_once_each(monkeypatch):
     for op in sequential(*[read(1)] * 100):
         monitor.called(op)
         monitor.ended(op)
-    assert (len(checked_reads), monitor.contradiction(no_limit)) == (100, None)
+    assert (len(checked_reads), monitor.contradiction(no_tick)) == (100, None)

@@ -11,6 +11,7 @@ from harness.bench.histories.objects import SUBJECTS
 from linearizability import UNKNOWN, History, Operation, Outcome, Verdict
 from linearizability.models import find
 from linearizability.online import check_scheduler
+from linearizability.online.tests.recordings import events
 from linearizability.search.frontier import Frontier
 
 IMPOSSIBLE = {
@@ -75,15 +76,6 @@ class Follower:
         return History("history", tuple(sorted(self.reported.values(), key=lambda op: (op.call, op.index))))
 
 
-def events(operations):
-    """Return the calls and completions of these operations in time order."""
-    found = []
-    for op in operations:
-        found.append((op.call, 0, replace(op, ret=None, output=UNKNOWN, outcome=Outcome.PENDING)))
-        found.append((op.call if op.ret is None else op.ret, 1, op))
-    return [op for *_, op in sorted(found, key=lambda event: event[:2])]
-
-
 def follow_to_the_end(name, count, monkeypatch, unknown, clients=4):
     follower = Follower(name, monkeypatch)
     operations = history(SUBJECTS[name](), Shape(count, clients=clients, unknown=unknown))
@@ -102,8 +94,9 @@ def follow_to_the_end(name, count, monkeypatch, unknown, clients=4):
     return follower
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["register", "queue", "map", "mutex"])
-def test_a_violation_at_the_end_of_a_long_history(name, monkeypatch):
+def test_a_violation_after_a_long_history_takes_bounded_work(name, monkeypatch):
     follower = follow_to_the_end(name, 700, monkeypatch, 0.0 if name == "mutex" else 0.01)
     assert follower.work < WORK_MOST
     result = follower.watch.verdict(follower.recorded())
@@ -113,7 +106,7 @@ def test_a_violation_at_the_end_of_a_long_history(name, monkeypatch):
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["counter", "kv", "multi-register"])
-def test_many_clients_with_lost_replies(name, monkeypatch):
+def test_many_clients_with_lost_replies_need_no_full_check(name, monkeypatch):
     """All orders are followed to the end, so the violation is seen without a check of the whole."""
     follower = follow_to_the_end(name, 800, monkeypatch, 0.01, clients=20)
     assert follower.work == 0
@@ -121,7 +114,7 @@ def test_many_clients_with_lost_replies(name, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", IMPOSSIBLE)
-def test_a_violation_at_the_end_of_a_longer_history(name, monkeypatch):
+def test_a_violation_beyond_the_recheck_limit_takes_bounded_work(name, monkeypatch):
     """Above ``MAX_RECHECK_OPERATIONS``, the reason is found without a full check."""
     follower = follow_to_the_end(name, check_scheduler.MAX_RECHECK_OPERATIONS + 1_000, monkeypatch, 0.0)
     assert follower.work < WORK_MOST

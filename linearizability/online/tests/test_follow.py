@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import json
-import random
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from itertools import pairwise
@@ -17,88 +16,19 @@ from typing import Any
 import pytest
 
 from linearizability import HistoryError, Model, Operation, Outcome, Verdict, check, formats
-from linearizability.formats.reader import CLUSTER, END_OF_RUN
 from linearizability.history import UNKNOWN
-from linearizability.log.tests import histories as logs
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
-from linearizability.online.check_scheduler import MAX_RECHECK_OPERATIONS, PAUSE_S
+from linearizability.online.check_scheduler import MAX_RECHECK_OPERATIONS
 from linearizability.online.follow import IDLE_POLLS, POLL_S, StopReason, follow
-from linearizability.tests.histories import SUBJECTS, draw
+from linearizability.online.tests.recordings import Recording, drawn, lines_of
+from linearizability.tests.histories import SUBJECTS
 from linearizability.tests.layouts import LAYOUTS, json_lines
-from linearizability.tests.test_models import sequence
-
-MARK = {"process": CLUSTER, "type": "info", "f": END_OF_RUN, "value": None}
-
-
-def lines_of(operations: Sequence[Operation], mark: bool = True) -> list[str]:
-    """The operations as a recorder writes them, calls before returns at one instant; each has its own process."""
-    least = min(op.call for op in operations)
-    events: list[tuple[int, int, int, dict[str, Any]]] = []
-    for op in operations:
-        common = {"process": op.index, "f": op.input[0]}
-        events.append((op.call, 0, op.index, {**common, "type": "invoke", "value": op.input[1]}))
-        if op.ret is not None:
-            events.append((op.ret, 1, op.index, {**common, "type": "ok", "value": op.output}))
-    records = [{**record, "time": at - least} for at, _, _, record in sorted(events, key=lambda event: event[:3])]
-    if mark:
-        records.append({**MARK, "time": records[-1]["time"]})
-    return [json.dumps({"index": index, **record}) + "\n" for index, record in enumerate(records)]
-
-
-class Recording:
-    """A recorder that writes some bytes more whenever the follower sleeps; the clock stands still meanwhile."""
-
-    def __init__(self, path: Path, pieces: Sequence[str], step_s: float = PAUSE_S) -> None:
-        path.write_text("")
-        self.path = path
-        self.now_s = 0.0
-        self.step_s = step_s
-        self.pieces = list(pieces)
-        self.written = 0
-        self.messages: list[str] = []
-
-    def clock(self) -> float:
-        return self.now_s
-
-    def sleep(self, seconds: float) -> None:
-        assert seconds > 0
-        self.now_s += self.step_s
-        if not self.pieces:
-            raise KeyboardInterrupt
-        with self.path.open("a") as file:
-            file.write(self.pieces.pop(0))
-        self.written += 1
-
-    def followed(self, model: Model[Any], format: str | None = None, initial: Any = None) -> tuple[Verdict, StopReason]:
-        _, result, end = follow(
-            model, self.path, format, clock=self.clock, sleep=self.sleep, initial=initial, on_wait=self.messages.append
-        )
-        return result.verdict, end
-
-
-def certain(operations: Sequence[Operation]) -> list[Operation]:
-    """Make every operation without a known reply pending."""
-    reported = [op.outcome is Outcome.OK and op.output is not UNKNOWN for op in operations]
-    return [
-        op if has_reply else replace(op, ret=None, output=UNKNOWN, outcome=Outcome.PENDING)
-        for op, has_reply in zip(operations, reported, strict=True)
-    ]
-
-
-def drawn(name: str, seed: int) -> list[Operation]:
-    rng = random.Random(f"follow {name} {seed}")
-    if name == "log":
-        return certain(logs.draw(rng, simple=True))
-    if name == "logs":
-        return [
-            replace(op, input=(op.input[0], [op.index % 2, op.input[1]])) for op in certain(logs.draw(rng, simple=True))
-        ]
-    return certain(draw(rng, SUBJECTS[name]))
+from linearizability.tests.support import sequence
 
 
 def prefix_verdicts(model: Model[Any], lines: list[str], path: Path) -> list[Verdict]:
-    """Return the verdict after each line, ignoring replies at the latest instant."""
+    """Return the verdict after each line up to the first violation, ignoring replies at the latest instant."""
     found = []
     for count in range(1, len(lines) + 1):
         path.write_text("".join(lines[:count]))
@@ -111,18 +41,14 @@ def prefix_verdicts(model: Model[Any], lines: list[str], path: Path) -> list[Ver
             for op in history.operations
         ]
         found.append(check(model, settled, explain=False).verdict)
+        if found[-1] is Verdict.INVALID:
+            break
     return found
 
 
-AT_ONCE = ("register", "queue", "log")
-"""The models of the default tier: one that keeps states, one that keeps an order, and the log."""
-
-
-@pytest.mark.parametrize(
-    "name",
-    [pytest.param(name, marks=[] if name in AT_ONCE else pytest.mark.long) for name in (*SUBJECTS, "log", "logs")],
-)
-def test_it_stops_at_the_first_violation_and_only_then(name: str, tmp_path: Path) -> None:
+@pytest.mark.long
+@pytest.mark.parametrize("name", [*SUBJECTS, "log", "logs"])
+def test_following_stops_exactly_at_the_first_violation(name: str, tmp_path: Path) -> None:
     model = SUBJECTS[name].model() if name in SUBJECTS else find(name)
     stopped, ended = 0, 0
     count, least = (50, 5) if name in ("register", "queue", "kv", "log", "logs") else (20, 1)
@@ -132,7 +58,7 @@ def test_it_stops_at_the_first_violation_and_only_then(name: str, tmp_path: Path
             continue
         lines = lines_of(operations)
         verdicts = prefix_verdicts(model, lines[:-1], tmp_path / "prefix")
-        whole = check(model, operations).verdict
+        whole = check(model, operations, explain=False).verdict
         recording = Recording(tmp_path / "history.jsonl", lines)
         verdict, end = recording.followed(model)
         assert verdict is whole, seed
@@ -160,7 +86,7 @@ def register_lines(*values: int, mark: bool = False) -> list[str]:
     return lines_of(operations, mark)
 
 
-def test_the_rest_of_the_file_is_not_looked_at(tmp_path: Path) -> None:
+def test_lines_after_a_violation_are_not_read(tmp_path: Path) -> None:
     lines = register_lines(2, 1, 2, 2, mark=True)
     recording = Recording(tmp_path / "history.jsonl", [*lines[:9], "garbage\n"])
     assert recording.followed(find("register")) == (Verdict.INVALID, StopReason.VIOLATION)
@@ -225,13 +151,13 @@ def lost_write(name: str, *, is_timed: bool) -> list[dict[str, Any]]:
 
 @pytest.mark.parametrize("name", LOST_WRITES)
 @pytest.mark.parametrize("layout", ["json lines", "edn", "history.txt", "jepsen.log"])
-def test_without_times_a_violation_in_the_last_line_ends_it(name: str, layout: str, tmp_path: Path) -> None:
+def test_without_times_a_violation_in_the_last_line_stops_following(name: str, layout: str, tmp_path: Path) -> None:
     recording = Recording(tmp_path / "history", [LAYOUTS[layout](lost_write(name, is_timed=False)), *IDLE], POLL_S)
     assert recording.followed(find(name)) == (Verdict.INVALID, StopReason.VIOLATION)
     assert recording.messages == []
 
 
-def test_a_violation_in_the_last_line_of_porcupine_or_an_early_log_ends_it(tmp_path: Path) -> None:
+def test_a_violation_in_the_last_line_of_porcupine_or_an_early_log_stops_following(tmp_path: Path) -> None:
     early = "INFO  jepsen.util - 0\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:read\t3\n"
     get = '{{:process 0, :type :{}, :f :get, :key "k", :value {}}}\n'.format
     for name, text in (("register", early), ("kv", get("invoke", "nil") + get("ok", '"3"'))):
@@ -240,7 +166,7 @@ def test_a_violation_in_the_last_line_of_porcupine_or_an_early_log_ends_it(tmp_p
 
 @pytest.mark.parametrize("name", LOST_WRITES)
 @pytest.mark.parametrize("layout", ["json lines", "edn"])
-def test_with_times_it_reports_what_the_last_line_waits_for(name: str, layout: str, tmp_path: Path) -> None:
+def test_following_reports_why_the_last_reply_is_undecided(name: str, layout: str, tmp_path: Path) -> None:
     """Any later record ends the wait, also one that is not an operation."""
     render, later = LAYOUTS[layout], {"process": "nemesis", "type": "info", "f": "heal", "time": 31}
     pieces = [render(lost_write(name, is_timed=True)), *IDLE, render([later]), *IDLE]
@@ -273,7 +199,7 @@ def test_an_idle_valid_history_prints_nothing(tmp_path: Path) -> None:
         ("starting up\n", "the format is not recognized yet: waiting for the first record"),
     ],
 )
-def test_it_reports_why_text_is_not_read(text: str, message: str, tmp_path: Path) -> None:
+def test_following_reports_why_text_is_not_read(text: str, message: str, tmp_path: Path) -> None:
     recording = Recording(tmp_path / "history", [text, *IDLE])
     with suppress(HistoryError):  # at the interrupt, for the file of no format
         recording.followed(find("register"))
@@ -281,12 +207,13 @@ def test_it_reports_why_text_is_not_read(text: str, message: str, tmp_path: Path
 
 
 @pytest.mark.parametrize("layout", ["json array", "edn vector"])
-def test_the_end_of_the_list_of_records_ends_it(layout: str, tmp_path: Path) -> None:
+def test_the_end_of_the_list_of_records_stops_following(layout: str, tmp_path: Path) -> None:
     recording = Recording(tmp_path / "history", [LAYOUTS[layout](lost_write("register", is_timed=True))])
     assert recording.followed(find("register")) == (Verdict.INVALID, StopReason.MARK)
 
 
-@pytest.mark.parametrize("name", AT_ONCE)
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["register", "queue", "log"])
 def test_unordered_times_give_the_verdict_of_the_whole_file(name: str, tmp_path: Path) -> None:
     """Each client's lines are written together, so that most prefixes lack calls that explain their replies."""
     model, seen = find(name), set()
@@ -308,7 +235,7 @@ def test_unordered_times_give_the_verdict_of_the_whole_file(name: str, tmp_path:
     assert {Verdict.VALID, Verdict.INVALID} <= seen
 
 
-def test_with_unordered_times_it_reports_a_violation_and_waits(tmp_path: Path) -> None:
+def test_following_unordered_times_reports_a_violation_and_waits(tmp_path: Path) -> None:
     early = {"process": 1, "type": "invoke", "f": "read", "time": 29}
     recording = Recording(tmp_path / "history", [json_lines([*lost_write("register", is_timed=True), early]), *IDLE])
     assert recording.followed(find("register")) == (Verdict.INVALID, StopReason.INTERRUPT)
@@ -333,7 +260,7 @@ def test_checks_take_at_most_half_of_the_time(tmp_path: Path, monkeypatch: pytes
     assert min(pauses) >= 5.0
 
 
-def test_what_cannot_be_followed_is_rejected(tmp_path: Path) -> None:
+def test_following_rejects_unsupported_input(tmp_path: Path) -> None:
     path = tmp_path / "history"
     register = find("register")
     damaged = Recording(path, [*register_lines(2)[:2], "{}\n"])
@@ -357,8 +284,9 @@ def test_what_cannot_be_followed_is_rejected(tmp_path: Path) -> None:
         follow(register, path, clock=shrinking.clock, sleep=cut)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("values", [(2, 2), (2, 1)])
-def test_ctrl_c_in_the_real_command(values: tuple[int, ...], tmp_path: Path) -> None:
+def test_ctrl_c_stops_the_following_command(values: tuple[int, ...], tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     path.write_text("".join(register_lines(*values)))
     command = [sys.executable, "-P", "-m", "linearizability", str(path), "--model", "register", "--follow", "--json"]

@@ -10,10 +10,10 @@ from linearizability.models.bounded_queue import BoundedQueue
 from linearizability.models.keyed import Keyed
 from linearizability.models.kv import WholeKeyValue
 from linearizability.models.register import Register
-from linearizability.monitors.tests.test_monitors import sequential
+from linearizability.monitors.tests.support import sequential
 from linearizability.online import check_scheduler
 from linearizability.online.follow import StopReason, follow
-from linearizability.online.tests.test_follow import Recording, drawn, lines_of
+from linearizability.online.tests.recordings import Recording, drawn, lines_of
 
 HARD = Shape(700, clients=20, unknown=0.02)
 
@@ -46,6 +46,7 @@ class Busy(Recording):
         super().sleep(seconds)
 
 
+@pytest.mark.long
 def test_a_violation_ends_a_search_that_is_under_way(tmp_path):
     busy = Busy(tmp_path / "history.jsonl", *written("bank", HARD))
     _, result, end = follow(find("bank"), busy.path, clock=busy.clock, sleep=busy.sleep)
@@ -60,15 +61,19 @@ def test_a_malformed_line_is_reported_during_a_search(tmp_path):
         busy.followed(find("bank"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["cas-register", "mutex", "unordered-queue"])
-def test_what_is_read_during_a_search_is_checked_after_it(name, tmp_path, monkeypatch):
+def test_lines_read_during_a_search_are_checked_after_it(name, tmp_path, monkeypatch):
     """Without monitors, and with a line more at every look at the clock."""
     monkeypatch.setattr("linearizability.online.partitions.monitor_of", lambda model: None)
     valid, last = written(name, Shape(300, clients=3, unknown=0.0))
-    recording = Recording(tmp_path / "history.jsonl", [*valid, *last, *[""] * 10**5])
+    recording = Recording(tmp_path / "history.jsonl", [*valid, *last, *[""] * 1_000])
 
     def clock():
-        recording.sleep(1)
+        if recording.written < len(valid) + len(last):
+            recording.sleep(1)
+        else:
+            recording.now_s += recording.step_s
         return recording.now_s
 
     _, result, end = follow(find(name), recording.path, clock=clock, sleep=recording.sleep)
@@ -78,7 +83,9 @@ def test_what_is_read_during_a_search_is_checked_after_it(name, tmp_path, monkey
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", MODELS)
-def test_every_model_stops_at_a_plain_violation(name, tmp_path):
+def test_every_model_stops_at_a_plain_violation(name, tmp_path, monkeypatch):
+    # The clock stands still, so no timeout ends the search for a better reason.
+    monkeypatch.setattr(check_scheduler, "MAX_RECHECK_CONFIGURATIONS", 4_000)
     valid, last = written(name, HARD)
     recording = Recording(tmp_path / "history.jsonl", ["".join(valid + last)])
     _, result, end = follow(find(name), recording.path, clock=recording.clock, sleep=recording.sleep)
@@ -89,7 +96,7 @@ def test_every_model_stops_at_a_plain_violation(name, tmp_path):
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", MODELS)
-def test_a_check_finds_it_too(name):
+def test_a_full_check_finds_a_plain_violation_in_every_model(name):
     valid, last = with_violation(name, HARD)
     result = check(find(name), valid + last, max_configurations=300_000)
     assert result.verdict is Verdict.INVALID
@@ -178,6 +185,7 @@ def test_every_key_has_the_initial_value_when_a_partition_is_rechecked(tmp_path,
     assert followed(Keyed(find("register"), "0"), calls, tmp_path, initial=7).verdict is Verdict.VALID
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["cas-register", "kv", "bounded-queue", "mutex"])
 def test_a_recheck_stops_at_the_same_line_as_an_incremental_check(name, tmp_path, monkeypatch):
     def too_many_orders(self):

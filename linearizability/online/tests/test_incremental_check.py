@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from dataclasses import replace
 
 import pytest
 
-from linearizability import UNKNOWN, Outcome, Verdict, check
+from linearizability import Outcome, Verdict, check
 from linearizability.online import incremental_check
 from linearizability.online.incremental_check import IncrementalCheck
-from linearizability.online.tests.test_check_scheduler import events
+from linearizability.online.tests.recordings import ended, events
 from linearizability.tests.histories import SUBJECTS, draw
+from linearizability.tests.support import long_except
 
 HISTORIES = 80
 
@@ -28,8 +28,12 @@ def follow(model, operations):
             continue  # it has no end
         reported[op.index] = op
         for label, own in model.projections(op).items():
-            parts.setdefault(label, IncrementalCheck(model)).add(own)
-        whole = check(model, sorted(reported.values(), key=lambda op: (op.call, op.index)), explain=False)
+            if label not in parts:
+                parts[label] = IncrementalCheck(model)
+            parts[label].add(own)
+        whole = check(
+            model, sorted(reported.values(), key=lambda op: (op.call, op.index)), explain=False, max_bytes=None
+        )
         violated = [part for part in parts.values() if part.is_violated()]
         assert bool(violated) == (whole.verdict is Verdict.INVALID), sorted(reported.values(), key=lambda op: op.call)
         if violated:
@@ -37,7 +41,9 @@ def follow(model, operations):
     return None
 
 
-@pytest.mark.parametrize("name", [name for name in SUBJECTS if name not in ("unique-ids", "set")])
+@pytest.mark.parametrize(
+    "name", long_except("register", [name for name in SUBJECTS if name not in ("unique-ids", "set")])
+)
 def test_every_event_has_the_verdict_of_a_whole_check(name, monkeypatch):
     monkeypatch.setattr(incremental_check, "STRIDE", 1)
     model = SUBJECTS[name].model()
@@ -51,11 +57,7 @@ def test_every_event_has_the_verdict_of_a_whole_check(name, monkeypatch):
     assert min(seen[True], seen[False]) > HISTORIES // 10, seen
 
 
-def ended(op):
-    """Return the operation as recorded: without a reply if the client gave up."""
-    return replace(op, ret=None, output=UNKNOWN) if op.outcome in (Outcome.UNKNOWN, Outcome.PENDING) else op
-
-
+@pytest.mark.long
 @pytest.mark.parametrize("name", SUBJECTS)
 def test_an_operation_that_prepares_nothing_can_wait(name):
     """What ``Model.prepares`` promises, in all states that a history leads to."""

@@ -107,7 +107,7 @@ def test_a_truncated_contradiction_is_not_labeled_concurrent() -> None:
     assert "no order is valid" in draw(rows[:3])
 
 
-def test_nothing_to_draw() -> None:
+def test_an_empty_contradiction_is_not_drawn() -> None:
     assert contradiction_lines([]) == []
 
 
@@ -126,7 +126,7 @@ def test_instants_have_the_digits_that_the_window_needs(span: int, decimals: int
     assert NANOSECONDS.decimals_for(span) == decimals
 
 
-def test_a_clock_of_lines() -> None:
+def test_a_history_without_times_is_labeled_in_lines() -> None:
     assert (LINES.instant(7), LINES.duration(1), LINES.duration(1200)) == ("line 7", "1 line", "1,200 lines")
     assert "#0 returned 11 lines before #1 was called." in contradiction_lines([row(0, 2, 4), row(1, 15, 16)], LINES)
 

@@ -14,6 +14,7 @@ from linearizability.report.formatting import columns, duration, escaped, script
 ANYTHING = st.text(alphabet=st.characters(), max_size=80)
 
 
+@pytest.mark.long
 @given(ANYTHING)
 def test_escaped_text_has_no_markup_and_can_be_encoded(text: str) -> None:
     shown = escaped(text)
@@ -22,6 +23,7 @@ def test_escaped_text_has_no_markup_and_can_be_encoded(text: str) -> None:
     shown.encode("utf-8")
 
 
+@pytest.mark.long
 @given(st.recursive(ANYTHING, lambda inner: st.lists(inner, max_size=3) | st.dictionaries(ANYTHING, inner, max_size=3)))
 def test_json_in_a_script_element_survives_and_cannot_end_it(value: object) -> None:
     text = script_json(value)
@@ -59,7 +61,7 @@ def test_wrapped_lines_fit_and_lose_nothing_but_the_tail(text: str, limit: int, 
         ("\u2028", "\\u2028"),
     ],
 )
-def test_what_hides_or_reorders_is_shown_as_an_escape(text: str, shown: str) -> None:
+def test_hidden_and_reordering_characters_are_escaped(text: str, shown: str) -> None:
     assert visible(text) == shown
 
 

@@ -33,7 +33,7 @@ def test_values_are_formatted_as_json_and_abbreviated(value: object, words: str)
     assert format_value(value) == words
 
 
-def test_request_and_response_text() -> None:
+def test_requests_and_responses_are_formatted_as_text() -> None:
     shown = HistoryView(history([]))
     words = [
         (shown.request_text(op), shown.response_text(op))

@@ -7,7 +7,7 @@ import pytest
 from linearizability.report.line_plot import Axis, Line, figure, linear_axis, log_axis
 
 
-def test_points_are_where_their_axes_say():
+def test_points_are_placed_by_their_axes():
     across, up = Axis([(0, "0"), (10, "10")]), log_axis([3, 700])
     assert [words for _, words in up.ticks] == ["1", "10", "100", "1,000"]
     html = figure("a title", [Line("one", [(0, 1), (5, 1000), (10, 10)])], across, up)

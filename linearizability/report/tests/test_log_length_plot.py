@@ -38,6 +38,7 @@ def test_positions_without_evidence_are_unbounded() -> None:
     assert found.latest == (6, 6)
 
 
+@pytest.mark.long
 def test_the_lines_cross_exactly_where_the_time_bounds_conflict() -> None:
     rng, seen = random.Random(11), {"crossed": 0, "explained": 0}
     for _ in range(HISTORIES):

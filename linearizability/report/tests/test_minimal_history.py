@@ -86,6 +86,7 @@ def test_a_long_history_gives_the_core_alone(tmp_path: Path, monkeypatch: pytest
     assert check(models.find("log"), read_back(made, tmp_path)).verdict is Verdict.INVALID
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["register", "cas-register", "kv", "set", "counter", "queue", "stack", "log"])
 def test_every_violation_of_random_histories_is_reproduced(tmp_path: Path, name: str) -> None:
     rng, model, invalid = random.Random(f"reproduction {name}"), models.find(name), 0
@@ -118,7 +119,7 @@ def test_indices_that_leave_no_room_are_renumbered(tmp_path: Path) -> None:
     assert [op.index for op in read_back(lines, tmp_path)] == [0, 2]
 
 
-def test_what_happens_at_one_instant_can_be_read_again(tmp_path: Path) -> None:
+def test_events_at_one_instant_round_trip(tmp_path: Path) -> None:
     operations = (
         done(0, 0, 5, 5, "write", 1, None),  # takes no time
         done(2, 0, 5, 7, "read", None, 1),  # of the same process, at the same instant
@@ -161,7 +162,7 @@ def test_a_contradiction_with_the_initial_value_is_reproduced(tmp_path, name, in
     assert again[-1].process == 4
 
 
-def test_what_looks_like_a_request_and_a_reply_is_written_as_both(tmp_path: Path) -> None:
+def test_a_reply_with_request_and_reply_fields_is_wrapped(tmp_path: Path) -> None:
     told = {"request": 1, "reply": 2}
     again = read_back(to_json_lines((done(0, 0, 0, 1, "ask", "x", told),))[0], tmp_path)
     assert again[0].output == told
@@ -175,7 +176,7 @@ def test_values_that_json_does_not_have_are_not_reproduced(value: Any) -> None:
     assert made is None
 
 
-def test_valid_histories_have_none() -> None:
+def test_valid_histories_have_no_reproduction() -> None:
     assert reproduce(models.find("log"), STALE_LOG[:2])[0] is None
 
 
@@ -183,6 +184,7 @@ def sequential(calls) -> tuple[Operation, ...]:
     return tuple(done(2 * n, n % 3, 2 * n, 2 * n + 1, *call) for n, call in enumerate(calls))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", MODELS)
 def test_the_reproduction_of_a_long_history_blames_the_same_operations(tmp_path, name) -> None:
     valid, last = with_violation(name, Shape(300, clients=3, unknown=0.0))
@@ -206,7 +208,8 @@ def test_the_call_that_put_a_value_in_is_found_however_long_the_history(tmp_path
     assert [op.input for op in read_back(made, tmp_path)] == [(puts, "a"), (puts, "b"), (takes, None)]
 
 
-def test_the_page_says_if_the_operations_alone_are_refused_for_another_reason() -> None:
+@pytest.mark.long
+def test_the_page_notes_a_reproduction_with_a_different_violation() -> None:
     model = find("kv")
 
     def page_of(appends: int) -> str:
@@ -265,6 +268,6 @@ def test_a_state_based_core_is_not_described_as_a_conflict() -> None:
     assert "cannot both be true" not in text
 
 
-def test_the_page_says_if_it_has_no_reproduction() -> None:
+def test_the_page_notes_a_missing_reproduction() -> None:
     model, recorded = find("register"), history(sequential([("read", {"a"}, 2)]))
     assert "No short history was found" in render(model, recorded, check(model, recorded.operations))

@@ -69,6 +69,7 @@ OPENINGS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", PAGES)
 def test_a_page_is_self_contained_and_gives_the_verdict_without_its_script(name: str) -> None:
     text, (verdict, opening) = PAGES[name](), OPENINGS[name]
@@ -105,7 +106,8 @@ def test_the_contradiction_is_drawn_to_scale_with_its_faults() -> None:
     assert "#2 returned 11.0 ms before #4 was called." in shown, "the same as plain text"
 
 
-def test_nothing_of_a_page_depends_on_the_process_or_the_order_of_hashing(tmp_path: Path) -> None:
+@pytest.mark.long
+def test_a_page_does_not_depend_on_the_process_or_hash_seed(tmp_path: Path) -> None:
     path = tmp_path / "h.jsonl"
     path.write_text(to_json_lines(keys("v26").operations)[0])
     code = (
@@ -136,6 +138,7 @@ def page_full_of(text: str) -> str:
     return page_of("kv", history(operations, faults=faults, failed=failed, source=f"runs/{text.replace('/', '')}"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("text", HOSTILE)
 def test_untrusted_text_cannot_add_markup(text: str) -> None:
     shown = page_full_of(text)

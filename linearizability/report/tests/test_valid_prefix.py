@@ -17,7 +17,7 @@ def test_the_order_before_a_violation_can_be_followed_step_by_step() -> None:
     assert cells == ["held", "free", "held", "impossible here"]
 
 
-def test_a_valid_history_has_no_such_steps() -> None:
+def test_a_valid_history_has_no_step_by_step_table() -> None:
     assert "Step by step" not in page_of("mutex", history([done(0, 0, 0, 5, "acquire", None, None)]))
 
 

@@ -96,6 +96,7 @@ def drawn(name: str, rng: random.Random) -> Call:
     return rng.choice(choices[name])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["cas-register", "set", "queue"])
 def test_no_rule_finds_a_violation_in_a_valid_history(name: str) -> None:
     model, rng, found = find(name), random.Random(1), 0

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import os
-import random
-from collections import Counter
 
 import pytest
 
-from linearizability import Model, Operation, Outcome, Verdict, check
+from linearizability import Operation, Outcome, Verdict, check
 from linearizability.models import find
 from linearizability.search import ENGINES
-from linearizability.tests.brute_force import all_partitions_explainable
-from linearizability.tests.histories import SUBJECTS, draw
+from linearizability.search.tests.comparison import PARTS, compare_with_brute_force
+from linearizability.tests.histories import SUBJECTS
+from linearizability.tests.support import long_except
 from linearizability.values import MISMATCH
 
 HISTORIES_PER_MODEL = 300
@@ -20,41 +19,18 @@ HISTORIES_PER_MODEL = 300
 MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
 """Histories per model in the slow tier."""
 
-PARTS = 10
-"""Tests among which they are divided, so that shares of the slow tier take alike."""
 
-
-def compare(name: str, seeds: range) -> None:
-    """Assert that both engines, the fast checks and brute force agree."""
-    subject = SUBJECTS[name]
-    model = subject.model()
-    is_fast = type(model).fast_check is not Model.fast_check
-    seen: Counter[Verdict] = Counter()
-    for seed in seeds:
-        operations = draw(random.Random(f"{name} {seed}"), subject)
-        expected = Verdict.VALID if all_partitions_explainable(model, operations) else Verdict.INVALID
-        for engine in ENGINES:
-            found = check(model, operations, explain=False, fast=False, engine=engine, max_bytes=None)
-            assert found.verdict is expected, f"{engine}, seed {seed}: {operations}"
-        if is_fast:
-            found = check(model, operations, explain=False, max_bytes=None)
-            assert found.verdict is expected, f"fast, seed {seed}: {operations}"
-        seen[expected] += 1
-    # The comparison is worth something only if both verdicts are common.
-    assert min(seen[Verdict.VALID], seen[Verdict.INVALID]) > len(seeds) // 8, seen
-
-
-@pytest.mark.parametrize("name", SUBJECTS)
-def test_same_verdict_on_random_histories(name: str) -> None:
-    compare(name, range(HISTORIES_PER_MODEL))
+@pytest.mark.parametrize("name", long_except("cas-register", SUBJECTS))
+def test_engines_match_brute_force_on_random_histories(name: str) -> None:
+    compare_with_brute_force(name, range(HISTORIES_PER_MODEL))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.parametrize("name", SUBJECTS)
-def test_same_verdict_on_more_histories(name: str, part: int) -> None:
+def test_engines_match_brute_force_on_more_histories(name: str, part: int) -> None:
     first = HISTORIES_PER_MODEL + part * MORE_HISTORIES // PARTS
-    compare(name, range(first, first + MORE_HISTORIES // PARTS))
+    compare_with_brute_force(name, range(first, first + MORE_HISTORIES // PARTS))
 
 
 @pytest.mark.parametrize("engine", ENGINES)

@@ -51,8 +51,8 @@ def finished(engine: type[Search], operations: Iterable[Operation]) -> Search:
 @pytest.mark.parametrize(
     "seeds",
     [
-        range(500),
-        pytest.param(range(500, 2_500), marks=pytest.mark.long),
+        range(60),
+        pytest.param(range(60, 2_500), marks=pytest.mark.long),
         pytest.param(range(2_500, 30_000), marks=pytest.mark.slow),
     ],
     ids=len,
@@ -70,6 +70,7 @@ def test_same_verdict_and_offending_return_as_the_plain_search(seeds: range, mon
     assert min(seen[Verdict.VALID], seen[Verdict.INVALID]) > len(seeds) // 4, seen
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("clients", "keys", "lost", "values"), [(20, 10, 0, 0), (50, 10, 0.1, 0), (100, 30, 0, 0), (20, 10, 0.01, 30)]
 )
@@ -87,6 +88,7 @@ def test_keyed_transactions_are_guided_too() -> None:
     assert check(Keyed(MODEL, "0"), operations, max_configurations=3_000).verdict is Verdict.VALID
 
 
+@pytest.mark.long
 def test_write_skew_among_many_transactions_is_refuted_and_located() -> None:
     operations = simulate(2, 400, 30)
     now = operations[300].call

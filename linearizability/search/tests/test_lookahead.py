@@ -19,11 +19,12 @@ LOOKING_AHEAD = [name for name in SUBJECTS if looks_ahead(SUBJECTS[name].model()
 HISTORIES = 150
 
 
-def test_which_models_look_ahead() -> None:
+def test_only_the_expected_models_use_lookahead() -> None:
     assert [name for name in BUILT_IN if looks_ahead(find(name))] == LOOKING_AHEAD
     assert {"kv", "kv-whole"} <= set(LOOKING_AHEAD)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", LOOKING_AHEAD)
 def test_lookahead_contracts_hold(name: str) -> None:
     """From a state that does not lead to a read, that read is illegal, and only a rescuer leads to one that does."""
@@ -61,8 +62,9 @@ def without(name: str) -> Model[Any]:
     return blind
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", LOOKING_AHEAD)
-def test_the_earliest_offending_return_is_the_same_without(name: str) -> None:
+def test_lookahead_keeps_the_earliest_offending_return(name: str) -> None:
     subject = SUBJECTS[name]
     model = subject.model()
     invalid = 0
@@ -91,7 +93,8 @@ def puts_and_appends(keys: int, appends: int) -> list[Operation]:
     return [*operations, Operation(keys * appends, 0, 20, 30, ("get", "0"), message, Outcome.OK)]
 
 
-def test_its_work_grows_with_the_length_and_no_faster() -> None:
+@pytest.mark.long
+def test_lookahead_work_grows_linearly() -> None:
     """A counter that only grows: no read can be rescued, so all that are to come could be watched from the start."""
     request: list[int] = []
 

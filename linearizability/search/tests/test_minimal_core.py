@@ -18,23 +18,14 @@ from linearizability.models import find
 from linearizability.search import ENGINES
 from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
 from linearizability.search.minimal_core import irreducible_core
+from linearizability.search.tests.cores import contradict_each_other, of_one_object
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import SUBJECTS, draw
 
 HISTORIES_PER_MODEL = 80
 
 
-def contradict_each_other(model: Model[Any], part: Sequence[Operation], core: Sequence[Operation]) -> bool:
-    """By brute force: nothing explains the core, whether or not the rest took effect, with whatever replies."""
-    held = {op.index for op in core}
-    rest = [
-        replace(op, output=UNKNOWN, outcome=Outcome.UNKNOWN)
-        for op in part
-        if op.index not in held and not model.only_reads(op.input, op.output)
-    ]
-    return not explainable(model, [*core, *rest])
-
-
+@pytest.mark.long
 @pytest.mark.parametrize("name", SUBJECTS)
 def test_core_is_a_contradiction_and_irreducible(name: str) -> None:
     """Checks the core of the result, or the irreducible core if the result explains by state."""
@@ -66,7 +57,7 @@ def test_core_is_a_contradiction_and_irreducible(name: str) -> None:
     assert seen > HISTORIES_PER_MODEL // 8
 
 
-def test_what_returned_later_may_be_enough() -> None:
+def test_a_core_may_use_operations_that_returned_later() -> None:
     """By the first return that nobody can explain, the last operation might still have taken what is there."""
     operations = [
         Operation(0, 0, 0, 1, ("enqueue", "a"), None),
@@ -79,6 +70,7 @@ def test_what_returned_later_may_be_enough() -> None:
     assert ([op.index for op in result.core], result.core_is_minimal) == ([2], True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("engine", ENGINES)
 @pytest.mark.parametrize("name", SUBJECTS)
 def test_offending_return_is_the_earliest_that_cannot_be_explained(name: str, engine: str) -> None:
@@ -110,13 +102,6 @@ def test_offending_return_is_the_earliest_that_cannot_be_explained(name: str, en
             assert explainable(model, until(end - 1)), seed
             assert not explainable(model, until(end)), seed
     assert seen > HISTORIES_PER_MODEL // 8
-
-
-def of_one_object(model: Model[Any]) -> Model[Any]:
-    """The same model for operations that it has partitioned already."""
-    sole = type("Sole", (type(model),), {"partition": Model.partition})()
-    assert isinstance(sole, Model)
-    return sole
 
 
 class Log(Model[int]):

@@ -16,7 +16,7 @@ from linearizability.models import find
 from linearizability.search.witness import replay_error
 from linearizability.tests.collection_histories import KINDS, played
 from linearizability.tests.histories import SUBJECTS, draw
-from linearizability.tests.test_models import sequence
+from linearizability.tests.support import sequence
 from linearizability.values import MAX_DESCRIPTION_CHARACTERS, shorten
 
 HISTORIES_PER_MODEL = 120
@@ -54,6 +54,7 @@ def all_states(model: Model[Any], part: Sequence[Operation], offending: Operatio
     return found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", SUBJECTS)
 def test_the_states_are_those_of_all_orders(name: str) -> None:
     model = SUBJECTS[name].model()
@@ -79,6 +80,7 @@ def test_the_states_are_those_of_all_orders(name: str) -> None:
     assert seen > HISTORIES_PER_MODEL // 8
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", KINDS)
 def test_where_the_states_are_too_many_the_fast_check_gives_the_order(name: str, monkeypatch) -> None:
     monkeypatch.setattr("linearizability.fast_paths.minimal_conflicts.MAX_SHORT_HISTORY", 0)
@@ -124,6 +126,7 @@ def rounds_of_a_lock(count: int) -> list[Operation]:
     ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [20, 200, 2_000])
 def test_a_lock_with_two_holders_is_explained_by_two_calls(count: int) -> None:
     result = check(find("mutex"), rounds_of_a_lock(count))
@@ -208,6 +211,7 @@ class Recorder(Model[Any]):
         return [state] if output == len(state) else []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [2, 120])
 def test_states_without_a_description_are_readable_and_short(count: int) -> None:
     operations = [Operation(n, 0, 10 * n, 10 * n + 5, ("note", f"v{n:03}"), None) for n in range(count)]

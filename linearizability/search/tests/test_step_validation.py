@@ -8,7 +8,7 @@ import pytest
 
 from linearizability import UNKNOWN, Model, ModelError, Verdict, check
 from linearizability.search import ENGINES
-from linearizability.tests.test_models import sequence
+from linearizability.tests.support import sequence
 
 
 class FixedResult(Model):

@@ -21,12 +21,12 @@ def message(order: list[Operation]) -> str | None:
     return replay_error(find("register"), HISTORY, order, lambda: None)
 
 
-def test_right_orders() -> None:
+def test_legal_orders_pass_the_replay() -> None:
     assert message([WRITE, READ]) is None
     assert message([WRITE, READ, PERHAPS]) is None
 
 
-def test_wrong_orders() -> None:
+def test_illegal_orders_fail_the_replay() -> None:
     assert message([WRITE, READ, READ]) == "an operation takes effect twice"
     assert message([WRITE, READ, Operation(9, 0, 0, 1, ("read", None), 1)]) == (
         "an operation takes effect that is not in the history"
@@ -36,7 +36,7 @@ def test_wrong_orders() -> None:
     assert message([WRITE, PERHAPS, READ]) == "operation 2 takes effect before one that had returned when it was called"
 
 
-def test_order_that_the_model_does_not_allow() -> None:
+def test_an_order_that_the_model_forbids_fails_the_replay() -> None:
     wrong = Operation(1, 1, 6, 7, ("read", None), 2)
     assert replay_error(find("register"), [WRITE, wrong], [WRITE, wrong], lambda: None) == (
         "the model does not allow operation 1 at its position in the order"

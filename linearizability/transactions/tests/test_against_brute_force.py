@@ -63,13 +63,15 @@ def assert_is_serial(model, order, history, form) -> None:
         (state,) = model.step(state, op.input, op.output)
 
 
-def test_a_sample_agrees() -> None:
+@pytest.mark.long
+def test_a_sample_of_histories_matches_brute_force() -> None:
     seen = compare(range(600))
     for level in (form + base for form in FORMS for base in BASES):
         assert min(seen[f"{level} valid"], seen[f"{level} invalid"]) >= 20, level
     assert {name for name in FORBIDDEN_FROM if not seen[name]} <= {"G-nonadjacent"}
 
 
+@pytest.mark.long
 def test_verdicts_do_not_depend_on_the_limits_of_the_cycle_search(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cycles, "WORK_PER_START", ())
     assert compare(range(600, 750))["G2-item"] > 0

@@ -81,7 +81,7 @@ def test_levels_that_do_not_imply_each_other_are_both_named() -> None:
     assert "the weakest levels violated are serializable and strong-read-committed" in result.reason
 
 
-def test_an_append_that_nobody_read_follows_the_longest_read() -> None:
+def test_an_unread_append_follows_the_longest_read() -> None:
     sentence = "T0 appended 1 to key 'x', which ends the longest list read, so T1 appended 2 later."
     assert checked("x+1 y=3 | x+2 y+3 | x=1").cycle[0] == (0, 1, "ww", sentence)
 
@@ -105,7 +105,7 @@ def test_a_cycle_skips_the_rest_of_a_session(text: str, anomaly: str, edges: lis
     assert (result.anomaly, [edge[:3] for edge in result.cycle]) == (anomaly, edges)
 
 
-def test_snapshot_isolation_says_when_it_is_not_complete() -> None:
+def test_snapshot_isolation_reports_an_incomplete_check() -> None:
     hidden = "x+1 y= z+1 | x+2 z= y+1"  # write skew, but whichever appended to x first was not concurrent
     result = checked(hidden, SI)
     assert result.verdict is Verdict.VALID
@@ -114,7 +114,7 @@ def test_snapshot_isolation_says_when_it_is_not_complete() -> None:
     assert checked("x+1 | x+2 | x=12", SI).reason.startswith("snapshot isolation holds")
 
 
-def test_a_history_that_shows_nothing_says_so() -> None:
+def test_a_history_without_observed_appends_is_flagged() -> None:
     assert checked("x+1 | x+2").verdict is Verdict.UNKNOWN
     assert checked("x+1 | y=").warnings == (list_append.NOTHING_OBSERVED,)
 
@@ -136,6 +136,7 @@ def test_a_wrong_serial_order_is_not_valid(text: str, monkeypatch: pytest.Monkey
     assert "failed its replay" in check(ListAppend(SER), history(text)).reason
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("store", "anomaly"), [(SER, None), (SI, "G2-item"), (RC, "G-single")])
 def test_a_simulated_database_keeps_its_level_and_no_more(store: str, anomaly: str | None) -> None:
     operations = run_store(1, 1_000, store, clients=5)
@@ -161,6 +162,7 @@ def write_cycle(size: int) -> list[list[list[object]]]:
     return [*transactions, [["r", "x", list(range(size))]]]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "transactions",
     [

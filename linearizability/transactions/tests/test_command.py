@@ -109,6 +109,7 @@ def test_an_option_that_does_not_apply_is_named(options: Any, cause: str, tmp_pa
     assert cause in capsys.readouterr().err
 
 
+@pytest.mark.long
 def test_the_output_does_not_depend_on_the_hash_seed(tmp_path: Path) -> None:
     committed = [op.output for op in run_store(2, 300, "read-committed", clients=5) if op.outcome == "ok"]
     named = [

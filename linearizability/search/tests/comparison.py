@@ -1,0 +1,34 @@
+"""Compares the search engines and the fast checks with brute force."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+
+from linearizability import Model, Verdict, check
+from linearizability.search import ENGINES
+from linearizability.tests.brute_force import all_partitions_explainable
+from linearizability.tests.histories import SUBJECTS, draw
+
+PARTS = 10
+"""Tests among which they are divided, so that shares of the slow tier take alike."""
+
+
+def compare_with_brute_force(name: str, seeds: range) -> None:
+    """Assert that both engines, the fast checks and brute force agree."""
+    subject = SUBJECTS[name]
+    model = subject.model()
+    is_fast = type(model).fast_check is not Model.fast_check
+    seen: Counter[Verdict] = Counter()
+    for seed in seeds:
+        operations = draw(random.Random(f"{name} {seed}"), subject)
+        expected = Verdict.VALID if all_partitions_explainable(model, operations) else Verdict.INVALID
+        for engine in ENGINES:
+            found = check(model, operations, explain=False, fast=False, engine=engine, max_bytes=None)
+            assert found.verdict is expected, f"{engine}, seed {seed}: {operations}"
+        if is_fast:
+            found = check(model, operations, explain=False, max_bytes=None)
+            assert found.verdict is expected, f"fast, seed {seed}: {operations}"
+        seen[expected] += 1
+    # The comparison is worth something only if both verdicts are common.
+    assert min(seen[Verdict.VALID], seen[Verdict.INVALID]) > len(seeds) // 8, seen
