@@ -13,7 +13,7 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, Unknown, rewrite
+from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, rewrite
 from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import invalid_value, parse_request, require_acknowledgment
@@ -119,7 +119,8 @@ def _normalize(op: Operation) -> Operation:
     """Rewrite an update's value to (source, target, amount), and a read's output to ``Balances``."""
     f, value = parse_request(op.input, OPERATIONS, op.index)
     if f == "read":
-        return rewrite(op, (f, None), _balances_read(op))
+        balances = UNKNOWN if op.output is UNKNOWN else _balances_read(op)
+        return rewrite(op, (f, None), balances)
 
     fields = {"transfer": ("from", "to"), "deposit": (None, "account"), "withdraw": ("account", None)}[f]
     request = value if isinstance(value, dict) else {}
@@ -136,11 +137,9 @@ def _normalize(op: Operation) -> Operation:
     return rewrite(op, (f, (source, target, int(request["amount"]))), output)
 
 
-def _balances_read(op: Operation) -> Balances | Unknown:
-    """Return the nonzero balances that a read reports, or ``UNKNOWN``."""
+def _balances_read(op: Operation) -> Balances:
+    """Return the nonzero balances that a read reports."""
     output = op.output
-    if output is UNKNOWN:
-        return UNKNOWN
     if not isinstance(output, dict) or not all(type(as_integer(balance)) is int for balance in output.values()):
         raise HistoryError(f"operation {op.index} read {literal(output)}", advice="Give the balance of each account")
     return frozenset((field_name(account), int(balance)) for account, balance in output.items() if balance)
