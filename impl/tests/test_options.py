@@ -13,6 +13,9 @@ from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.raft import CheckedCore
 from impl.runtime.config import NodeConfig
 
+pytestmark = pytest.mark.long
+
+
 NO_OPTIONS = {"cluster", "node_id", "data_dir", "trace_file", "trace_limit_bytes"} | {
     *("http", "peer", "peers", "peer_urls", "dial", "advertise_peer", "advertise_url"),
     *(
@@ -50,7 +53,6 @@ SHORTEST_ELECTION_TIMEOUT_S = 0.3
 """With the options of before and after. A cluster that loses its leader is without one for longer."""
 
 
-@pytest.mark.long
 async def test_every_option_changes_node_by_node_without_downtime(tmp_path, virtual_clock, monkeypatch):
     """There and back: every call is answered, none waits for an election timeout, and what was written is read."""
     monkeypatch.setattr(proxy, "Process", InThread)

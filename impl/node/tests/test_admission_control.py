@@ -80,6 +80,7 @@ async def alone(node, sends, timeout_s):
     return [outcomes[command] for command in sends]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("asked", ["leader", "all"])
 @pytest.mark.parametrize(
     ("send", "limit", "room"),
@@ -103,6 +104,7 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
         assert sorted(await chat.texts(chat.leader)) == sorted(done)
 
 
+@pytest.mark.long
 async def test_a_leader_with_a_stalled_log_refuses_writes_at_once(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
         chat.leader.raft.applier._can_run_inline = lambda queries: False
@@ -119,6 +121,7 @@ async def test_a_leader_with_a_stalled_log_refuses_writes_at_once(tmp_path, virt
             assert trio.current_time() == began
 
 
+@pytest.mark.long
 async def test_a_burst_that_can_be_done_in_time_is_not_refused(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
         chat.cluster.machines[chat.leader_id].disk_delay_s = 0.02
@@ -133,6 +136,7 @@ async def test_a_node_with_many_requests_in_progress_takes_as_many_more_as_fit(t
         assert (await chat.send(chat.leader, "one more")).seq == 2
 
 
+@pytest.mark.long
 async def test_writes_queued_at_a_lost_leader_are_executed_by_the_next(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
         chat.cluster.isolate(chat.leader_id)

@@ -17,6 +17,7 @@ async def health_of(node):
     return cluster_health(await node.cluster(timeout_s=4.0))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("kind", "state"), [(BLOCKING, "out-of-service"), (ADVISORY, "alarm")])
 async def test_an_alarm_degrades_an_idle_cluster_until_it_is_cleared(kind, state, tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
@@ -35,6 +36,7 @@ async def test_an_alarm_degrades_an_idle_cluster_until_it_is_cleared(kind, state
         assert (await health_of(chat.leader)).status == "healthy"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_leader", [False, True])
 async def test_a_node_out_of_service_refuses_requests_and_does_not_lead(is_leader, tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
@@ -65,6 +67,7 @@ async def test_a_leader_with_an_advisory_alarm_keeps_serving(tmp_path, virtual_c
         assert (chat.leader.status().role, await chat.texts(chat.leader)) == ("leader", ["hello"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("kind", "status"), [(BLOCKING, "unavailable"), (ADVISORY, "degraded")])
 async def test_a_cluster_is_unavailable_if_all_nodes_are_out_of_service(kind, status, tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
@@ -74,6 +77,7 @@ async def test_a_cluster_is_unavailable_if_all_nodes_are_out_of_service(kind, st
         assert (await health_of(chat.leader)).status == status
 
 
+@pytest.mark.long
 async def test_nodes_whose_directories_vanish_just_after_a_write_keep_running(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         await chat.send(chat.leader, "last")

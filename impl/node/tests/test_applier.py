@@ -330,6 +330,7 @@ async def test_queries_that_become_due_together_are_answered_over_several_turns(
     assert max(after - before for before, after in pairwise(totals)) == DEFAULT_LIMITS.max_turn_queries
 
 
+@pytest.mark.long
 async def test_abandoned_queries_are_dropped_in_linear_time(autojump_clock, monkeypatch):
     task, count, looks, is_open = Task(), 500, [], Future.is_open.fget
     monkeypatch.setattr(Future, "is_open", property(lambda future: looks.append(1) or is_open(future)))

@@ -33,6 +33,7 @@ async def test_leader_whose_clock_jumps_keeps_the_true_time_and_reports_skew(err
         assert alarmed(chat.cluster) == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("error_ms", [5 * YEAR_MS, -YEAR_MS])
 @pytest.mark.parametrize("running", [(1, 2, 3), (1, 2)], ids=["majority", "two-that-disagree"])
 async def test_leader_that_starts_with_a_wrong_clock_dates_its_first_write_truly(
@@ -53,6 +54,7 @@ async def test_leader_that_starts_with_a_wrong_clock_dates_its_first_write_truly
         assert alarmed(cluster) == ([1] if 3 in running else [1, 2])
 
 
+@pytest.mark.long
 async def test_two_nodes_that_come_to_disagree_continue_the_agreed_time(tmp_path, virtual_clock):
     async with chatting(tmp_path, 2) as chat:
         await trio.sleep(3)  # so that the wrong clock does not precede the log
@@ -60,6 +62,7 @@ async def test_two_nodes_that_come_to_disagree_continue_the_agreed_time(tmp_path
         assert await chat.date_error_s(chat.leader) == 0
 
 
+@pytest.mark.long
 async def test_three_clocks_that_all_disagree_give_the_middle_time(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         chat.cluster.machines[chat.leader_id].clock_ahead_ms = YEAR_MS
@@ -68,6 +71,7 @@ async def test_three_clocks_that_all_disagree_give_the_middle_time(tmp_path, vir
         assert await chat.date_error_s(chat.leader) == 60
 
 
+@pytest.mark.long
 async def test_leader_stamps_nothing_until_it_has_compared_clocks(tmp_path, virtual_clock):
     cluster = ScriptedCluster(tmp_path, 3)
     cluster.on_start.append(lambda process: process.node.raft.on_broadcast.update({TIME_KIND: lambda *_: None}))
@@ -80,6 +84,7 @@ async def test_leader_stamps_nothing_until_it_has_compared_clocks(tmp_path, virt
         assert await (await open_chat(cluster)).date_error_s(leader) == 0
 
 
+@pytest.mark.long
 async def test_late_and_malformed_answers_are_not_taken_for_skew(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         clock = chat.leader.raft.clock

@@ -27,6 +27,7 @@ async def test_a_subscriber_at_a_follower_does_not_wait_for_a_heartbeat(tmp_path
         subscriber.close()
 
 
+@pytest.mark.long
 async def test_a_follower_without_subscribers_asks_nothing(tmp_path, virtual_clock):
     async with chatting(tmp_path, **HEARTBEAT) as chat:
         followers = [chat.cluster.nodes[node_id] for node_id in chat.followers]

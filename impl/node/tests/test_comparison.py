@@ -60,6 +60,7 @@ async def is_backup_confirmed(node):
         return reader.view.is_confirmed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("tree", "mask"), [("messages", 8), ("messages", 0x80), ("answers_by_scope", 8)])
 async def test_bit_flipped_under_a_running_leader_makes_it_resign_and_rebuild(tmp_path, virtual_clock, tree, mask):
     async with chatting(tmp_path) as chat:
@@ -79,6 +80,7 @@ async def test_bit_flipped_under_a_running_leader_makes_it_resign_and_rebuild(tm
         assert (await chat.leader.compare()).verdict == "equal"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("chat_process", ["none", "separate"])
 async def test_periodic_comparison_repairs_state_and_search_index_under_writes(tmp_path, virtual_clock, chat_process):
     async with chatting(tmp_path, chat_process=chat_process) as chat:
@@ -98,6 +100,7 @@ async def test_periodic_comparison_repairs_state_and_search_index_under_writes(t
         assert b"pay 9000" in (machine.database_dir / "chat.db.set-aside").read_bytes()
 
 
+@pytest.mark.long
 async def test_node_that_diverges_repeatedly_keeps_one_copy(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         machine = chat.cluster.machines[chat.followers[0]]
@@ -109,6 +112,7 @@ async def test_node_that_diverges_repeatedly_keeps_one_copy(tmp_path, virtual_cl
         assert machine.disk.list_directory(DATA_DIR / "snapshots.fetched") == []
 
 
+@pytest.mark.long
 async def test_dispute_replaces_nothing_until_the_third_node_returns(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster = chat.cluster
@@ -165,6 +169,7 @@ async def test_power_loss_at_each_disk_operation_of_a_rebuild_ends_in_a_rebuilt_
         assert marked > 5
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("tree", ["messages", "answers_by_scope"])
 async def test_single_node_repairs_a_small_database_before_it_serves(tmp_path, virtual_clock, tree):
     async with chatting(tmp_path, 1, limits=replace(SIMULATED_LIMITS, startup_check_bytes=2**20)) as chat:
@@ -182,6 +187,7 @@ async def test_single_node_repairs_a_small_database_before_it_serves(tmp_path, v
         assert (await node.compare()).verdict == "unknown"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_damaged", [False, True])
 async def test_a_database_without_applied_entries_is_checked_too(tmp_path, virtual_clock, is_damaged):
     async with chatting(tmp_path, 1, limits=replace(SIMULATED_LIMITS, startup_check_bytes=2**20)) as chat:
@@ -197,6 +203,7 @@ async def test_a_database_without_applied_entries_is_checked_too(tmp_path, virtu
         assert node.statistics().startup_rebuilds == is_damaged
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("offset", "alarm"), [(20, "fenced"), (300, "state-diverged")], ids=["header", "body"])
 async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_rebuild(
     tmp_path, virtual_clock, offset, alarm
@@ -232,6 +239,7 @@ async def test_requested_comparison_is_repeated_if_a_member_abandons_its_export(
         assert chat.leader.statistics().comparisons.rounds == 2
 
 
+@pytest.mark.long
 async def test_backup_without_a_majority_is_unconfirmed_and_replaces_no_log(tmp_path, virtual_clock):
     async with chatting(tmp_path, keep_entries=0) as chat:
         await send_and_commit(chat)
@@ -241,6 +249,7 @@ async def test_backup_without_a_majority_is_unconfirmed_and_replaces_no_log(tmp_
         assert chat.cluster.machines[chat.leader_id].disk.list_directory(DATA_DIR / "snapshots.unconfirmed") == []
 
 
+@pytest.mark.long
 async def test_cluster_with_an_earlier_release_takes_snapshots_without_comparing(tmp_path, virtual_clock, monkeypatch):
     monkeypatch.setattr(MemberVersions, "supports", lambda *_: False)
     async with chatting(tmp_path, **OFTEN) as chat:
@@ -256,6 +265,7 @@ async def test_cluster_with_an_earlier_release_takes_snapshots_without_comparing
         assert not chat.leader.status().alarms
 
 
+@pytest.mark.long
 async def test_pause_grows_with_the_cost_and_health_shows_the_age(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         await chat.leader.compare()
@@ -269,6 +279,7 @@ async def test_pause_grows_with_the_cost_and_health_shows_the_age(tmp_path, virt
         assert chat.leader.statistics().comparisons.rounds == 2
 
 
+@pytest.mark.long
 async def test_idle_node_doubles_its_pause_until_the_next_write(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         await trio.sleep(60)
@@ -288,6 +299,7 @@ def delay_exports(node, delay_s, *, only_full=False):
     node.raft.comparisons.export = delayed
 
 
+@pytest.mark.long
 async def test_leader_with_much_slower_peers_takes_snapshots(tmp_path, virtual_clock):
     async with chatting(tmp_path, snapshot_entries=12) as chat:
         for follower in chat.followers:
@@ -296,6 +308,7 @@ async def test_leader_with_much_slower_peers_takes_snapshots(tmp_path, virtual_c
         await until(lambda: chat.leader.statistics().snapshots.taken, within_s=30)
 
 
+@pytest.mark.long
 async def test_odd_node_with_much_slower_peers_is_rebuilt(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         await send_and_commit(chat)
@@ -309,6 +322,7 @@ async def test_odd_node_with_much_slower_peers_is_rebuilt(tmp_path, virtual_cloc
         assert await chat.texts(odd) == [TEXT]
 
 
+@pytest.mark.long
 async def test_damaged_index_counts_although_the_round_of_a_snapshot_overtakes_its_own(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         await send_and_commit(chat)

@@ -45,6 +45,7 @@ async def requests(chat, node, kind):
             nursery.start_soon(client, number)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("kind", "asked", "turns"), [("write", 0, 1), ("write", 1, 1), ("read", 0, 1), ("read", 1, 1)], ids=str
 )
@@ -58,6 +59,7 @@ async def test_a_client_waits_once_for_each_request(kind, asked, turns, tmp_path
         assert counted.of[f"{__name__}.requests.<locals>.client"] == CLIENTS * (1 + turns * ROUNDS)
 
 
+@pytest.mark.long
 async def test_the_driver_of_a_leader_is_woken_once_for_a_write_and_that_of_a_follower_never(tmp_path, virtual_clock):
     """What peers and the log say takes effect in the task that brings it."""
     async with chatting(tmp_path) as chat:
@@ -92,6 +94,7 @@ async def test_an_idle_cluster_wakes_only_for_heartbeats(tmp_path, virtual_clock
     assert sum(nodes.values()) <= 1, nodes
 
 
+@pytest.mark.long
 async def test_followers_batch_sequential_writes(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
 
@@ -109,6 +112,7 @@ async def test_followers_batch_sequential_writes(tmp_path, virtual_clock):
         assert 0 < max(followers) <= MESSAGES // 8
 
 
+@pytest.mark.long
 async def test_a_message_takes_an_append_to_each_follower_and_its_answer(tmp_path, virtual_clock):
     """That it is committed goes with the next append, or with a heartbeat."""
     async with chatting(tmp_path) as chat:
@@ -122,6 +126,7 @@ async def test_a_message_takes_an_append_to_each_follower_and_its_answer(tmp_pat
         assert len(frames) <= 0.2 * CLIENTS * ROUNDS
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("kind", "most_calls"), [("write", 36), ("read", 44)])
 async def test_concurrent_requests_share_syncs_and_calls(kind, most_calls, tmp_path, virtual_clock):
     """The bounds are a fifth above what is needed."""

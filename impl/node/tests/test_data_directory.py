@@ -28,6 +28,7 @@ GROUP = Configuration((Member(1), Member(2)), (1, 2))
 CONFIG = NodeConfig(cluster="town", node_id=1, data_dir=DIRECTORY, http="127.0.0.1:8101", peer="127.0.0.1:9101")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("promised", "kept"),
     [

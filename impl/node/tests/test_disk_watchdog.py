@@ -31,6 +31,7 @@ def delay_state_machine(machine, delays_s):
     worker._threads = SimulatedThreads(machine.process, lambda: next(remaining, 0.0))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_idle", [False, True])
 async def test_a_node_is_out_of_service_while_its_disk_hangs(is_idle, tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, **SLOW_TICKS) as chat:
@@ -60,6 +61,7 @@ async def test_an_idle_node_syncs_a_file_and_a_busy_one_does_not(tmp_path, virtu
         assert operations.count(("sync", "lock")) == 2
 
 
+@pytest.mark.long
 async def test_a_follower_whose_database_hangs_acknowledges_nothing(tmp_path, virtual_clock):
     async with chatting(tmp_path, **SLOW_TICKS) as chat:
         follower_id = chat.followers[0]
@@ -77,6 +79,7 @@ async def test_a_follower_whose_database_hangs_acknowledges_nothing(tmp_path, vi
         assert await chat.texts(follower) == ["first", "second"]
 
 
+@pytest.mark.long
 async def test_neither_a_slow_disk_nor_a_pause_raises_an_alarm(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, **SLOW_TICKS) as chat:
         raised = record_alarms(chat.leader)
@@ -92,6 +95,7 @@ async def test_neither_a_slow_disk_nor_a_pause_raises_an_alarm(tmp_path, virtual
         assert not raised
 
 
+@pytest.mark.long
 async def test_a_long_import_of_a_snapshot_raises_no_alarm(tmp_path, virtual_clock):
     async with chatting(tmp_path, **SLOW_TICKS, **OFTEN) as chat:
         follower_id = chat.followers[0]
@@ -120,6 +124,7 @@ async def test_no_write_is_acknowledged_after_the_directory_is_replaced_by_a_cop
         assert chat.leader.status().refuses_reads == "files-missing"
 
 
+@pytest.mark.long
 async def test_a_leader_is_out_of_service_until_each_missing_file_is_back(tmp_path, virtual_clock):
     async with chatting(tmp_path, **SLOW_TICKS) as chat:
         await chat.send(chat.leader, "needs a new segment" * 1000)

@@ -24,10 +24,12 @@ from impl.storage.errors import EntriesLost
 from impl.storage.sync_marker import SYNC_MARKER_FILE
 from impl.transport.framing import MAX_FRAME_BYTES, Forward, ForwardReply
 
+pytestmark = pytest.mark.long
+
+
 LONGEST_TEXT = "\U0001f600" * (TEXT_MAX_CHARACTERS - 10)
 
 
-@pytest.mark.long
 async def test_the_largest_page_and_more_than_one_frame_of_entries_reach_a_follower(tmp_path, virtual_clock):
     """The follower was away, and has to catch up on all of it while its disk is slow."""
     async with chatting(tmp_path) as chat:

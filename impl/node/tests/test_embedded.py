@@ -116,6 +116,7 @@ def alone(folder, machine=None, **options):
     return open_node(machine or Journal(), data_dir=folder, **options)
 
 
+@pytest.mark.long
 async def test_a_command_is_applied_once_across_leader_changes_snapshots_and_restarts(tmp_path):
     async with running(tmp_path, snapshot_entries=10, keep_entries=0) as cluster:
         old = await cluster.leader()
@@ -143,6 +144,7 @@ async def test_a_command_is_applied_once_across_leader_changes_snapshots_and_res
         assert len(digests) == len(dict(digests))
 
 
+@pytest.mark.long
 async def test_without_a_majority_only_stale_reads_succeed(tmp_path):
     async with running(tmp_path) as cluster:
         leader = await cluster.leader()
@@ -235,6 +237,7 @@ async def test_an_exception_in_apply_stops_the_node_until_the_code_is_fixed(tmp_
         assert await retried(node.query) == ["crash"]
 
 
+@pytest.mark.long
 async def test_a_failing_snapshot_or_restore_stops_the_node(tmp_path):
     async def write_forever(machine):
         async with alone(tmp_path, machine, snapshot_entries=2) as node:
@@ -270,6 +273,7 @@ async def test_calls_end_with_their_node(tmp_path):
             await call(None)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("error", [KeyError("mine"), ExceptionGroup("mine", [KeyError()])], ids=["plain", "group"])
 async def test_an_exception_of_the_block_propagates_unchanged(error, tmp_path):
     with pytest.raises(type(error)) as raised:
@@ -311,6 +315,7 @@ async def test_a_directory_or_port_in_use_is_reported_and_the_environment_is_ign
                 pass
 
 
+@pytest.mark.long
 async def test_nodes_replicate_over_tls(tmp_path):
     peers = {node_id: f"127.0.0.1:{free_port()}" for node_id in (1, 2)}
     async with AsyncExitStack() as stack:
@@ -372,6 +377,7 @@ def test_the_harness_gives_the_example_and_its_broken_variants_the_right_verdict
     assert json.loads(done.stdout)["verdict"] == verdict, done.stdout
 
 
+@pytest.mark.long
 async def test_peers_beyond_the_bootstrapped_members_are_refused(tmp_path):
     peers = {1: f"127.0.0.1:{free_port()}"}
     async with open_node(Journal(), node_id=1, peers=peers, data_dir=tmp_path, bootstrap=True) as node:

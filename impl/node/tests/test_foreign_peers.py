@@ -97,6 +97,7 @@ async def test_foreign_nodes_of_an_earlier_release_are_refused(tmp_path, virtual
             assert node_id in with_alarm(chat.cluster, "foreign-peer")
 
 
+@pytest.mark.long
 async def test_empty_cluster_stops_for_good_when_the_real_majority_returns(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         cluster = chat.cluster
@@ -120,6 +121,7 @@ async def test_empty_cluster_stops_for_good_when_the_real_majority_returns(tmp_p
             await ask(cluster.nodes[1], CreateUser("b", "bob"))
 
 
+@pytest.mark.long
 async def test_two_reformatted_members_stop_until_the_survivor_is_replaced_too(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
@@ -185,6 +187,7 @@ async def test_second_bootstrap_of_former_members_does_not_stop_the_last_voter(t
         await chat.send(cluster.nodes[1], "still served")
 
 
+@pytest.mark.long
 async def test_member_whose_log_is_rebuilt_from_extended_peers_is_not_foreign(tmp_path, virtual_clock):
     async with chatting(tmp_path, 2) as chat:
         cluster = chat.cluster
@@ -203,6 +206,7 @@ async def test_member_whose_log_is_rebuilt_from_extended_peers_is_not_foreign(tm
         assert await chat.texts(cluster.nodes[1]) == ["kept"]
 
 
+@pytest.mark.long
 async def test_joining_node_takes_nothing_from_a_cluster_that_has_not_added_it(tmp_path, virtual_clock):
     async with chatting(tmp_path) as other:
         cluster = other.cluster

@@ -16,6 +16,8 @@ from impl.raft.messages import AppendEntries, Entry
 from impl.storage.errors import LogDamaged
 from impl.storage.integrity_file import INTEGRITY_FILE
 
+pytestmark = pytest.mark.long
+
 
 async def grow_and_stop(chat):
     """Add two voters, write a message, and stop all nodes."""
@@ -31,7 +33,6 @@ async def stop_all(cluster):
         await cluster.crash(node_id)
 
 
-@pytest.mark.long
 async def test_initial_member_with_damage_before_the_growth_waits_for_the_added_voters(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         cluster = chat.cluster
@@ -89,7 +90,6 @@ async def test_node_that_restarts_without_its_state_still_defends_its_committed_
         assert (core.log.last_term, alarms(cluster)) == (term, {1: ["log-diverged"]})
 
 
-@pytest.mark.long
 async def test_initial_member_with_a_cut_log_and_no_marks_does_not_start_as_the_sole_voter(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         disk = chat.cluster.machines[1].disk

@@ -12,6 +12,8 @@ from impl.node.tests.chatting import chatting
 from impl.runtime.limits import Limits
 from impl.storage.sync_marker import SYNC_MARKER_FILE
 
+pytestmark = pytest.mark.long
+
 
 def rejected_as_disk_full():
     return pytest.RaisesExc(NotDone, check=lambda error: error.reason == "disk-full")

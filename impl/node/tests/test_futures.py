@@ -57,6 +57,7 @@ async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autoj
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 async def test_deadlines_fire_and_are_pruned_however_other_requests_end(seed, autojump_clock):
     limits = Limits(min_watched_deadlines=4)

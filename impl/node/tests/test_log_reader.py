@@ -55,6 +55,7 @@ async def behind(chat, node_id):
     return next(one.behind for one in (await chat.leader.cluster(timeout_s=2.0)).members if one.node_id == node_id)
 
 
+@pytest.mark.long
 async def test_a_member_that_was_away_gets_evicted_entries_from_disk(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=SMALL) as chat:
         cluster, away, counts = chat.cluster, chat.followers[0], watch_memory(chat.leader)
@@ -67,6 +68,7 @@ async def test_a_member_that_was_away_gets_evicted_entries_from_disk(tmp_path, v
         assert chat.leader.statistics().transfers.sent_chunks == 0
 
 
+@pytest.mark.long
 async def test_the_trace_of_a_leader_that_reads_from_disk_is_valid(tmp_path, virtual_clock):
     class Traced(ScriptedCluster):
         def config(self, node_id):
@@ -84,6 +86,7 @@ async def test_the_trace_of_a_leader_that_reads_from_disk_is_valid(tmp_path, vir
     assert validate([tmp_path / "traces"]).verdict == "valid"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_database", [True, False])
 async def test_a_restarted_node_does_not_hold_its_log_and_is_ready_once_it_has_replayed_it(
     has_database, tmp_path, virtual_clock
@@ -105,6 +108,7 @@ async def test_a_restarted_node_does_not_hold_its_log_and_is_ready_once_it_has_r
         assert max(counts) <= MOST_ENTRIES
 
 
+@pytest.mark.long
 async def test_a_node_that_restores_a_snapshot_under_writes_is_neither_ready_nor_promoted(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, limits=SMALL, keep_entries=0) as chat:
         cluster, sent = chat.cluster, await chat.send_many(chat.leader, "a", 5)
@@ -130,6 +134,7 @@ async def test_a_node_that_restores_a_snapshot_under_writes_is_neither_ready_nor
         assert await chat.texts(node) == sent
 
 
+@pytest.mark.long
 async def test_leadership_is_not_transferred_to_a_voter_that_restores_a_snapshot(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster, (away, other) = chat.cluster, chat.followers
@@ -144,6 +149,7 @@ async def test_leadership_is_not_transferred_to_a_voter_that_restores_a_snapshot
         assert (await cluster.leader()).config.node_id == other
 
 
+@pytest.mark.long
 async def test_a_voter_that_is_elected_while_it_restores_a_snapshot_hands_over(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster, first, (away, other) = chat.cluster, chat.leader.config.node_id, chat.followers
@@ -163,6 +169,7 @@ async def test_a_voter_that_is_elected_while_it_restores_a_snapshot_hands_over(t
         assert await chat.texts(successor) == sent
 
 
+@pytest.mark.long
 async def test_a_member_gets_one_new_snapshot_in_place_of_a_long_log_even_under_writes(tmp_path, virtual_clock):
     limits = Limits(max_log_memory_bytes=1)
     async with chatting(tmp_path, 1, limits=limits, keep_entries=0) as chat, trio.open_nursery() as nursery:

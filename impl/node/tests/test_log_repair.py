@@ -39,6 +39,7 @@ DAMAGES = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", ["flip", "rollback"])
 async def test_forgetful_node_elects_no_leader_until_the_other_copy_returns(tmp_path, virtual_clock, fault):
     async with chatting(tmp_path) as chat:
@@ -68,6 +69,7 @@ async def test_forgetful_node_elects_no_leader_until_the_other_copy_returns(tmp_
         await assert_repaired(chat, ["acknowledged"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [0, 1], ids=["zeroed frames", "deleted segment"])
 async def test_node_with_an_erased_log_end_elects_no_leader_until_the_other_copy_returns(tmp_path, virtual_clock, seed):
     async with chatting(tmp_path, limits=SMALL_SEGMENTS) as chat:
@@ -89,6 +91,7 @@ async def test_node_with_an_erased_log_end_elects_no_leader_until_the_other_copy
         await assert_repaired(chat, texts)
 
 
+@pytest.mark.long
 async def test_lost_snapshot_is_not_replaced_with_an_unconfirmed_one(tmp_path, virtual_clock):
     async with chatting(tmp_path, snapshot_entries=5, keep_entries=0) as chat:
         cluster = chat.cluster
@@ -109,6 +112,7 @@ async def test_lost_snapshot_is_not_replaced_with_an_unconfirmed_one(tmp_path, v
         await assert_repaired(chat, texts)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("voters", [2, 3])
 async def test_cluster_recovers_when_every_node_is_fenced(tmp_path, virtual_clock, voters):
     async with chatting(tmp_path, voters) as chat:
@@ -122,6 +126,7 @@ async def test_cluster_recovers_when_every_node_is_fenced(tmp_path, virtual_cloc
         await assert_repaired(chat, texts)
 
 
+@pytest.mark.long
 async def test_cluster_without_any_intact_copy_of_an_entry_stays_fenced(tmp_path, virtual_clock):
     async with chatting(tmp_path, 2) as chat:
         cluster = chat.cluster
@@ -135,6 +140,7 @@ async def test_cluster_without_any_intact_copy_of_an_entry_stays_fenced(tmp_path
         assert (cluster.leader_id(), alarms(cluster)) == (0, {1: ["fenced"], 2: ["fenced"]})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("voters", [1, pytest.param(3, marks=pytest.mark.long)])
 @pytest.mark.parametrize("damage", DAMAGES)
 async def test_damaged_log_is_kept_aside_and_repaired(tmp_path, virtual_clock, damage, voters):
@@ -160,6 +166,7 @@ async def test_sole_voter_exports_a_damaged_snapshot_again_without_a_fence(tmp_p
         await assert_repaired(chat, texts)
 
 
+@pytest.mark.long
 async def test_sole_voter_with_a_damaged_last_write_serves_with_a_lasting_alarm(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         texts = await chat.send_many(chat.leader, "early", 2)
@@ -187,6 +194,7 @@ async def test_sole_voter_without_any_copy_of_an_entry_does_not_start(tmp_path, 
                 await chat.cluster.start(1)
 
 
+@pytest.mark.long
 async def test_damage_found_while_running_is_repaired_at_the_restart(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=replace(SIMULATED_LIMITS, max_log_memory_bytes=500)) as chat:
         cluster = chat.cluster
@@ -203,6 +211,7 @@ async def test_damage_found_while_running_is_repaired_at_the_restart(tmp_path, v
         await assert_repaired(chat, texts)
 
 
+@pytest.mark.long
 async def test_power_loss_at_any_step_of_a_repair_gives_the_same_fenced_log(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=SMALL_SEGMENTS) as chat:
         await chat.send_many(chat.leader, "early", 15)

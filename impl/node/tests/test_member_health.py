@@ -29,6 +29,7 @@ async def fail(cluster, node_id, how):
         cluster.drop_messages_of(node_id)
 
 
+@pytest.mark.long
 async def test_an_idle_cluster_is_healthy_through_any_node(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         await trio.sleep(3)
@@ -42,6 +43,7 @@ async def test_an_idle_cluster_is_healthy_through_any_node(tmp_path, virtual_clo
         assert chat.cluster.nodes[chat.followers[0]].statistics().members == {}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["stop", "partition", "pause"])
 @pytest.mark.parametrize("is_learner", [False, True])
 async def test_a_failure_shows_at_once_and_is_logged_once(how, is_learner, tmp_path, virtual_clock):
@@ -67,6 +69,7 @@ async def test_a_failure_shows_at_once_and_is_logged_once(how, is_learner, tmp_p
         assert {one.health.state for one in (await members(chat.leader)).values()} == {"healthy"}
 
 
+@pytest.mark.long
 async def test_a_member_that_failed_before_the_election_is_unreachable(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         with capture_logs() as logged:
@@ -78,6 +81,7 @@ async def test_a_member_that_failed_before_the_election_is_unreachable(tmp_path,
         assert changes(logged) == [(DOWN, chat.leader_id)]
 
 
+@pytest.mark.long
 async def test_a_leader_without_a_quorum_gives_no_view_and_logs_whom_it_lost(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         with capture_logs() as logged:
@@ -99,6 +103,7 @@ async def test_a_transfer_and_a_removal_log_no_failure(tmp_path, virtual_clock):
         assert changes(logged) == []
 
 
+@pytest.mark.long
 async def test_a_member_of_an_earlier_release_is_reachable_with_unknown_details(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         old = chat.followers[0]
@@ -111,6 +116,7 @@ async def test_a_member_of_an_earlier_release_is_reachable_with_unknown_details(
         assert (health.state, health.applied_index, health.version) == ("healthy", None, None)
 
 
+@pytest.mark.long
 async def test_a_member_with_a_stalled_disk_is_lagging(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         slow = chat.followers[0]
@@ -122,6 +128,7 @@ async def test_a_member_with_a_stalled_disk_is_lagging(tmp_path, virtual_clock):
         chat.cluster.machines[slow].disk_delay_s = 0.0
 
 
+@pytest.mark.long
 async def test_a_lagging_member_does_not_look_healthy_to_a_new_leader(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         slow, successor = chat.followers
@@ -141,6 +148,7 @@ async def test_a_lagging_member_does_not_look_healthy_to_a_new_leader(tmp_path, 
         assert seen == {(True, "unreachable"), (True, "lagging"), (False, "healthy")}
 
 
+@pytest.mark.long
 async def test_a_full_disk_is_reported(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         full = chat.followers[0]

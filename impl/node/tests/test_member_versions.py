@@ -52,6 +52,7 @@ def is_upgraded(cluster):
     return answer
 
 
+@pytest.mark.long
 async def test_old_member_that_is_down_holds_features_back_until_it_is_removed(tmp_path, virtual_clock, old):
     old[3] = 5
     async with ScriptedCluster(tmp_path, 3).running() as cluster:
@@ -68,6 +69,7 @@ async def test_old_member_that_is_down_holds_features_back_until_it_is_removed(t
         assert is_upgraded(cluster)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("schema", [5, LAST_UNRECORDED_SCHEMA])
 async def test_member_that_is_down_throughout_an_upgrade_counts_as_the_release_before(
     tmp_path, virtual_clock, old, schema
@@ -85,6 +87,7 @@ async def test_member_that_is_down_throughout_an_upgrade_counts_as_the_release_b
             assert not node.supports_schema(schema + 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("before", "after"), [({3: 5}, {}), ({}, {3: 5})], ids=["upgrade", "downgrade"])
 async def test_node_that_missed_a_change_of_release_learns_it_from_a_peer(tmp_path, virtual_clock, old, before, after):
     old.update(before)

@@ -33,6 +33,7 @@ def membership_losses(logged):
     return [words[line["event"]] for line in logged if line["event"] in words]
 
 
+@pytest.mark.long
 async def test_a_cluster_adds_two_nodes_without_peers_and_removes_two_initial_members(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster = chat.cluster
@@ -54,6 +55,7 @@ async def test_a_cluster_adds_two_nodes_without_peers_and_removes_two_initial_me
         assert {node_id: cluster.peers_of(node_id) for node_id in (3, 4, 5)} == {3: {4, 5}, 4: {3, 5}, 5: {3, 4}}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("linger_s", [LINGER_S, 0.0])
 async def test_a_leader_removes_itself_and_transfers_leadership_while_clients_write(
     linger_s, tmp_path, virtual_clock, monkeypatch
@@ -90,6 +92,7 @@ async def test_a_leader_removes_itself_and_transfers_leadership_while_clients_wr
         assert sorted(await chat.texts(successor)) == sorted(acknowledged)
 
 
+@pytest.mark.long
 async def test_members_keep_their_links_to_a_removed_one_until_that_is_committed(tmp_path, virtual_clock):
     """Until then the leader, which removes itself here, needs their answers."""
     async with chatting(tmp_path) as chat:
@@ -106,6 +109,7 @@ async def test_members_keep_their_links_to_a_removed_one_until_that_is_committed
         assert all(nodes == {1, 2, 3} for nodes in linked)
 
 
+@pytest.mark.long
 async def test_leadership_is_transferred_once_when_any_node_is_asked_and_at_an_orderly_end(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (first, second), term = chat.cluster, chat.followers, chat.leader.status().term
@@ -129,6 +133,7 @@ async def test_leadership_is_transferred_once_when_any_node_is_asked_and_at_an_o
         assert cluster.nodes[first].status().leader_id not in (0, first)
 
 
+@pytest.mark.long
 async def test_a_leader_that_finds_no_successor_ends_in_time_and_reports_it(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         started = trio.current_time()
@@ -139,6 +144,7 @@ async def test_a_leader_that_finds_no_successor_ends_in_time_and_reports_it(tmp_
         assert [line["event"] for line in logged] == ["leadership transfer failed"]
 
 
+@pytest.mark.long
 async def test_every_node_reports_who_leads_and_where_also_after_a_change(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
@@ -177,6 +183,7 @@ async def test_a_change_names_the_term_of_the_one_before(tmp_path, virtual_clock
             )
 
 
+@pytest.mark.long
 async def test_a_snapshot_between_a_view_and_a_change_causes_no_conflict(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         leader, members = chat.leader, tuple(map(chat.cluster.member, (1, 2, 3)))
@@ -188,6 +195,7 @@ async def test_a_snapshot_between_a_view_and_a_change_causes_no_conflict(tmp_pat
         await leader.reconfigure(view.configuration_index, view.configuration_term, members, (1, 2, 3), timeout_s=3)
 
 
+@pytest.mark.long
 async def test_a_joined_leader_asks_for_the_address_of_a_member_that_missed_the_join(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, stale, questions = chat.cluster, min(chat.followers), []
@@ -204,6 +212,7 @@ async def test_a_joined_leader_asks_for_the_address_of_a_member_that_missed_the_
         assert not questions
 
 
+@pytest.mark.long
 async def test_a_change_of_the_cluster_that_takes_too_long_is_unknown(tmp_path, virtual_clock):
     """It is committed as soon as the leader reaches the others again."""
     async with chatting(tmp_path) as chat:
@@ -219,6 +228,7 @@ async def test_a_change_of_the_cluster_that_takes_too_long_is_unknown(tmp_path, 
 # --- directories that are not a member's -----------------------------------------------------------------------------
 
 
+@pytest.mark.long
 async def test_a_node_that_lost_its_disk_counts_again_once_it_was_removed_and_added(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (wiped, other) = chat.cluster, chat.followers
@@ -241,6 +251,7 @@ async def test_a_node_that_lost_its_disk_counts_again_once_it_was_removed_and_ad
         assert len(set(cluster.digests().values())) == 1
 
 
+@pytest.mark.long
 async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, away = chat.cluster, chat.followers[0]
@@ -270,6 +281,7 @@ async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(t
         await chat.send(await cluster.leader(), "all the same")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("replaces", [False, True])
 async def test_a_learner_that_lacks_the_entry_that_adds_it_was_not_removed(replaces, tmp_path, virtual_clock):
     """Neither its own configuration lists it, nor that of a peer that lags."""
@@ -304,6 +316,7 @@ async def test_a_learner_that_lacks_the_entry_that_adds_it_was_not_removed(repla
         assert membership_losses(logged) == []
 
 
+@pytest.mark.long
 async def test_a_node_that_joined_and_was_removed_still_knows_it_after_a_restart(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
@@ -315,6 +328,7 @@ async def test_a_node_that_joined_and_was_removed_still_knows_it_after_a_restart
         assert (await cluster.start(4)).status().membership == "removed"
 
 
+@pytest.mark.long
 async def test_a_node_that_joined_and_was_removed_still_knows_it_after_compaction(tmp_path, virtual_clock):
     async with chatting(tmp_path, keep_entries=0) as chat:
         cluster = chat.cluster
@@ -327,6 +341,7 @@ async def test_a_node_that_joined_and_was_removed_still_knows_it_after_compactio
         assert node.status().membership == "removed"
 
 
+@pytest.mark.long
 async def test_a_reformatted_initial_member_does_not_count_toward_a_majority(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (behind, twice), late = chat.cluster, chat.followers, chat.leader_id
@@ -354,6 +369,7 @@ async def test_a_reformatted_initial_member_does_not_count_toward_a_majority(tmp
             await chat.send(leader, "not with two of three")
 
 
+@pytest.mark.long
 async def test_members_that_never_met_an_initial_member_know_which_directory_is_its_first(tmp_path, virtual_clock):
     """Those who have met it have told them."""
     async with chatting(tmp_path) as chat:

@@ -21,6 +21,8 @@ from impl.storage.errors import StorageFailed
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.usefixtures("everywhere")

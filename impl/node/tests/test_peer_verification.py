@@ -168,6 +168,7 @@ async def test_a_node_knows_the_present_incarnation_by_the_cluster(tmp_path, vir
         await leader.raft.admit(cluster.nodes[3].raft.introduce(1))
 
 
+@pytest.mark.long
 async def test_a_restored_cluster_refuses_the_nodes_of_its_predecessor(tmp_path, virtual_clock):
     """Under the same name, and after any number of changes; the restored group has no node 4."""
     async with chatting(tmp_path) as chat:
@@ -183,6 +184,7 @@ async def test_a_restored_cluster_refuses_the_nodes_of_its_predecessor(tmp_path,
         await chat.send(await cluster.leader(), "with 1 and 3")
 
 
+@pytest.mark.long
 async def test_nodes_that_were_removed_while_they_were_cut_off_learn_it(tmp_path, virtual_clock, monkeypatch):
     """Their streams outlast it, so nobody dials anew: the leader, a follower, and a learner, which asks nobody."""
     monkeypatch.setattr("harness.simulation.runtime.network.MAX_MISSED_PROBES", 1000)

@@ -11,6 +11,8 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.raft.messages import Member
 
+pytestmark = pytest.mark.long
+
 
 async def fail(cluster, node_id, how):
     if how == "partition":  # no connection breaks, so the leader is told nothing

@@ -7,6 +7,8 @@ from impl.chat.commands import LogIn, MayOperate, QueryInSession, Register, SetA
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ask
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("chat_process", ["none", "separate"])
 async def test_a_follower_that_is_queried_on_a_full_disk_ends_with_the_same_state(

@@ -80,6 +80,7 @@ async def stop_one_behind_a_snapshot(chat, piece_bytes=CHUNK_BYTES):
 # --- taken -----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 async def test_the_larger_the_state_the_fewer_snapshots(tmp_path, virtual_clock):
     """All snapshots together hold less than twice the bytes of the entries; else it would be ten times as many."""
     settings = {"snapshot_entries": 5, "snapshot_bytes": 20_000, "keep_entries": 5}
@@ -122,6 +123,7 @@ async def test_everything_acknowledged_survives_power_cuts_of_all_while_snapshot
         assert len(set(cluster.digests().values())) == 1
 
 
+@pytest.mark.long
 async def test_a_snapshot_holds_what_was_applied_up_to_the_index_that_it_names(tmp_path, virtual_clock):
     """Also while more is committed than applied."""
     async with chatting(tmp_path, 1, **OFTEN) as chat:
@@ -136,6 +138,7 @@ async def test_a_snapshot_holds_what_was_applied_up_to_the_index_that_it_names(t
         assert (header.applied_index, header.applied_term) == (base.index, base.term)
 
 
+@pytest.mark.long
 async def test_snapshots_and_compaction_follow_the_configured_limits(tmp_path, virtual_clock):
     """Since the last snapshot, also if the node was started in between."""
     async with chatting(tmp_path, 1, snapshot_entries=40, keep_entries=5) as chat:
@@ -161,6 +164,7 @@ async def test_snapshots_and_compaction_follow_the_configured_limits(tmp_path, v
         assert node.statistics().machine.open_snapshots == 0
 
 
+@pytest.mark.long
 async def test_a_snapshot_that_fails_leaves_no_file_and_is_tried_again_after_a_pause(
     tmp_path, virtual_clock, monkeypatch
 ):
@@ -186,6 +190,7 @@ async def test_a_snapshot_that_fails_leaves_no_file_and_is_tried_again_after_a_p
         assert now.last_seconds == pytest.approx(1.0)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("everywhere")
 async def test_a_node_without_its_database_makes_it_anew_from_snapshot_and_log(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, **OFTEN) as chat:
@@ -198,6 +203,7 @@ async def test_a_node_without_its_database_makes_it_anew_from_snapshot_and_log(t
         assert await chat.texts(await chat.cluster.leader()) == sent
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("everywhere")
 async def test_a_long_log_is_applied_again_in_chunks_and_reads_wait_for_its_end(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
@@ -216,6 +222,7 @@ async def test_a_long_log_is_applied_again_in_chunks_and_reads_wait_for_its_end(
 # --- sent ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("everywhere")
 async def test_a_lagging_node_installs_a_snapshot_that_survives_a_power_loss(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
@@ -232,6 +239,7 @@ async def test_a_lagging_node_installs_a_snapshot_that_survives_a_power_loss(tmp
         assert await chat.texts(node) == sent
 
 
+@pytest.mark.long
 async def test_a_member_without_space_for_a_snapshot_does_not_keep_the_log_of_the_leader(tmp_path, virtual_clock):
     async with chatting(tmp_path, tick_ms=50, limits=Limits(transfer_stalled_s=3.0), **OFTEN) as chat:
         cluster, leader, away = chat.cluster, chat.leader, chat.followers[0]
@@ -251,6 +259,7 @@ async def test_a_member_without_space_for_a_snapshot_does_not_keep_the_log_of_th
         assert await chat.texts(node) == await chat.texts(leader)
 
 
+@pytest.mark.long
 async def test_no_snapshot_is_taken_while_one_is_sent(tmp_path, virtual_clock):
     """It would take the place of the one that is being sent."""
     async with chatting(tmp_path, **OFTEN) as chat:
@@ -299,6 +308,7 @@ async def test_a_slow_member_is_served_from_the_log_which_is_shortened_all_the_s
         assert after.raft.last_index - after.raft.first_index < 3 * 160
 
 
+@pytest.mark.long
 async def test_a_member_that_is_cut_off_does_not_keep_many_bytes_of_the_log(tmp_path, virtual_clock):
     async with chatting(tmp_path, snapshot_entries=100_000, snapshot_bytes=20_000, keep_entries=5) as chat:
         chat.cluster.isolate(chat.followers[0])
@@ -318,6 +328,7 @@ async def test_the_entries_that_are_kept_before_a_snapshot_are_limited_in_bytes(
         assert 5 <= raft.last_index - raft.first_index < 10
 
 
+@pytest.mark.long
 async def test_a_restart_does_not_postpone_a_snapshot(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, snapshot_bytes=10_000) as chat:
         for number in range(4):
@@ -328,6 +339,7 @@ async def test_a_restart_does_not_postpone_a_snapshot(tmp_path, virtual_clock):
         assert chat.cluster.nodes[1].statistics().snapshots.newest_index
 
 
+@pytest.mark.long
 async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the_newest(
     tmp_path, virtual_clock, monkeypatch
 ):
@@ -371,6 +383,7 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
         assert (await download(node, fresh=False))[0] == newest
 
 
+@pytest.mark.long
 async def test_a_node_recovers_from_a_power_loss_between_a_received_snapshot_and_its_log_reset(
     tmp_path, virtual_clock, monkeypatch
 ):
@@ -416,6 +429,7 @@ async def test_a_node_recovers_from_a_power_loss_between_a_received_snapshot_and
 # --- backed up -------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 async def test_a_fresh_backup_holds_all_that_was_acknowledged_and_stays_while_it_is_read(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, **OFTEN) as chat:
         node = chat.leader
@@ -469,6 +483,7 @@ async def test_backups_take_no_threads_from_the_log_and_the_state_machine(tmp_pa
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.long
 async def test_a_backup_without_a_leader_reaches_the_known_commit_index(tmp_path, virtual_clock):
     async with chatting(tmp_path, **SELDOM) as chat:
         committed = chat.leader.status().commit_index
@@ -502,6 +517,7 @@ async def test_a_snapshot_that_vanishes_while_it_is_taken_is_given_up(tmp_path, 
 # --- damaged ---------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("written_since", [0, 20])
 async def test_a_damaged_snapshot_is_replaced_as_soon_as_a_member_needs_it(written_since, tmp_path, virtual_clock):
     """Also when nothing was written since, and the new one ends at the same entry."""
@@ -519,6 +535,7 @@ async def test_a_damaged_snapshot_is_replaced_as_soon_as_a_member_needs_it(writt
         assert len(set(cluster.digests().values())) == 1
 
 
+@pytest.mark.long
 async def test_a_snapshot_is_verified_for_each_member_and_each_restarted_transfer(tmp_path, virtual_clock):
     async with chatting(tmp_path, **SELDOM) as chat:
         cluster, leader = chat.cluster, chat.leader
@@ -538,6 +555,7 @@ async def test_a_snapshot_is_verified_for_each_member_and_each_restarted_transfe
         assert len(set(cluster.digests().values())) == 1
 
 
+@pytest.mark.long
 async def test_a_snapshot_of_one_chunk_is_read_through_again_when_it_was_refused(tmp_path, virtual_clock, monkeypatch):
     """It is damaged between the moment when it was read through and that when it is sent."""
     async with chatting(tmp_path, **SELDOM) as chat:
@@ -574,6 +592,7 @@ async def test_another_snapshot_is_taken_for_a_backup_when_the_newest_is_damaged
         assert (await download(node))[0] == node.status().applied_index > first[0]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("reader", ["client", "backup"])
 @pytest.mark.usefixtures("everywhere")
 async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_the_next_start(
@@ -607,6 +626,7 @@ async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_
         assert await chat.texts(await cluster.leader()) == sent
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("failing", ["write", "sync", "verification", "read"])
 async def test_a_node_stops_when_its_disk_fails_during_a_backup(failing, tmp_path, virtual_clock, monkeypatch):
     def read_fails(*_):
@@ -647,6 +667,7 @@ async def test_entries_that_are_applied_while_a_snapshot_is_finished_are_counted
         assert snapshotter.statistics().entries_since == raft.applier.applied_index - snapshot.base.index == 1
 
 
+@pytest.mark.long
 async def test_a_backup_waits_as_long_as_its_snapshot_advances(tmp_path, virtual_clock):
     class SlowExports(InlineRunner):
         """Every snapshot takes 20 s, in which it writes a byte a second."""
@@ -666,6 +687,7 @@ async def test_a_backup_waits_as_long_as_its_snapshot_advances(tmp_path, virtual
         assert chat.leader.status().snapshot_progress_bytes > 20 + len(content), "written, and verified"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_disk_nearly_full", [False, True])
 async def test_a_backup_outlasts_the_snapshots_that_writes_make_the_node_abandon(
     is_disk_nearly_full, tmp_path, virtual_clock, monkeypatch

@@ -6,6 +6,9 @@ from harness.simulation.cluster.machines import DATA_DIR
 from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.storage.errors import LogDamaged
 
+pytestmark = pytest.mark.long
+
+
 DAMAGES = (
     lambda disk, file: disk.flip_bit(file, 30, 0),
     lambda disk, file: disk.open_file(file).truncate(0),

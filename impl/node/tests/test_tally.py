@@ -22,6 +22,7 @@ def all_reports():
         yield {member: value for member, value in zip(MEMBERS, values, strict=True) if value != SILENT}
 
 
+@pytest.mark.long
 @configurations
 def test_tally_matches_the_specification_for_all_reports(voter_sets):
     tally = Tally(Configuration((), *map(tuple, voter_sets)))

@@ -113,6 +113,7 @@ async def test_a_node_alone_wakes_up_for_heartbeats_and_checks_of_the_quorum(tmp
     assert sum((await steps_per_second(tmp_path, 1)).values()) < 45
 
 
+@pytest.mark.long
 async def test_followers_are_woken_by_their_leader_alone(tmp_path, virtual_clock):
     """The ticks that wake a node are those of the leader."""
     assert (await steps_per_second(tmp_path, 3))["tick"] < 23

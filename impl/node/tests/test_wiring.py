@@ -45,6 +45,7 @@ from impl.transport.framing import WIRE_VERSION, Forward, ForwardReply, Hello, L
 OPTIONS = {"priority": 1, "lease_ms": 40, "heartbeat_ticks": 4, "election_ticks": 17}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("check_invariants", "core"), [(True, CheckedCore), (False, Core)])
 async def test_the_core_has_the_options_of_its_node(check_invariants, core, tmp_path, virtual_clock):
     async with ScriptedCluster(tmp_path, 1, seed=1, check_invariants=check_invariants, **OPTIONS).running() as cluster:
@@ -90,6 +91,7 @@ async def test_all_counters_start_at_zero(tmp_path, virtual_clock):
     assert not now.disk_full
 
 
+@pytest.mark.long
 async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_path, virtual_clock):
     async with ScriptedCluster(tmp_path, 2, seed=1).running() as cluster:
         cluster.options["advertise_peer"] = "127.0.1.33:7"
@@ -120,6 +122,7 @@ async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_pa
         )
 
 
+@pytest.mark.long
 async def test_the_leader_shows_the_cluster_and_how_far_each_member_is(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, leader, (away, stays) = chat.cluster, chat.leader, chat.followers
@@ -174,6 +177,7 @@ def test_roles_of_members_reflect_a_change_in_progress():
     ]
 
 
+@pytest.mark.long
 async def test_messages_and_files_carry_the_group_of_their_node(tmp_path, virtual_clock, monkeypatch):
     """Groups have a log each, and share neither ids nor messages."""
     for module in (machines, data_directory):

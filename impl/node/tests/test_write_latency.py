@@ -37,6 +37,7 @@ async def test_the_leader_alone_reports_the_time_from_the_arrival_to_the_reply(t
         assert [chat.cluster.nodes[other].status().write_ms for other in chat.followers] == [None, None]
 
 
+@pytest.mark.long
 async def test_a_former_leader_reports_no_write_latency(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         await chat.send(chat.leader, "a")

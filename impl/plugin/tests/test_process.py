@@ -123,6 +123,7 @@ run(apply, query)
 """
 
 
+@pytest.mark.long
 def test_a_command_that_is_refused_changes_nothing(own):
     machine = own(REFUSES)
     assert do(machine, "7") == CustomReply("[1, 1735689600001, null]")
@@ -142,6 +143,7 @@ def test_a_command_that_is_refused_changes_nothing(own):
     assert ask(machine, None) == [7, None]
 
 
+@pytest.mark.long
 def test_a_query_changes_nothing(own):
     machine = own(REFUSES)
     assert ask(machine, 1) == CustomError("a query changes nothing: send a command")
@@ -178,12 +180,14 @@ run(apply, query)
 """
 
 
+@pytest.mark.long
 def test_a_command_whose_process_is_killed_is_retried_from_the_same_rows(own, tmp_path):
     machine = own(DIES.format(tries=tmp_path / "tries"))
     assert do(machine, 3) == CustomReply("3")
     assert ask(machine, None) == 1
 
 
+@pytest.mark.long
 def test_a_process_that_dies_again_and_again_stops_the_node(own, tmp_path):
     machine = own(DIES.format(tries=tmp_path / "tries"))
     with pytest.raises(UnusableEntry, match=r"failed 3 times at log entry 1, the command 9: .* signal 9"):
@@ -192,6 +196,7 @@ def test_a_process_that_dies_again_and_again_stops_the_node(own, tmp_path):
     assert machine.database.conn.execute("SELECT count(*) FROM custom_rows").fetchone() == (0,)
 
 
+@pytest.mark.long
 def test_a_query_that_kills_the_process_is_an_error_and_the_next_one_is_answered(own, tmp_path):
     machine = own(DIES.format(tries=tmp_path / "tries"))
     do(machine, 1)
@@ -199,6 +204,7 @@ def test_a_query_that_kills_the_process_is_an_error_and_the_next_one_is_answered
     assert ask(machine, None) == 1
 
 
+@pytest.mark.long
 def test_a_process_that_was_killed_while_it_had_nothing_to_do_is_started_again(own, tmp_path):
     machine = own(DIES.format(tries=tmp_path / "tries"))
     do(machine, 1)
@@ -206,6 +212,7 @@ def test_a_process_that_was_killed_while_it_had_nothing_to_do_is_started_again(o
     assert do(machine, 1) == CustomReply("2")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("text", "words"),
     [
@@ -237,6 +244,7 @@ os.kill(os.getpid(), 9)
 """
 
 
+@pytest.mark.long
 def test_a_program_in_an_endless_loop_ends_with_its_node(tmp_path):
     loop = program(tmp_path, "#!/bin/sh\necho '{\"ready\": 1}'\nwhile :; do :; done\n", "loop").program
     node = subprocess.Popen([sys.executable, "-P", "-c", KILLED, loop], stdout=subprocess.PIPE, stderr=subprocess.PIPE)
@@ -279,6 +287,7 @@ run(apply, None)
 """
 
 
+@pytest.mark.long
 def test_replicas_that_differ_have_other_digests_from_that_entry_on(own):
     one, two = own(RANDOM, "one.py"), own(RANDOM, "two.py")
     for command in ("same", "random", "same"):

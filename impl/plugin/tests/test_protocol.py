@@ -20,6 +20,9 @@ from impl.plugin import process, rows
 from impl.plugin.process import ProcessTimedOut
 from impl.raft.messages import Entry
 
+pytestmark = pytest.mark.long
+
+
 GUIDE = KV.parents[1] / "embedding/plugins.md"
 COUNTER = KV.with_name("counter.py")
 

@@ -17,6 +17,9 @@ from impl.raft.invariants import CheckedCore
 from model_checks.mutants import injected
 from model_checks.mutants.core import BUGS
 
+pytestmark = pytest.mark.long
+
+
 CHUNK = 25
 """Seeds per test: small enough that a failing one is near in the output."""
 

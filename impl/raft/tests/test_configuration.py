@@ -48,6 +48,7 @@ def test_every_change_between_clusters_of_four_nodes_reaches_its_target() -> Non
             assert final(step) == Configuration(members(*wanted), new_voters)
 
 
+@pytest.mark.long
 def test_any_two_quorums_of_adjacent_configurations_share_a_member() -> None:
     """Old and joint, joint and new: what one decided, the other cannot contradict (section 6)."""
     combined = subsets(NODES)

@@ -66,6 +66,7 @@ class Machine(ClusterMachine):
         """No demand for progress: these runs are about single steps."""
 
 
+@pytest.mark.long
 def test_quiet_ticks_have_no_effects():
     QuietCore.said.clear()
     run(Machine, examples=30, steps=50, shrink=False)
@@ -113,6 +114,7 @@ def lost_snapshot_chunk(world):
     world.isolate(3)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("phase", range(HEARTBEAT_TICKS))
 @pytest.mark.parametrize(
     "begin", [transfer_in_vain, hung_disk, full_disk, leader_alone, read_without_answer, lost_snapshot_chunk]

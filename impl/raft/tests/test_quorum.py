@@ -37,6 +37,7 @@ def test_any_two_majorities_share_a_member(size: int) -> None:
     assert all(a & b for a in quorums for b in quorums)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", SIZES)
 def test_majority_index_matches_its_definition(size: int) -> None:
     voters = tuple(range(1, size + 1))

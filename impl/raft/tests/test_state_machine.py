@@ -17,6 +17,9 @@ from impl.raft.tests.cluster_machine import ClusterMachine, run
 from model_checks.mutants import injected
 from model_checks.mutants.core import BUGS
 
+pytestmark = pytest.mark.long
+
+
 ACTIONS = (
     *(f"{size} founders" for size in range(1, 8)),
     *("deliver", "drop", "repeat", "cut", "heal"),  # messages
@@ -35,7 +38,6 @@ OUTCOMES = (
 """And what many must: a machine that never changes a cluster finds nothing about changing groups."""
 
 
-@pytest.mark.long
 def test_random_schedules_keep_the_invariants() -> None:
     class CountingMachine(ClusterMachine):
         seen: ClassVar[Counter[str]] = Counter()

@@ -62,6 +62,7 @@ def test_index_of_traces_is_up_to_date(request: pytest.FixtureRequest) -> None:
     )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda bug: bug.name)
 def test_injected_bug_is_rejected_by_its_trace(bug: Bug) -> None:
     rejecting = [trace for trace in TRACES if bug.name in trace.rejects]
@@ -229,6 +230,7 @@ def test_every_command_is_executed_somewhere() -> None:
     assert used == set(FORMS)
 
 
+@pytest.mark.long
 def test_runs_are_deterministic() -> None:
     for trace in TRACES[::7]:
         assert Runner(trace).text() == Runner(trace).text()

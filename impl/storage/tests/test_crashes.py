@@ -20,17 +20,17 @@ from impl.storage.tests.crash_checks import (
     state_of,
 )
 
+pytestmark = pytest.mark.long
+
 
 def test_the_log_survives_power_loss_after_any_operation_and_during_recovery():
     check_recovery(after_power_losses(BASE_SCRIPT, seeds=2))
 
 
-@pytest.mark.long
 def test_writes_acknowledged_before_a_kill_survive_power_loss_during_recovery():
     check_recovery(after_kills(BASE_SCRIPT), seeds=3)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("operation", ["sync", "write"])
 def test_a_failed_operation_stops_the_log_and_the_next_process_makes_durable_what_it_reports(operation):
     check_recovery(after_failures(BASE_SCRIPT, operation), seeds=4)
@@ -55,7 +55,6 @@ def test_the_log_survives_all_faults_with_many_crash_images(script):
     check_full_disk(script, stride=5)
 
 
-@pytest.mark.long
 def test_crash_scripts_reach_their_target_situations():
     """Guards against checks that pass because nothing interesting happens."""
     seen = Counter()

@@ -103,6 +103,7 @@ IMAGE = closed_image()
 NEWEST = IMAGE.segments[-1]
 
 
+@pytest.mark.long
 def test_a_flipped_bit_in_any_byte_is_noticed_and_only_the_last_frame_may_be_cut():
     outcomes = Counter()
     for name in IMAGE.segments:
@@ -145,6 +146,7 @@ def test_bytes_overwritten_lost_or_crept_in_before_the_last_frame_are_refused(da
     assert found == "refused" or (found in ("whole", "rubbish") and damaged[:limit] == content[:limit])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", IMAGE.segments[:-1])
 def test_a_closed_segment_cut_anywhere_is_refused(name: str) -> None:
     for size in range(IMAGE.end_of(name)):
@@ -229,6 +231,7 @@ def test_a_broken_last_frame_is_damage_if_a_newer_segment_was_begun() -> None:
     assert caught.value.good_frames == len(SCRIPT), "all but one, and the one that formatting has written"
 
 
+@pytest.mark.long
 def test_a_tail_longer_than_any_frame_is_damage() -> None:
     """One write was in flight, so more rubbish than one frame was not left by it."""
     rubbish = b"\1" * MAX_FRAME_BYTES
@@ -316,6 +319,7 @@ def test_opening_a_damaged_log_names_file_offset_and_advice_and_changes_nothing(
     assert disk.operations == operations
 
 
+@pytest.mark.long
 @given(st.lists(st.binary(max_size=200), max_size=4))
 @settings(max_examples=200, deadline=None, derandomize=True)
 def test_random_bytes_are_never_read_as_a_log(contents: list[bytes]) -> None:

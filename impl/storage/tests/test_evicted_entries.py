@@ -12,6 +12,9 @@ from impl.raft.messages import CONFIGURATION, Base, Entry
 from impl.storage.identity import Identity
 from impl.storage.wal import Wal
 
+pytestmark = pytest.mark.long
+
+
 DIRECTORY, IDENTITY = Path("/node-1"), Identity("town", 1)
 
 

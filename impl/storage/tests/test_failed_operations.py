@@ -19,6 +19,9 @@ from impl.storage.peer_pins import Pin, Pins
 from impl.storage.snapshots import SnapshotStore
 from impl.storage.wal import Wal
 
+pytestmark = pytest.mark.long
+
+
 DIRECTORY = Path("/srv/data")
 OWNER = Identity("tea", 1)
 BASE = Base(7, 1, initial_configuration((1, 2, 3)))

@@ -22,6 +22,9 @@ from impl.storage.snapshots import SnapshotStore
 from impl.storage.tests.crash_checks import DIRECTORY, IDENTITY, SEGMENT_BYTES, entry
 from impl.storage.wal import Wal
 
+pytestmark = pytest.mark.long
+
+
 READING = ("list_directory", "read_file", "read_at", "file_size")
 BASE = Base(10, 2)
 

@@ -86,6 +86,7 @@ def test_a_segment_that_finds_no_space_for_its_name_is_not_begun():
     assert Wal.open(disk, Path("/d"), IDENTITY)[1].entries == [entry(1, 1), entry(2, 1, 3000)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("operation", ["truncate", "create"])
 def test_an_error_of_the_reserve_ends_the_log(operation: str) -> None:
     """A vote on a full disk has a file of it given back; the next entries have that made again."""

@@ -45,6 +45,7 @@ def test_an_identity_file_matches_its_golden_bytes() -> None:
 names = st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=60)
 
 
+@pytest.mark.long
 @settings(derandomize=True)
 @given(st.builds(Identity, names, st.integers(1, 2**63), st.integers(0, 2**31), st.integers(1, 2**63 - 1)))
 def test_an_identity_round_trips(identity: Identity) -> None:
@@ -73,6 +74,7 @@ def test_an_older_format_is_refused() -> None:
         decode_identity(FILE, encode_identity(Identity("town", 1), "", version=1))
 
 
+@pytest.mark.long
 def test_a_directory_of_the_format_before_is_given_its_id_once() -> None:
     disk = SimulatedDisk()
     format_directory(disk, Path("/d"), Identity("town", 1), None)
@@ -93,6 +95,7 @@ def test_an_identity_of_this_format_has_a_directory_id() -> None:
         decode_identity(FILE, encode_identity(Identity("town", 1), ""))
 
 
+@pytest.mark.long
 def test_each_directory_that_is_formatted_has_an_id_of_its_own() -> None:
     disk, ids = SimulatedDisk(), set()
     for number in range(3):

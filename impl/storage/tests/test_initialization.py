@@ -45,6 +45,7 @@ def test_a_directory_cannot_be_opened_twice(place: tuple[Disk, Path]) -> None:
     Wal.open(disk, directory, IDENTITY, format_new=True)[0].close()
 
 
+@pytest.mark.long
 def test_a_second_process_is_locked_out_until_the_first_exits(tmp_path: Path) -> None:
     holder = subprocess.Popen(
         [
@@ -74,6 +75,7 @@ def test_a_second_process_is_locked_out_until_the_first_exits(tmp_path: Path) ->
     wal.close()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "other",
     [Identity("town", 2), Identity("city", 1), Identity("town", 1, group=3), Identity("town", 1, incarnation=2)],
@@ -123,6 +125,7 @@ def test_a_directory_that_was_never_formatted_is_refused_and_nothing_is_made(pla
     assert read_identity(disk, directory) is None
 
 
+@pytest.mark.long
 def test_a_directory_is_formatted_once(place: tuple[Disk, Path]) -> None:
     identity = Identity("town", 1, incarnation=new_incarnation())
     format_directory(*place, identity, Base())
@@ -147,6 +150,7 @@ def test_a_log_that_vanished_is_damage_and_not_a_new_one(place: tuple[Disk, Path
             Wal.open(disk, directory, IDENTITY, format_new=True)
 
 
+@pytest.mark.long
 def test_formatting_is_all_or_nothing() -> None:
     """Cut short after every operation, and again: then it says so, and can be done again, even for another identity."""
     other = Identity("town", 1, incarnation=77)

@@ -62,6 +62,7 @@ def test_a_vote_may_be_given_later_in_the_same_term() -> None:
     end_after((HardState(5, 0), []), (HardState(5, 2), []), (HardState(5, 2), []))
 
 
+@pytest.mark.long
 @settings(derandomize=True)
 @given(st.lists(st.tuples(st.integers(0, 5), st.lists(st.integers(0, 2), min_size=1, max_size=4))))
 def test_terms_are_those_of_a_plain_list(steps: list[tuple[int, list[int]]]) -> None:
@@ -81,6 +82,7 @@ def test_terms_are_those_of_a_plain_list(steps: list[tuple[int, list[int]]]) -> 
 # After a base
 
 
+@pytest.mark.long
 @settings(derandomize=True)
 @given(
     st.lists(

@@ -44,6 +44,7 @@ def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(module, "BLOCK_BYTES", BLOCK_BYTES)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 5 * BLOCK_BYTES, 1000])
 def test_a_snapshot_round_trips_and_serves_every_chunk(size: int) -> None:
     payload = Random(size).randbytes(size)
@@ -61,6 +62,7 @@ def test_a_snapshot_round_trips_and_serves_every_chunk(size: int) -> None:
                 assert seen.read(BASE, offset, limit) == (whole[offset : offset + limit], len(whole))
 
 
+@pytest.mark.long
 def test_snapshots_work_on_a_real_disk(tmp_path: Path) -> None:
     store = SnapshotStore(RealDisk(), tmp_path / "snapshots", IDENTITY)
     payload = Random(1).randbytes(300_000)
@@ -144,6 +146,7 @@ def interrupted(
             return
 
 
+@pytest.mark.long
 def test_writing_a_snapshot_is_atomic_under_power_loss() -> None:
     """The newest is the old one or the new one, whole, and the new one once ``finish`` has returned."""
 
@@ -159,6 +162,7 @@ def test_writing_a_snapshot_is_atomic_under_power_loss() -> None:
         assert payload_of(opened(disk), NEWER) == PAYLOAD[::-1], story
 
 
+@pytest.mark.long
 def test_receiving_a_snapshot_survives_a_power_loss() -> None:
     """What is complete is whole; else reception goes on behind what is whole, and ends well."""
     resumed = 0
@@ -246,6 +250,7 @@ def test_every_flipped_byte_is_found_and_named() -> None:
         disk.flip_bit(path, offset, bit)
 
 
+@pytest.mark.long
 def test_every_byte_flipped_on_the_way_starts_reception_over() -> None:
     """A chunk that arrives damaged: reception starts over, and what is complete is whole."""
     for offset in range(len(WHOLE)):

@@ -53,6 +53,7 @@ def test_every_prefix_counts_as_torn():
     assert all(looks_torn(frame[:size]) for size in range(len(frame)))
 
 
+@pytest.mark.long
 def test_every_loss_of_sectors_counts_as_torn():
     frame = frame_with(b"quince " * 160)
     for first in range(8, 513, 8):

@@ -36,6 +36,7 @@ from impl.storage.tests.crash_checks import (
 from impl.storage.wal import Wal
 
 
+@pytest.mark.long
 def test_a_new_directory_is_empty_and_stays_so(place: tuple[Disk, Path]) -> None:
     for _ in range(2):
         wal, recovered = Wal.open(*place, IDENTITY, format_new=True)
@@ -75,6 +76,7 @@ def test_nothing_to_append_writes_nothing() -> None:
         wal.append(None, [entry(1, 1)])
 
 
+@pytest.mark.long
 def test_a_second_append_syncs_the_first() -> None:
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, Path("/d"), IDENTITY, format_new=True)
@@ -85,6 +87,7 @@ def test_a_second_append_syncs_the_first() -> None:
     assert recovered.entries[:1] == [entry(1, 1)]
 
 
+@pytest.mark.long
 def test_an_invalid_append_raises_and_leaves_the_log_usable(place: tuple[Disk, Path]) -> None:
     wal, _ = Wal.open(*place, IDENTITY, format_new=True)
     wal.append(HardState(3, 1), [entry(1, 3)])
@@ -293,6 +296,7 @@ def test_any_history_survives_any_reopening(script: list[Write], segment_bytes: 
             assert (state_of(recovered), recovered.torn_bytes) == (state, 0)
 
 
+@pytest.mark.long
 @given(scripts(), st.integers(0, 80), st.randoms(use_true_random=False), st.booleans())
 @settings(max_examples=300, deadline=None, derandomize=True)
 def test_any_history_survives_any_power_loss(

@@ -80,6 +80,7 @@ async def send_hello(error):
     return two.network.statistics()
 
 
+@pytest.mark.long
 async def test_a_bug_in_verifying_a_peer_ends_its_stream():
     assert (await send_hello(KeyError("a bug"))).failed_streams == 1
 

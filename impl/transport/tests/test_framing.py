@@ -41,6 +41,7 @@ def test_messages_round_trip(message: WireMessage | Hello) -> None:
     assert FrameReader().feed(encode(message)) == [message]
 
 
+@pytest.mark.long
 @given(cuts=st.lists(st.integers(1, 400), max_size=20))
 def test_pieces_of_any_size_give_the_same_messages(cuts: list[int]) -> None:
     data = b"".join(encode(message) for message in EXAMPLES)
@@ -57,6 +58,7 @@ def test_a_vote_request_matches_its_golden_bytes() -> None:
     assert encode(EXAMPLES[1]).hex() == "0000000a136f26f49901000102070506c3c2"
 
 
+@pytest.mark.long
 @given(position=st.integers(0), bit=st.integers(0, 7), which=st.sampled_from(range(len(EXAMPLES))))
 def test_no_flipped_bit_is_taken_for_a_message(position: int, bit: int, which: int) -> None:
     frame = bytearray(encode(EXAMPLES[which]))

@@ -88,6 +88,7 @@ async def test_a_node_that_claims_another_id_is_refused(tmp_path):
             assert two.received.statistics().current_buffer_used == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ours", [None, "mixed"])
 async def test_a_cluster_can_be_changed_to_tls_while_it_runs(tmp_path, ours):
     """A node that allows both talks with one that has no TLS yet, one like itself, and one that has only TLS."""

@@ -25,6 +25,9 @@ from spec.chat import account_types, user_views
 from spec.chat import erasure as spec_erasure
 from spec.chat import sessions as spec_sessions
 
+pytestmark = pytest.mark.long
+
+
 HOUR_MS = 60 * 60 * 1000
 NAMES = ("ann", "bob", "cid")
 PASSWORDS = ("", "one", "two")
@@ -540,7 +543,6 @@ class TakesEachBatchBack(ChatStateMachine):
         super()._end_transaction(progress, entries)
 
 
-@pytest.mark.long
 def test_a_rolled_back_batch_gives_the_same_result_when_reapplied():
     run_rare_cases(TakesEachBatchBack)
 

@@ -458,6 +458,7 @@ class SnapshotWithoutAnswers(ChatStateMachine):
         self.database.conn.commit()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "wrong"),
     [
@@ -470,6 +471,7 @@ def test_a_bug_in_the_stored_responses_is_caught(name, wrong, monkeypatch) -> No
     test_an_injected_bug_is_caught(ChatStateMachine)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mutant", [LogTimeNotSaved, SnapshotWithoutAnswers])
 def test_an_injected_bug_is_caught(mutant: type[ChatStateMachine]) -> None:
     mutated = type(f"Lockstep{mutant.__name__}", (ChatLockstep,), {"machine_type": mutant})

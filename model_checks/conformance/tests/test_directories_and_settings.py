@@ -15,6 +15,9 @@ from spec import chat as spec
 from spec.chat import account_types as accounts
 from spec.chat import directory, sessions, user_views
 
+pytestmark = pytest.mark.long
+
+
 ALL = spec.Page(0, 99)
 NAMES = ("an", "ann-b", "anna", "b", "bo\U0010ffff")
 

@@ -136,6 +136,7 @@ def test_a_state_is_rebuilt_from_a_snapshot_that_is_ahead_of_the_commit_index():
     assert commit_indexes == [4, 6]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("nodes", "seed"), [(1, 106), (2, 101)])
 def test_a_round_begins_under_the_configuration_that_is_in_force_by_then(nodes: int, seed: int) -> None:
     """The first commit of a term begins the round of the reads that wait, and leaves a joint configuration as well."""
@@ -248,6 +249,7 @@ def objection(name: str, seed: int) -> str | None:
     return None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", SEEN)
 def test_lockstep_detects_a_bug_before_the_other_checks(name: str) -> None:
     kind, known = SEEN[name]
@@ -276,6 +278,7 @@ def test_a_longer_log_of_an_earlier_term_wins_no_vote(bug: AbstractContextManage
             world.elect(1, [1, 3])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ONLY_SEEN)
 def test_lockstep_detects_a_bug_that_other_checks_miss(name: str) -> None:
     """The same run without the specification ends well."""
@@ -294,6 +297,7 @@ def test_lockstep_detects_a_bug_that_other_checks_miss(name: str) -> None:
     assert first_found(seeds_from(known, MAX_SEEDS), ends_well)
 
 
+@pytest.mark.long
 def test_the_state_machine_sees_an_injected_bug() -> None:
     with injected(BUGS["vote-cleared-in-same-term"]), pytest.raises(Violation, match="refinement"):
         run_machine(machine(), examples=400, steps=40, shrink=False)  # it ends with the first that shows the bug

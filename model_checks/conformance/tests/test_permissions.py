@@ -10,6 +10,9 @@ from spec.chat import permissions, user_views
 from spec.chat.account_types import DeleteChat, DoneInPart
 from spec.chat.permissions import Action
 
+pytestmark = pytest.mark.long
+
+
 USERS, CHAT = (1, 2, 3, 4), 5
 ALL = spec.Page(0, 9)
 

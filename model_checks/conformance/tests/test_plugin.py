@@ -23,6 +23,9 @@ from impl.raft.messages import Entry
 from spec.chat import Rejected
 from spec.chat import plugin as spec
 
+pytestmark = pytest.mark.long
+
+
 PROGRAM = """
 import os
 from telegraft.state_machine import Refused, run
@@ -124,7 +127,6 @@ def response_of(reply: impl.Reply) -> spec.Reply | spec.Error | Rejected:
     raise AssertionError(reply)
 
 
-@pytest.mark.long
 def test_the_state_machine_matches_the_specification(process):
     @QUICK
     @given(steps)

@@ -11,6 +11,7 @@ TWO = Constants(servers=2, max_term=3, max_log=2, max_messages=2, max_copies=2)
 THREE = Constants(servers=3, standing=(1,), max_term=2, max_log=1, max_messages=3)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("constants", [TWO, THREE], ids=["two servers", "three servers"])
 def test_every_step_is_a_sequence_of_steps_of_raft_tla(constants: Constants) -> None:
     refinement = Refinement(constants)
@@ -23,6 +24,7 @@ def test_every_step_is_a_sequence_of_steps_of_raft_tla(constants: Constants) -> 
     }
 
 
+@pytest.mark.long
 def test_as_published_a_commit_index_may_go_back_and_here_it_may_not() -> None:
     with pytest.raises(NotRefined, match=r"commit_index is 0 in raft\.tla, 1 here"):
         Refinement(TWO, monotonic_commit=False).run()

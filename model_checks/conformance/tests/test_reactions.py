@@ -6,6 +6,8 @@ from model_checks.conformance.tests.crowd import Crowd
 from spec import chat as spec
 from spec.chat.account_types import Done, ForgetTexts
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def crowd():

@@ -21,6 +21,9 @@ from model_checks.conformance.chat_rules.branches import BranchCoverage
 from model_checks.conformance.chat_rules.driver import Driver
 from model_checks.conformance.chat_rules.walks import walk
 
+pytestmark = pytest.mark.long
+
+
 ANN = stamp(1)
 CHAT = stamp(2)
 SESSION = stamp(3)
@@ -177,7 +180,6 @@ def test_a_failed_rollback_is_fatal_and_commits_nothing(tmp_path):
         assert machine.applied_index == 0
 
 
-@pytest.mark.long
 def test_the_rows_of_a_plugin_are_rolled_back_with_their_transaction():
     texts = '{"compare": "a", "with": null, "set": 1}', '{"delete": "missing"}'
     log = entries_of(commands.CustomCommand(0, text, text) for text in texts)
@@ -212,7 +214,6 @@ def log_of_walk(seed):
     return log, replies, queries
 
 
-@pytest.mark.long
 def test_no_kind_of_write_leaves_a_trace_when_one_of_its_statements_fails():
     missing = set(get_args(commands.PlainWrite)) - {commands.CustomCommand}  # which has its own test
     tried = set()

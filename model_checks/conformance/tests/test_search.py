@@ -19,6 +19,9 @@ from spec import chat as spec
 from spec.chat import account_types
 from spec.chat import search as searching
 
+pytestmark = pytest.mark.long
+
+
 NAMES = ("ann", "bob")
 WORDS = ("tea", "T\u00c9A", "\u8336\u8336\u9053", 'NEAR("tea"', "AND", "-tea*", "words:tea", "milk!")
 EVER = 2**63 - 1
@@ -126,7 +129,6 @@ def program(tmp_path):
     both.end()
 
 
-@pytest.mark.long
 def test_the_index_finds_what_a_plain_search_finds():
     found = 0
 

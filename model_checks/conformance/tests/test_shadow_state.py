@@ -16,6 +16,7 @@ def entry(chance: random.Random) -> Entry:
     return Entry(chance.randrange(1, 3), value)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(40))
 def test_a_shared_log_behaves_like_a_tuple(seed: int) -> None:
     """Random logs are cut and go on; each is compared with all the others."""

@@ -10,6 +10,9 @@ from spec import chat as spec
 from spec.chat import account_types, user_views
 from spec.chat.account_types import CloseAccount, DeleteChat, Done, DoneInPart, ForgetTexts
 
+pytestmark = pytest.mark.long
+
+
 LIMITS = pytest.mark.parametrize("limit", [1, 2, 5, 11])
 
 

@@ -168,6 +168,7 @@ async def run(program):
         )
 
 
+@pytest.mark.long
 @QUICK
 @example([("listen", 0, 0), ("leave", 0, 0), ("read", 0, None), ("read", 0, None), ("return", 0, None)])
 @given(st.lists(steps, max_size=40))
@@ -331,6 +332,7 @@ REMOVE = ("remove", 1, 0)
 LIVE_MEMBER = [("join", 1, 0), ("listen", 1, None), READ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("inject", "ending"),
     [

@@ -12,6 +12,7 @@ from impl.chat.tests.test_text import every_character
 from spec.chat import mentions, search
 
 
+@pytest.mark.long
 @texts.SEEDED
 @given(texts.unicode)
 def test_words_match_the_specification(text):

@@ -17,6 +17,8 @@ from spec import chat
 from spec.chat import subscriptions, timeline, user_views
 from spec.chat.reactions import Reaction, spelling_of
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def driver():
@@ -95,7 +97,6 @@ def test_state_machine_agrees_with_the_specification():
     assert first_failure(timelines.SCENARIOS, BranchCoverage([]), Counter()) is None
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 def test_injected_bug_is_found(bug, monkeypatch):
     module, name, replacement, scenario = BUGS[bug]

@@ -17,6 +17,9 @@ from spec import chat as spec
 from spec.chat import unread, user_views
 from spec.chat.account_types import ForgetTexts
 
+pytestmark = pytest.mark.long
+
+
 MANY = unread.SEGMENT_LENGTH + 2
 
 

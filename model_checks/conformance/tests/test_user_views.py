@@ -19,6 +19,9 @@ from model_checks.conformance.tests.user_programs import QUICK, Program
 from spec import chat as spec
 from spec.chat import user_views
 
+pytestmark = pytest.mark.long
+
+
 WHAT = (
     "profile",
     "who",

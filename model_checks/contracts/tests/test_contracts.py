@@ -51,6 +51,7 @@ def found(name: str, budget_s: float = 20.0) -> Finding:
 # --- one exploration -------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_a_sound_contract_is_confirmed_and_its_bug_refuted() -> None:
     finding = found("sound")
     assert finding.explored.outcome == "confirmed"
@@ -284,6 +285,7 @@ def test_the_command_prints_a_table() -> None:
     assert "longer-only: (term=" in result.stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("name", "code"), [("sound", 0), ("wrong", 1), ("blind", 3), ("without_contract", 3)])
 def test_the_exit_code_is_the_verdict(name: str, code: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cli, "find_contract", specimen)

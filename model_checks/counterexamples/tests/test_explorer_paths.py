@@ -15,6 +15,8 @@ from model_checks.explorer.result import Path
 from model_checks.profiles import two_phase
 from spec import raft_tla
 
+pytestmark = pytest.mark.long
+
 
 def replayed_trace(subject: ModelInstance, path: Path) -> Trace:
     """The trace of a path that went through a file."""
@@ -22,7 +24,6 @@ def replayed_trace(subject: ModelInstance, path: Path) -> Trace:
     return build_trace(subject.specification, subject.constants, path, subject.profile)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("constants", "violated", "is_lasso"),
     [

@@ -91,6 +91,7 @@ VALUES = st.recursive(
 HERE = Vocabulary(type("Anything", (), {"__module__": __name__})())
 
 
+@pytest.mark.long
 @given(VALUES)
 def test_values_round_trip_through_text(value: Any) -> None:
     text = text_of(value)
@@ -99,6 +100,7 @@ def test_values_round_trip_through_text(value: Any) -> None:
     assert text.isprintable(), "nothing hides, nothing breaks a line"
 
 
+@pytest.mark.long
 @given(VALUES, VALUES)
 def test_different_values_have_different_texts(one: Any, other: Any) -> None:
     if one != other:
@@ -125,6 +127,7 @@ def test_only_identifier_like_strings_are_unquoted() -> None:
     )
 
 
+@pytest.mark.long
 def test_texts_are_the_same_in_every_process() -> None:
     code = (
         "from model_checks.counterexamples.notation import text_of; "

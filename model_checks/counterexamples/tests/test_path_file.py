@@ -63,6 +63,7 @@ def test_a_path_file_is_readable_and_names_its_violation() -> None:
     assert json.loads("\n".join(lines))["violated"] == ["MutualExclusion", "OneToken"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", PATHS)
 def test_a_dropped_step_is_rejected(name: str) -> None:
     steps = len(written(name)["steps"])
@@ -78,6 +79,7 @@ def test_a_dropped_step_is_rejected(name: str) -> None:
         assert str(error).startswith(f"step {error.step}: ")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", PATHS)
 def test_swapped_steps_are_rejected_where_they_stand(name: str) -> None:
     for position in range(len(written(name)["steps"]) - 1):

@@ -79,6 +79,7 @@ def _applied(value: Any, where: tuple[str | int, ...], change: Change) -> Any:
     return (*value[: hop - 1], _applied(value[hop - 1], rest, change), *value[hop:])
 
 
+@pytest.mark.long
 @given(STATES, STATES)
 def test_applying_a_difference_gives_the_second_state(before: State, after: State) -> None:
     changes = difference(before, after)
@@ -89,6 +90,7 @@ def test_applying_a_difference_gives_the_second_state(before: State, after: Stat
 BITS = st.lists(st.integers(0, 1), max_size=5).map(tuple)
 
 
+@pytest.mark.long
 @given(BITS, BITS)
 @example((1, 1), (1,))
 @example((1,), (1, 1))

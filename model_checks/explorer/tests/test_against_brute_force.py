@@ -14,6 +14,9 @@ from model_checks.explorer.result import Verdict
 from model_checks.explorer.tests.toys import Walk, replays
 from spec.language import Always, Eventually
 
+pytestmark = pytest.mark.long
+
+
 STATES = 5
 
 Edges = dict[int, tuple[tuple[str, int], ...]]

@@ -49,6 +49,7 @@ RAFT_TLA = {
 """What TLC 2.15 finds in raft.tla without history variables (with one worker, whose depth is exact)."""
 
 
+@pytest.mark.long
 def test_two_phase_commit_has_the_known_state_counts():
     for grouped in (True, False):
         result = explore(two_phase, two_phase.Constants(3), grouped=grouped)
@@ -57,6 +58,7 @@ def test_two_phase_commit_has_the_known_state_counts():
     assert shape(explore(two_phase, two_phase.Constants(5))) == TWO_PHASE[5][:3]
 
 
+@pytest.mark.long
 def test_symmetry_gives_the_known_state_counts():
     for grouped in (True, False):
         assert explore(two_phase, two_phase.Constants(3), symmetry=True, grouped=grouped).distinct == 80
@@ -64,6 +66,7 @@ def test_symmetry_gives_the_known_state_counts():
     assert explore(raft_tla, SMALL, symmetry=True).distinct == 6763
 
 
+@pytest.mark.long
 def test_symmetry_counts_each_shape_of_a_mapping_once():
     for servers, shapes in ((1, 2), (2, 6), (3, 16), (4, 45)):
         for grouped in (True, False):
@@ -158,6 +161,7 @@ def test_bounds_cut_and_are_not_checked():
         assert {each.bound: each.steps for each in result.cut} == {"most": 16}
 
 
+@pytest.mark.long
 @single_threaded
 def test_every_kind_of_property_is_checked():
     wrong: dict[str, Property] = {
@@ -208,6 +212,7 @@ def test_an_unreached_goal_is_unknown():
     assert "nine" in result.reason
 
 
+@pytest.mark.long
 @single_threaded
 def test_steps_to_be_taken_are_found():
     """A step is what is to be reached: the witness ends with it, and is the same however it was found."""
@@ -266,6 +271,7 @@ def test_an_incomplete_search_is_unknown():
             assert explore(path, None, search=search, limits=limits).distinct == 1
 
 
+@pytest.mark.long
 def test_a_full_table_ends_the_search():
     result = explore(raft_tla, SMALL, limits=Limits(memory_bytes=1 << 17))
     assert result.verdict is Verdict.UNKNOWN
@@ -313,6 +319,7 @@ def test_stuttering_is_a_behavior():
     assert explore(Walk(must_go, judged=(at_two(fair=True),)), None).verdict is Verdict.VALID
 
 
+@pytest.mark.long
 def test_the_seed_determines_a_simulation():
     def runs(seed: int) -> Result:
         return explore(raft_tla, SMALL, search="simulation", runs=30, seed=seed)
@@ -321,6 +328,7 @@ def test_the_seed_determines_a_simulation():
     assert _all_counted(runs(1)) != _all_counted(runs(2))
 
 
+@pytest.mark.long
 def test_weights_steer_a_simulation():
     never = explore(raft_tla, SMALL, search="simulation", runs=50, weights={"Restart": 0.0, "DropMessage": 0.0})
     counts = {each.name: each.generated for each in never.actions}

@@ -66,6 +66,7 @@ def test_a_weight_for_an_unknown_action_is_rejected() -> None:
     explore(Walk(STEPS), None, search="simulation", runs=1, weights={"unheard": 1.0})  # its names are not told
 
 
+@pytest.mark.long
 @single_threaded
 def test_a_dead_worker_ends_the_search() -> None:
     class Dying(Counting):
@@ -81,6 +82,7 @@ def test_a_dead_worker_ends_the_search() -> None:
 BEGAN_IN = os.getpid()
 
 
+@pytest.mark.long
 @single_threaded
 def test_an_interrupt_that_one_worker_notices_ends_the_search_of_all() -> None:
     limits = Limits(interrupted=lambda: os.getpid() != BEGAN_IN)
@@ -89,6 +91,7 @@ def test_an_interrupt_that_one_worker_notices_ends_the_search_of_all() -> None:
     assert result.stopped == "an interrupt"
 
 
+@pytest.mark.long
 @single_threaded
 def test_memory_is_reported_for_several_workers() -> None:
     with mock.patch("model_checks.explorer.explore.MIN_STATES_FOR_MEMORY", 100):
@@ -97,6 +100,7 @@ def test_memory_is_reported_for_several_workers() -> None:
     assert result.bytes_per_state is not None
 
 
+@pytest.mark.long
 @single_threaded
 def test_a_process_with_another_thread_searches_without_forking() -> None:
     forked = explore(Counting(2, 30), None, workers=2, fork_threshold=50)
@@ -130,6 +134,7 @@ def test_liveness_is_checked_on_visited_states_only() -> None:
     assert (result.distinct, result.stopped, result.violated) == (5, "depth 5", None)
 
 
+@pytest.mark.long
 @single_threaded
 def test_the_argument_names_of_earlier_releases_still_work() -> None:
     reports: list[Any] = []
@@ -160,6 +165,7 @@ def test_a_disabled_action_names_its_guard() -> None:
         Walk(STEPS).step(None, 0, Edge("go", 5))
 
 
+@pytest.mark.long
 @single_threaded
 def test_a_witness_has_a_path() -> None:
     wanted = Sometimes("five", "", lambda c, state: sum(server.number for server in state.servers) == 5)

@@ -44,6 +44,7 @@ def test_each_conjunct_and_clamp_is_a_guard_but_a_feature_test_is_not():
     assert found == ["require a ...", "without a", "without b < min(c, d)", "unclamped c", "unclamped d"]
 
 
+@pytest.mark.long
 def test_figure_8_loses_an_entry_only_while_the_own_term_rule_is_removed():
     model = PROFILES["figure-8"].ci
     with injected(REMOVALS["next_commit_index: without agreed_term == current_term"]):

@@ -9,12 +9,13 @@ from impl.storage.tests import test_damage, test_snapshots
 from impl.storage.tests.crash_checks import BASE_SCRIPT, after_failures, after_power_losses, check_recovery
 from model_checks.mutants import Bug, injected, storage
 
+pytestmark = pytest.mark.long
+
 
 def power_losses():
     check_recovery(after_power_losses(BASE_SCRIPT, seeds=4))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("bug", "check"),
     [

@@ -25,6 +25,7 @@ def counterexample(constants, name):
     return ", ".join(action_text(action) for action in result.path.actions)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "shortest"),
     [

@@ -13,6 +13,9 @@ from spec import raft
 from spec.raft.constants import Constants, Features
 from spec.raft.state import State
 
+pytestmark = pytest.mark.long
+
+
 QUICK = (
     "lease-reads",
     "lease-transfer",
@@ -41,7 +44,6 @@ def check(profile: Profile) -> None:
     assert not result.deadlocks
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", QUICK)
 def test_a_small_model_holds(name: str) -> None:
     check(PROFILES[name])

@@ -55,6 +55,7 @@ def check_liveness(name):
     return explore(raft, constants, properties=properties)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["liveness", "liveness-elections", "liveness-repair", "liveness-membership"])
 def test_liveness_is_not_valid_when_the_last_term_grants_no_vote(name, monkeypatch):
     last_term = PROFILES[name].ci.max_term
@@ -65,6 +66,7 @@ def test_liveness_is_not_valid_when_the_last_term_grants_no_vote(name, monkeypat
     assert "a leader emerges" in (result.violated, *result.undecided)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["liveness-elections", "liveness-repair"])
 def test_liveness_is_violated_when_only_the_first_leader_commits(name, monkeypatch):
     rule = commitment.next_commit_index

@@ -59,6 +59,7 @@ def test_hypotheses_and_premises_are_satisfiable(obligations):
         assert find_example([*obligation.hypotheses, *premise]) is not None, obligation.name
 
 
+@pytest.mark.long
 def test_contradictory_hypotheses_have_no_example():
     server = z3.FreshConst(SERVER)
     assert find_example([z3.Exists(server, server != server)]) is None
@@ -90,6 +91,7 @@ def test_false_theorem_is_invalid_with_a_counterexample(monkeypatch):
     assert result.counterexample[-1] == "Then nothing_is_committed(term=1) is false."
 
 
+@pytest.mark.long
 def test_solver_that_gives_up_is_unknown(monkeypatch, obligations):
     monkeypatch.setattr(solver, "WORK_LIMIT", 1)
     monkeypatch.setattr(prover, "all_obligations", lambda: [o for o in obligations if o.fact is theorems.durability])

@@ -14,6 +14,9 @@ from spec.raft.state import Entry
 from spec.raft_protocol import invariants, theorems
 from spec.raft_protocol.notation import facts_of, implies
 
+pytestmark = pytest.mark.long
+
+
 WALKS = 12
 STEPS_PER_WALK = 60
 

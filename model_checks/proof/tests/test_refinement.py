@@ -18,6 +18,7 @@ from spec.raft_protocol import actions
 BUGS = {bug.name: bug for bug in SPECIFICATION_BUGS}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "action"),
     [

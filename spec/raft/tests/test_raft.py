@@ -65,12 +65,14 @@ def alike(constants: Constants, state: values.State, renaming: tuple[int, ...]) 
     return one == {raft.step(constants, renamed, a) for a in raft.actions(constants, renamed)}
 
 
+@pytest.mark.long
 def test_renaming_servers_gives_states_that_behave_alike() -> None:
     states = reachable(SMALL)
     for state in islice(states, 0, None, max(len(states) // 200, 1)):
         assert all(alike(SMALL, state, renaming) for renaming in raft.permutations(SMALL))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("without", Features._fields)
 def test_symmetry_holds_with_every_feature(without: str) -> None:
     """A random walk with all of them but one, and others left out by chance."""

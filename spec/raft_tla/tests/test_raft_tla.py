@@ -85,6 +85,7 @@ def test_normal_is_a_bisimulation(states: Behavior, every: int) -> None:
     assert changed > 1000 / every, "and it says something"
 
 
+@pytest.mark.long
 def test_a_variable_that_is_not_dead_is_detected(states: Behavior) -> None:
     """Forgetting the votes of candidates, too, would be no bisimulation."""
 

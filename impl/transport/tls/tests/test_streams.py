@@ -27,6 +27,7 @@ def pair(server, client):
     )
 
 
+@pytest.mark.long
 async def test_tls_stream_meets_the_stream_contract(tmp_path):
     """By trio's own list of what a stream has to do."""
     contexts = for_peers(files_of_node(tmp_path, 1), name(1))
@@ -104,6 +105,7 @@ async def test_both_sides_learn_why_the_certificate_of_a_client_is_refused(tmp_p
     assert faults == {"server": [server], "client": [client]}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("node_id", "shown", "server", "client"),
     [
@@ -203,6 +205,7 @@ async def test_an_unread_alert_does_not_block(tmp_path, autojump_clock):
     assert len(faults) == 1
 
 
+@pytest.mark.long
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion")
 @pytest.mark.parametrize(
     ("version", "for_whom"),

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import copy
 
+import pytest
+
 from impl.raft.core import Core
 from impl.raft.events import Persisted, Propose, Tick
 from model_checks.conformance.edge_cover.cluster import copy_core
@@ -28,6 +30,7 @@ def test_a_copy_is_independent() -> None:
     assert core.statistics() == before
 
 
+@pytest.mark.long
 def test_a_copy_does_what_the_original_does() -> None:
     """As a copy of everything does (``copy.deepcopy``, which is slower)."""
     core = leader()

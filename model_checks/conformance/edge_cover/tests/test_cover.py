@@ -102,6 +102,7 @@ SEEN = {
 """Injected bugs, and a model in which a step of a core is no edge any more."""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("name", "model"), SEEN.items())
 def test_an_injected_bug_is_not_an_edge(name: str, model: str) -> None:
     with injected(BUGS[name]):
@@ -161,6 +162,7 @@ LAZY: dict[str, tuple[Replacement, str, tuple[str, str]]] = {
 """Cores that never do a thing, with an excuse that is a good one in other states."""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", LAZY)
 def test_a_reason_applies_only_under_its_condition(name: str) -> None:
     replacement, model, excuse = LAZY[name]
@@ -175,6 +177,7 @@ def test_a_reason_applies_only_under_its_condition(name: str) -> None:
     assert "NEVER TAKEN" in output
 
 
+@pytest.mark.long
 def test_an_action_that_is_never_taken_needs_a_reason() -> None:
     growing = MODELS["growing"]
     assert {name for name, _ in growing.never} == {"Disregard", "Transfer"}

@@ -9,6 +9,7 @@ from spec import raft
 from spec.raft.state import Action, State
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["elections-of-3", "replication"])
 def test_states_and_edges_are_those_of_the_five_functions(name: str) -> None:
     constants = MODELS[name].constants

@@ -37,6 +37,7 @@ def corrupted(world: RecordedWorld, folder: Path, spoil: Callable[[list[bytes]],
     return path
 
 
+@pytest.mark.long
 def test_a_line_torn_by_a_kill_is_skipped(world: RecordedWorld, tmp_path: Path) -> None:
     """At the end of the file, and where the next life begins: what it told had not left the process."""
 
@@ -122,6 +123,7 @@ def test_a_trace_without_a_start_record_is_rejected(world: RecordedWorld, tmp_pa
         validate([tmp_path])
 
 
+@pytest.mark.long
 def test_folders_stand_for_their_traces(world: RecordedWorld, tmp_path: Path) -> None:
     run = tmp_path / "run"
     (run / "traces").mkdir(parents=True)
@@ -174,6 +176,7 @@ def run(*arguments: str) -> tuple[int, str, str]:
     return done.exit_code, done.stdout, done.stderr
 
 
+@pytest.mark.long
 def test_the_command_reports_valid(world: RecordedWorld, tmp_path: Path) -> None:
     world.write(tmp_path)
     code, out, _ = run(str(tmp_path))
@@ -185,6 +188,7 @@ def test_the_command_reports_valid(world: RecordedWorld, tmp_path: Path) -> None
     assert err.startswith("valid: ")
 
 
+@pytest.mark.long
 def test_the_command_reports_invalid(world: RecordedWorld, tmp_path: Path) -> None:
     path = corrupted(
         world, tmp_path, lambda lines: lines.__setitem__(10, lines[10].replace(b'"after":{', b'"after":{"round":9,'))

@@ -24,6 +24,9 @@ from model_checks.conformance.traces.validation import Result, StopKind, validat
 from model_checks.mutants import injected
 from model_checks.mutants.core import BUGS
 
+pytestmark = pytest.mark.long
+
+
 SHOWING = (
     "vote-not-persisted",
     "commit-counts-older-terms",
@@ -69,7 +72,6 @@ def step_like(trace: Recorded, wanted: Callable[[Record], Any]) -> Record:
 # --- what happened ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", ["faults", "partial", "membership", "leases"])
 @pytest.mark.parametrize("nodes", [3])
 def test_traces_of_real_cores_are_valid(kind: str, nodes: int, tmp_path: Path) -> None:
@@ -90,7 +92,6 @@ def test_the_sample_trace_covers_many_raft_actions(trace: Recorded) -> None:
     assert result.lives > len(trace)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", [1])
 def test_the_verdict_does_not_depend_on_the_search_order(trace: Recorded, seed: int, tmp_path: Path) -> None:
     paths = written(trace, tmp_path)
