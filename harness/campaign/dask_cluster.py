@@ -47,7 +47,8 @@ def run_plans_on_cluster(
 
     ``program`` is the path of a file that must be the same on all workers: a state machine or an adapter.
     """
-    expected, remaining = versions(program), iter(plans)
+    expected = versions(program)
+    remaining = iter(plans)
     started: deque[tuple[P, Any]] = deque()
     results: dict[Any, R | NoResult] = {}
     try:
@@ -55,11 +56,13 @@ def run_plans_on_cluster(
     except (OSError, ValueError, TypeError, RuntimeError) as error:
         advice = "Check the address, or start one with `dask scheduler`"
         raise RunnerError(f"cannot connect to a Dask scheduler at {address}: {error}. {advice}") from None
+
     try:
         _wait_for_threads(client, address)
         _check_workers(client, expected, program)
         while True:
-            threads, running = _wait_for_threads(client, address), len(started) - len(results)
+            threads = _wait_for_threads(client, address)
+            running = len(started) - len(results)
             room = min(tasks_per_thread * threads - running, LOOKAHEAD * threads - len(started))
             for plan in islice(remaining, max(room, 0)):
                 # Pickled here, so that a worker compares the versions before it decodes anything.
@@ -67,6 +70,7 @@ def run_plans_on_cluster(
                 started.append((plan, client.submit(_run_task, task, expected, program, pure=False)))
             if not started:
                 return
+
             unfinished = [future for _, future in started if future not in results]
             with suppress(TimeoutError), client.as_current():
                 for future in distributed.wait(unfinished, POLL_S, "FIRST_COMPLETED").done:

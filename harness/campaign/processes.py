@@ -74,12 +74,16 @@ def run_in_processes(
     results: dict[Connection, R | NoResult] = {}
     try:
         while True:
-            limit, running = jobs() if callable(jobs) else jobs, len(started) - len(results)
-            for plan in islice(remaining, max(min(limit - running, LOOKAHEAD * limit - len(started)), 0)):
+            limit = jobs() if callable(jobs) else jobs
+            running = len(started) - len(results)
+            room = min(limit - running, LOOKAHEAD * limit - len(started))
+            for plan in islice(remaining, max(room, 0)):
                 started.append((plan, server.submit(partial(supervise, plan))))
             if not started:
                 return
-            for connection in wait([each for _, each in started if each not in results]):
+
+            unfinished = [connection for _, connection in started if connection not in results]
+            for connection in wait(unfinished):
                 assert isinstance(connection, Connection)
                 with connection:
                     results[connection] = _receive(connection) or NoResult("the process that supervised it died")
@@ -146,7 +150,8 @@ class ForkServer:
 
     def stop(self) -> None:
         """Cancel all plans, and wait until their processes and files are gone."""
-        process, self._process = self._process, None
+        process = self._process
+        self._process = None
         if process is not None:
             self._requests.close()
             process.communicate()

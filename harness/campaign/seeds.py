@@ -126,7 +126,8 @@ def run_seeds(
 ) -> None:
     """Pass each result to ``add``, which returns True to end the campaign early, as Ctrl-C does. Set the verdict."""
     folder.write_json(folder.verdict, summary)  # stays if this process is killed
-    started, problem = time.monotonic(), ""
+    started = time.monotonic()
+    problem = ""
     try:
         with closing(results):
             for plan, result in results:
@@ -135,9 +136,11 @@ def run_seeds(
                 if is_enough or (summary.failures and not keep_going):
                     break
     except KeyboardInterrupt:
-        summary.interrupted, problem = True, f"the campaign was interrupted after {plural(summary.seeds, 'seed')}"
+        summary.interrupted = True
+        problem = f"the campaign was interrupted after {plural(summary.seeds, 'seed')}"
     except RunnerError as error:
         problem = str(error)
+
     summary.duration_s = time.monotonic() - started
     summary.verdict, summary.reason = _decide(summary, problem)
 
@@ -146,7 +149,8 @@ def _decide(summary: BaseSummary, problem: str) -> tuple[Verdict, str]:
     """Return the verdict and its reason. ``problem`` says why the campaign ended early, if it did."""
     seeds = plural(summary.seeds, "seed")
     if summary.failures:
-        first, failed = summary.failures[0], summary.failed
+        first = summary.failures[0]
+        failed = summary.failed
         others = f" ({failed:,} of {seeds} failed)" if failed > 1 else ""
         return Verdict.INVALID, f"seed {first.seed} failed ({first.property}): {first.detail}{others}"
     if problem:

@@ -37,11 +37,13 @@ class BaseShrinker(ABC, Generic[P, R]):
     """Holds the smallest failing plan so far in ``plan``, and its result in ``outcome``."""
 
     def __init__(self, plan: P, outcome: R, runner: Runner[P, R], passes: Sequence[Callable[[P], Iterable[P]]]) -> None:
-        self.plan, self.outcome = plan, outcome
+        self.plan = plan
+        self.outcome = outcome
         self.trials = 0
         self.is_done = False
         """Whether every candidate was tried."""
-        self._runner, self._passes = runner, passes
+        self._runner = runner
+        self._passes = passes
         self._tried: set[str] = set()
 
     @abstractmethod
@@ -61,12 +63,15 @@ class BaseShrinker(ABC, Generic[P, R]):
 
     def run(self, budget_s: float, on_trial: Callable[[], None] = lambda: None) -> None:
         """Shrink until no candidate fails or ``budget_s`` has passed."""
-        self._deadline, self._on_trial, self._has_skipped = time.monotonic() + budget_s, on_trial, False
+        self._deadline = time.monotonic() + budget_s
+        self._on_trial = on_trial
+        self._has_skipped = False
+
         for attempts in ATTEMPTS:
             for simplify in self._passes:
                 position = 0  # after a success, skip the candidates that correspond to those already rejected
-                while (found := self._accept_first(islice(simplify(self.plan), position, None), attempts)) >= 0:
-                    position += found
+                while (rejected := self._accept_first(islice(simplify(self.plan), position, None), attempts)) >= 0:
+                    position += rejected
         self.is_done = not self._has_skipped
 
     def _accept_first(self, candidates: Iterable[P], attempts: int) -> int:

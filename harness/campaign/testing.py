@@ -25,6 +25,20 @@ class {name}(Base):
 """
 
 
+def _arguments(keyword: str, value: object) -> list[str]:
+    """Translate a keyword argument to the command line."""
+    flag = f"--{keyword.replace('_', '-')}"
+    if value is None or value is False:
+        return []
+    if value is True:
+        return [flag]
+
+    if isinstance(value, Sequence) and not isinstance(value, str):
+        separator = ".." if keyword == "fault_duration" else ","
+        value = separator.join(map(str, value))
+    return [f"{flag}={value}"]
+
+
 def assert_valid_under_faults(
     system: str | os.PathLike[str] | type,
     *,
@@ -45,8 +59,10 @@ def assert_valid_under_faults(
         raise ValueError(f"Invalid seeds {seeds!r}; expected one or more consecutive seeds")
     if not isinstance(options or {}, Mapping):
         raise ValueError(f"Invalid options {options!r}; expected a dictionary of names and values")
+
     folder = Path(out).absolute()
-    seeds = 1 if seeds is None and flags.get("minutes") is None else seeds
+    if seeds is None and flags.get("minutes") is None:
+        seeds = 1
     flags |= {
         "system": _write_adapter(system, folder) if isinstance(system, type) else os.fspath(system),
         "seeds": f"{seeds[0]}..{seeds[-1]}" if isinstance(seeds, range) else seeds,
@@ -57,10 +73,8 @@ def assert_valid_under_faults(
     command = [sys.executable, "-P", "-m", "impl", "harness", "run"]
     command += [f"--option={name}={value}" for name, value in (options or {}).items()]
     for name, value in flags.items():
-        separator = ".." if name == "fault_duration" else ","
-        text = separator.join(map(str, value)) if isinstance(value, Sequence) and not isinstance(value, str) else value
-        if value is not None and value is not False:
-            command.append(f"--{name.replace('_', '-')}{'' if value is True else f'={text}'}")
+        command += _arguments(name, value)
+
     done = subprocess.run(command, capture_output=True, text=True, check=False, preexec_fn=parent_death_hook())
     if done.returncode == EXIT_USAGE:
         raise ValueError(done.stderr.split("Error: ", 1)[-1].strip())  # without the command's usage lines

@@ -97,7 +97,9 @@ class DatagramProxy:
                 relay = Relay(node, receiver.port, address, _bound_socket((self._hosts.get(node, address[0]), 0)))
                 self._temporary[address] = relay
                 nursery.start_soon(self._receive, relay, nursery)
-            relay.node, relay.owner_valid_until = node, trio.current_time() + OWNER_VALID_S
+            relay.node = node
+            relay.owner_valid_until = trio.current_time() + OWNER_VALID_S
+
         self._temporary.move_to_end(address)
         if len(self._temporary) > MAX_TEMPORARY_RELAYS:
             self._temporary.popitem(last=False)[1].scope.cancel()
@@ -105,9 +107,12 @@ class DatagramProxy:
 
     def _forward(self, data: bytes, sender: Relay, receiver: Relay, nursery: trio.Nursery) -> None:
         if receiver.real in self._declared:
-            route, direction = (sender.node, receiver.node, receiver.port), Direction.FORWARD
+            route = (sender.node, receiver.node, receiver.port)
+            direction = Direction.FORWARD
         else:
-            route, direction = (receiver.node, sender.node, sender.port), Direction.BACKWARD
+            route = (receiver.node, sender.node, sender.port)
+            direction = Direction.BACKWARD
+
         link = self._routes.get(route)  # there is none between two clients
         if link is None or not link.admit_datagram(direction, len(data)):
             return

@@ -24,8 +24,11 @@ PAGE_BYTES = 4096
 ZERO_BLOCK = bytes(BLOCK_BYTES)
 
 CLOCK_REALTIME_COARSE = 5
-AT_FDCWD, AT_SYMLINK_NOFOLLOW, AT_EMPTY_PATH = -100, 0x100, 0x1000
-STATX_ALL, STATX_BTIME = 0xFFF, 0x800
+AT_FDCWD = -100
+AT_SYMLINK_NOFOLLOW = 0x100
+AT_EMPTY_PATH = 0x1000
+STATX_ALL = 0xFFF
+STATX_BTIME = 0x800
 STATX = struct.Struct("=I16xIIH2xQ40xqI164x")  # mask, uid, gid, mode, inode, birth in s and ns
 NAME_EVENTS = 0x3C4  # IN_ATTRIB, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE
 
@@ -157,6 +160,8 @@ class TreeWatcher:
 def restore(current: Tree, wanted: Tree, contents: Mapping[FileId, Content]) -> None:
     """Turn the tree ``current`` into ``wanted``. The files in ``contents`` are written anew, and the others stay."""
     stays = {path for path, entry in current.items() if wanted.get(path) == entry and entry.file not in contents}
+
+    # In reverse order, a directory comes after its content.
     for path, entry in reversed(current.items()):
         if not stat.S_ISDIR(entry.mode):
             if path not in stays:
@@ -165,6 +170,7 @@ def restore(current: Tree, wanted: Tree, contents: Mapping[FileId, Content]) -> 
             for special in path.iterdir():  # sockets and pipes
                 special.unlink()
             path.rmdir()
+
     written: dict[FileId, Path] = {}
     for path, entry in wanted.items():
         if path in stays:

@@ -133,8 +133,11 @@ class SupervisedNode:
     async def _spawn(self) -> None:
         self.log_path.touch()
         self._log_offset = self.log_path.stat().st_size
-        self.processes, self.crashed = [], ""
-        commands, environment = self.commands(), node_environment()
+        self.processes = []
+        self.crashed = ""
+
+        commands = self.commands()
+        environment = node_environment()
         if self.power_loss is not None:
             try:
                 await trio.to_thread.run_sync(self.power_loss.begin)
@@ -142,6 +145,7 @@ class SupervisedNode:
                 raise NodeFailed(f"node {self.node_id}: {error}") from error
         if self.clock is not None:
             environment = merge_environments(environment, self.clock.environment)
+
         for command in commands:
             start = partial(
                 spawn,
@@ -159,6 +163,7 @@ class SupervisedNode:
             self.processes.append(process)
             if not self._graceful:
                 self._groups.append(process.pid)
+
         self.starts += 1
         self.state = "up"
 

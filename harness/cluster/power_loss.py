@@ -57,12 +57,14 @@ class PowerLoss:
         self.close()
         if self.problem:  # a rollback that failed halfway may have damaged the files
             raise FaultUnsupported(self.describe_problem())
+
         self._names: Tree | None = None  # the durable names; None if all current names count as durable
         self._synced: dict[FileId, Content] = {}
         self._held_bytes = 0
         self._synced_elsewhere: set[FileId] = set()  # files that were synced while they had no name in the directory
         self._write_through: set[FileId] = set()  # files that are written with O_SYNC, O_DSYNC or RWF_DSYNC
         self._opening: dict[int, Path] = {}  # such files that a thread is about to create
+
         try:
             self._interceptor = Interceptor(sync_calls.RULES, self._handle, self._note_error)
         except OSError as error:
@@ -70,6 +72,7 @@ class PowerLoss:
                 "--lose-unsynced needs seccomp user notification (Linux 5.7 or newer, on x86-64 or aarch64), "
                 f"which is not available ({error})"
             ) from error
+
         try:
             if not entry_of(self._directory).file.born_ns:
                 raise OSError("its file system has no birth times; choose another one with --out")
@@ -153,7 +156,8 @@ class PowerLoss:
             except FileNotFoundError:
                 return False
             stack.callback(os.close, handle)
-            tree, entry = self._sync_names(), entry_of(handle)
+            tree = self._sync_names()
+            entry = entry_of(handle)
             if stat.S_ISREG(entry.mode):
                 if entry.file in self._synced or any(entry.file == other.file for other in tree.values()):
                     self._record(Path(f"/proc/self/fd/{handle}"))
@@ -189,7 +193,8 @@ class PowerLoss:
         """Take a file's current content as durable."""
         with path.open("rb", buffering=0) as opened:
             file = entry_of(opened.fileno()).file
-            content, before = self._read(opened.fileno()), self._synced.get(file, Content())
+            content = self._read(opened.fileno())
+            before = self._synced.get(file, Content())
             self.has_seen_writes = self.has_seen_writes or content != before
             self._held_bytes += sum(map(len, content.blocks.values())) - sum(map(len, before.blocks.values()))
             self._synced[file] = content
@@ -233,32 +238,53 @@ class PowerLoss:
                 raise OSError(f"{writer} after the kill; all writers must descend from the node's commands")
             time.sleep(CLOCK_TICK_S)
 
+    def _surviving_names(self, current: Tree) -> Tree:
+        # A write that syncs itself may also commit names, at a time that the harness does not see.
+        if self._names is None or self._write_through:
+            return current
+        random = self._random(self._directory)
+        if random and random.random() < 1 / 2:
+            return current
+        return self._names
+
+    def _surviving_content(self, file: FileId, path: Path, synced: Content, latest: Content) -> Content:
+        if file in self._write_through or self._is_moved_in(file):
+            return latest
+        if latest != synced and (random := self._random(path)):
+            return _random_part(synced, latest, random)
+        return synced
+
     def _roll_back(self) -> int:
+        """Undo what was not synced, and return the number of names and pages that are lost."""
         self.losses += 1
         self._identify_opened_files()
-        wanted = current = self._watcher.scan()
-        # A write that syncs itself may also commit names, at a time that the harness does not see.
-        if self._names is not None and not self._write_through:
-            random = self._random(self._directory)
-            wanted = current if random and random.random() < 1 / 2 else self._names
+        current = self._watcher.scan()
+        wanted = self._surviving_names(current)
+
         renamed = {path for path in current | wanted if current.get(path) != wanted.get(path)}
         relinked = {wanted[path].file for path in renamed if path in wanted}
         current_paths = {entry.file: path for path, entry in current.items()}
-        contents, lost = {}, len(renamed)
-        for file, path in {entry.file: path for path, entry in wanted.items() if stat.S_ISREG(entry.mode)}.items():
-            kept = latest = synced = self._synced.get(file, Content())
+        regular_files = {entry.file: path for path, entry in wanted.items() if stat.S_ISREG(entry.mode)}
+
+        contents = {}
+        lost = len(renamed)
+        for file, path in regular_files.items():
+            synced = self._synced.get(file, Content())
+            latest = synced
             if file in current_paths:
                 with current_paths[file].open("rb", buffering=0) as opened:
                     latest = self._read(opened.fileno())
-            if file in self._write_through or self._is_moved_in(file):
-                kept = latest
-            elif latest != synced and (random := self._random(path)):
-                kept = _random_part(synced, latest, random)
-            self.has_seen_writes |= latest != synced
-            pages = len(kept.pages_unlike(latest)) or int(kept.size != latest.size)
+            if latest != synced:
+                self.has_seen_writes = True
+
+            kept = self._surviving_content(file, path, synced, latest)
+            pages = len(kept.pages_unlike(latest))
+            if kept.size != latest.size:
+                pages = max(pages, 1)
             lost += pages
             if pages or file in relinked:
                 contents[file] = kept
+
         file_tree.restore(current, wanted, contents)
         return lost
 
@@ -273,12 +299,16 @@ def _random_part(synced: Content, latest: Content, random: Random) -> Content:
     share = random.choice((0, 1, random.random(), random.random()))
     if latest.size < synced.size:  # after a truncation, old and new pages do not share blocks
         return latest if share > 1 / 2 else synced
+
     size = synced.size + round(share * (latest.size - synced.size))
     if size < latest.size:
         size = max(synced.size, size - size % PAGE_BYTES)
-    changed = [at for at in latest.pages_unlike(synced) if at < size]
-    is_extended = size > synced.size
-    kept = [at for at in changed if (is_extended and at + PAGE_BYTES > synced.size) or random.random() < share]
+
+    kept = []
+    for offset in latest.pages_unlike(synced):
+        is_appended = size > synced.size and offset + PAGE_BYTES > synced.size
+        if offset < size and (is_appended or random.random() < share):
+            kept.append(offset)
     return synced.with_pages(latest, kept, size)
 
 

@@ -50,7 +50,8 @@ class PrefixedStream(trio.abc.HalfCloseableStream):
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         if self._first:
-            first, self._first = self._first, b""
+            first = self._first
+            self._first = b""
             await trio.lowlevel.checkpoint()
             return first
         return bytes(await self._inner.receive_some(max_bytes))
@@ -214,15 +215,19 @@ class Link:
                         await trio.aclose_forcefully(stream)
 
     async def _connect_and_pump(self, connection: Connection) -> None:
-        near, interceptor = connection.near, self.interceptor
+        near = connection.near
+        interceptor = self.interceptor
         if interceptor is not None:  # answer requests without the target, until one must be forwarded
             try:
                 near = PrefixedStream(near, await receive_forwarded(near, interceptor))
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 return
-        self._counts.connections_held += any(valve.holders for valve in self.valves.values())
+
+        if any(valve.holders for valve in self.valves.values()):
+            self._counts.connections_held += 1
         while closed := [valve for valve in self.valves.values() if not valve.is_open]:
             await closed[0].wait_open()
+
         try:
             with trio.fail_after(DIAL_TIMEOUT_S):
                 connection.far = await self.dial()

@@ -49,12 +49,30 @@ FOREIGN_CALL = "foreign"
 """The name of every call of a 32-bit program, whose numbers differ."""
 
 X32_BIT = 0x40000000
-LOAD, IF_EQUAL, IF_ANY_BIT, RETURN = 0x20, 0x15, 0x45, 0x06  # classic BPF
-NUMBER_AT, ARCHITECTURE_AT, ARGUMENTS_AT = 0, 4, 16  # struct seccomp_data
-ALLOW, NOTIFY = 0x7FFF0000, 0x7FC00000
-PR_SET_NO_NEW_PRIVS, SET_MODE_FILTER = 38, 1
-NEW_LISTENER, TSYNC_ESRCH, WAIT_KILLABLE_RECV = 8, 16, 32
-RECEIVE, SEND, ID_VALID, CONTINUE = 0xC0502100, 0xC0182101, 0x80082102, 1
+# Instructions of classic BPF
+LOAD = 0x20
+IF_EQUAL = 0x15
+IF_ANY_BIT = 0x45
+RETURN = 0x06
+
+# Offsets in struct seccomp_data
+NUMBER_AT = 0
+ARCHITECTURE_AT = 4
+ARGUMENTS_AT = 16
+
+ALLOW = 0x7FFF0000
+NOTIFY = 0x7FC00000
+
+PR_SET_NO_NEW_PRIVS = 38
+SET_MODE_FILTER = 1
+NEW_LISTENER = 8
+TSYNC_ESRCH = 16
+WAIT_KILLABLE_RECV = 32
+
+RECEIVE = 0xC0502100
+SEND = 0xC0182101
+ID_VALID = 0x80082102
+CONTINUE = 1
 NOTIFICATION = struct.Struct("=QI4xiI8x6Q")
 RESPONSE = struct.Struct("=Q12xI")
 
@@ -73,7 +91,8 @@ class Call(NamedTuple):
 def filter_program(rules: Rules, machine: str) -> bytes:
     """Compile ``rules`` to a BPF program."""
     column, architecture = ARCHITECTURES[machine]
-    allow, notify = (RETURN, 0, 0, ALLOW), (RETURN, 0, 0, NOTIFY)
+    allow = (RETURN, 0, 0, ALLOW)
+    notify = (RETURN, 0, 0, NOTIFY)
     # An instruction is (code, instructions to skip if true, instructions to skip if false, constant).
     program = [(LOAD, 0, 0, ARCHITECTURE_AT), (IF_EQUAL, 1, 0, architecture), notify]
     program += [(LOAD, 0, 0, NUMBER_AT), (IF_ANY_BIT, 0, 1, X32_BIT), notify]

@@ -13,7 +13,8 @@ from harness.cluster.seccomp import FOREIGN_CALL, Call, Rules
 # Linux's values on x86-64 and aarch64; some builds of Python do not define them.
 O_DSYNC = 0o10000  # also set in O_SYNC
 O_TMPFILE = 0o20000000  # without O_DIRECTORY
-RWF_DSYNC, RWF_SYNC = 2, 4
+RWF_DSYNC = 2
+RWF_SYNC = 4
 MS_SYNC = 4
 AT_FDCWD = -100
 PATH_MAX = 4096

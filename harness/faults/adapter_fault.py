@@ -82,10 +82,12 @@ class AdapterFamily(NodeFamily):
 @asynccontextmanager
 async def _killed_afterwards(node: Any) -> AsyncIterator[None]:
     """Let the node exit during the ``with`` block, and kill it at the end."""
-    could_exit, node.may_exit = node.may_exit, True
+    could_exit = node.may_exit
+    node.may_exit = True
     try:
         yield
     finally:
         with trio.CancelScope(shield=True):
             await node.kill()
-        node.may_exit, node.crashed = could_exit, ""
+        node.may_exit = could_exit
+        node.crashed = ""

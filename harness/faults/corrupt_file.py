@@ -87,7 +87,8 @@ def damage_one(paths: Iterable[Path], kind: str, rng: random.Random) -> str:
         return ""
     # Large files hold most of the data, but small ones, such as a vote, must get a turn too.
     (path,) = rng.choices(list(used), [math.sqrt(size) for size in used.values()])
-    offset, bit = rng.randrange(used[path]), rng.randrange(8)
+    offset = rng.randrange(used[path])
+    bit = rng.randrange(8)
     if kind == "truncate":
         os.truncate(path, offset)
         return f"{path.name} truncated to {offset} of {used[path]} used bytes"

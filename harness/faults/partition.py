@@ -39,7 +39,8 @@ class Partition(LinkFamily):
         rest = others(hit, target)
         if not rest and len(hit) > 1:
             return "all nodes cut off from each other"
-        who, whom = format_nodes(hit, target), format_nodes(rest, target) if rest else "no node"
+        who = format_nodes(hit, target)
+        whom = format_nodes(rest, target) if rest else "no node"
         return {
             "isolate-one": f"{who} cut off from all others",
             "halves": f"{who} cut off from {whom}",
@@ -49,8 +50,9 @@ class Partition(LinkFamily):
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         require_traffic(target)
-        outward = [(i, j) for i in hit for j in others(hit, target) or hit if i != j]
-        inward = [(j, i) for i, j in outward]
+        far_side = others(hit, target) or hit  # if all nodes are hit, each is cut off from the rest
+        outward = [(near, far) for near in hit for far in far_side if near != far]
+        inward = [(far, near) for near, far in outward]
         pairs = {"one-way-out": outward, "one-way-in": inward}.get(plan.kind, outward + inward)
         target.cluster.links.cut(self.holder(plan), pairs, target.ports)
 

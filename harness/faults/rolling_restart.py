@@ -30,7 +30,8 @@ class RollingRestart(Family):
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         turn_s = plan.duration_ms / 1000 / len(hit)
         for number in hit:
-            node, turn_ends_s = target.cluster.nodes[number], trio.current_time() + turn_s
+            node = target.cluster.nodes[number]
+            turn_ends_s = trio.current_time() + turn_s
             if node.state == "up":  # otherwise another fault has killed or paused it
                 try:
                     await node.kill()

@@ -97,42 +97,56 @@ class Placed:
     draw: Draw
 
 
+def _place_quorum_faults(params: ScheduleParams) -> list[Placed]:
+    """Fill the timeline of the faults that take nodes out of the quorum."""
+    removing = [name for name in params.faults if params.families[name].removes_nodes]
+    if not removing:
+        return []
+
+    cuts_follower = params.isolates_follower and "partition" in removing
+    needed_slots = len(removing)
+    if cuts_follower:
+        needed_slots += 1
+    if params.kills_all_nodes and removing == ["kill"]:
+        needed_slots += 1
+    rng = substream(params.seed, "schedule", "nodes")
+    slots = draw_slots(rng, params.duration_s, params.fault_duration_s or params.quorum_fault_s, needed_slots)
+
+    placed = []
+    has_room = len(slots) > len(removing) or (len(slots) == 2 and "kill" in removing)
+    if cuts_follower and has_room:
+        # Goes first, while every node has clients: after another fault, some clients are slow to return.
+        placed.append(Placed(slots.pop(0), "partition", Draw("isolate-one", "follower", 1)))
+    return placed + fill_slots(rng, slots, removing, params)
+
+
 def draw_schedule(params: ScheduleParams) -> Schedule:
     """Generate the fault schedule from the seed. The same parameters always give the same schedule."""
     if params.schedule is not None:
         return Schedule(params.seed, params.duration_s, params.schedule)
-    slot_rng = substream(params.seed, "schedule", "nodes")
-    order_rng = substream(params.seed, "schedule", "order")
-    families = params.families
-    removing = [name for name in params.faults if families[name].removes_nodes]
-    placed: list[Placed] = []
-    if removing:
-        cuts_follower = params.isolates_follower and "partition" in removing
-        wanted = len(removing) + cuts_follower + (params.kills_all_nodes and removing == ["kill"])
-        slots = draw_slots(slot_rng, params.duration_s, params.fault_duration_s or params.quorum_fault_s, wanted)
-        if cuts_follower and (len(slots) > len(removing) or (len(slots) == 2 and "kill" in removing)):
-            # Goes first, while every node has clients: after another fault, some clients are slow to return.
-            placed.append(Placed(slots.pop(0), "partition", Draw("isolate-one", "follower", 1)))
-        placed += fill_slots(slot_rng, slots, removing, params)
+
+    placed = _place_quorum_faults(params)
     tracks: dict[Track, list[str]] = {}
-    for name, family in families.items():
+    for name, family in params.families.items():
         if family.track is not None and name in params.faults:
             tracks.setdefault(family.track, []).append(name)
     for track, names in tracks.items():
         placed += fill_track(track, names, params)
-    placed.sort(key=lambda p: (p.slot.start_s, p.family))
+    placed.sort(key=lambda fault: (fault.slot.start_s, fault.family))
     if params.targets:
         placed = aim_at_targets(placed, params)
+
+    order_rng = substream(params.seed, "schedule", "order")
     faults = tuple(
         FaultPlan(
             index=index,
-            start_ms=round(p.slot.start_s * 1000),
-            duration_ms=round(p.slot.duration_s * 1000),
-            family=p.family,
+            start_ms=round(fault.slot.start_s * 1000),
+            duration_ms=round(fault.slot.duration_s * 1000),
+            family=fault.family,
             order=tuple(order_rng.sample(range(1, params.nodes + 1), params.nodes)),
-            **asdict(p.draw),
+            **asdict(fault.draw),
         )
-        for index, p in enumerate(placed)
+        for index, fault in enumerate(placed)
     )
     return Schedule(params.seed, params.duration_s, faults)
 
@@ -181,42 +195,63 @@ def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], c
     return list(map(Slot, starts_s, lengths_s))[::2]
 
 
-def fill_slots(rng: random.Random, slots: list[Slot], removing: list[str], params: ScheduleParams) -> list[Placed]:
-    """Assign a fault to each time slot: first faults on the leader, then one of each other type, then random faults.
+def _leader_families(rng: random.Random, count: int, removing: list[str], params: ScheduleParams) -> list[str]:
+    """Return up to ``count`` families that must hit the leader.
 
     With an isolated follower and too few slots, a partition is preferred to a pause: an isolated leader still responds.
     """
-    families, nodes, by_rank = params.families, params.nodes, params.isolates_follower
     ranked = [name for name in LEADER_FAMILIES if name in removing]
     shuffled = ranked[1:]
     if "kill" in ranked:
         rng.shuffle(shuffled)
-    must = (ranked if by_rank and len(slots) < len(ranked) else ranked[:1] + shuffled)[: len(slots)]
-    where = rng.sample(range(len(slots)), len(must))
-    fixed = {number: (name, families[name].on_leader()) for number, name in zip(where, must, strict=True)}
+
+    if params.isolates_follower and count < len(ranked):
+        return ranked[:count]
+    return (ranked[:1] + shuffled)[:count]
+
+
+def _draw_nested(rng: random.Random, outer: Placed, removing: list[str], params: ScheduleParams) -> list[Placed]:
+    """Return a second fault that runs within ``outer``, or none."""
+    families = params.families
+    # A nested fault is shorter than its slot, and so might be shorter than --fault-duration allows.
+    if params.fault_duration_s or families[outer.family].exclusive:
+        return []
+    others = [name for name in removing if name != outer.family and not families[name].exclusive]
+    if not others or rng.random() >= DOUBLE_SHARE:
+        return []
+
+    name = rng.choice(others)
+    delay_s = outer.slot.duration_s * rng.uniform(0.2, 0.5)
+    duration_s = (outer.slot.duration_s - delay_s) * rng.uniform(0.4, 1.0)
+    return [Placed(Slot(outer.slot.start_s + delay_s, duration_s), name, families[name].draw(rng, params.nodes))]
+
+
+def fill_slots(rng: random.Random, slots: list[Slot], removing: list[str], params: ScheduleParams) -> list[Placed]:
+    """Assign a fault to each slot: first faults on the leader, then one of each other type, then random faults."""
+    families = params.families
+    nodes = params.nodes
+    on_leader = _leader_families(rng, len(slots), removing, params)
+    leader_slots = rng.sample(range(len(slots)), len(on_leader))
+    fixed = {number: (name, families[name].on_leader()) for number, name in zip(leader_slots, on_leader, strict=True)}
     spare = [number for number in range(len(slots)) if number not in fixed]
     named = dict(zip(spare, (name for name in removing if name not in LEADER_FAMILIES), strict=False))
+
     if params.kills_all_nodes and "kill" in removing:
         total_kill = "kill", Draw("all", "leader", nodes)
         if len(spare) > len(named):
             fixed[spare[-1]] = total_kill
-        elif removing == ["kill"] or (len(must) > 1 and rng.random() < TOTAL_KILL_SHARE):
-            fixed[where[0]] = total_kill
-    # A nested fault is shorter than its slot, and so might be shorter than --fault-duration allows.
-    nestable = [] if params.fault_duration_s else [name for name in removing if not families[name].exclusive]
+        elif removing == ["kill"] or (len(on_leader) > 1 and rng.random() < TOTAL_KILL_SHARE):
+            fixed[leader_slots[0]] = total_kill
+
     placed: list[Placed] = []
     for number, slot in enumerate(slots):
         if number in fixed:
             placed.append(Placed(slot, *fixed[number]))
             continue
         name = named[number] if number in named else rng.choice(removing)
-        placed.append(Placed(slot, name, families[name].draw(rng, nodes)))
-        others = [other for other in nestable if other != name and name in nestable]
-        if others and rng.random() < DOUBLE_SHARE:
-            second = rng.choice(others)
-            inside = slot.duration_s * rng.uniform(0.2, 0.5)
-            inner = Slot(slot.start_s + inside, (slot.duration_s - inside) * rng.uniform(0.4, 1.0))
-            placed.append(Placed(inner, second, families[second].draw(rng, nodes)))
+        fault = Placed(slot, name, families[name].draw(rng, nodes))
+        placed.append(fault)
+        placed += _draw_nested(rng, fault, removing, params)
     return placed
 
 
@@ -234,7 +269,8 @@ def fill_track(track: Track, names: list[str], params: ScheduleParams) -> list[P
 
 def aim_at_targets(placed: list[Placed], params: ScheduleParams) -> list[Placed]:
     """Return the faults with the victims of ``--targets``. Each family goes through the targets in a random order."""
-    rng, families = substream(params.seed, "schedule", "targets"), params.families
+    rng = substream(params.seed, "schedule", "targets")
+    families = params.families
     turns = {name: itertools.cycle(rng.sample(params.targets, len(params.targets))) for name in params.faults}
     draws = (families[p.family].aimed(p.draw.kind, next(turns[p.family]), params.nodes) for p in placed)
     return [replace(p, draw=replace(draw, reset=p.draw.reset)) for p, draw in zip(placed, draws, strict=True)]

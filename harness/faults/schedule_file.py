@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from harness.faults.family import TARGETS, Family, FaultPlan, group_sizes
+from harness.faults.family import TARGETS, Draw, Family, FaultPlan, group_sizes
 from harness.faults.schedule import GAP_S, LEAD_IN_S, ScheduleParams, fault_length_s
 from harness.randomness import substream
 
@@ -84,9 +84,7 @@ def _family(name: str, families: Mapping[str, Family]) -> Family:
     return families[name]
 
 
-def _plan(entry: Entry, index: int, after_s: float, params: ScheduleParams) -> FaultPlan:
-    """Fill in the defaults of a hand-written entry."""
-    family = _family(entry.family, params.families)
+def _check_entry(entry: Entry, family: Family, params: ScheduleParams) -> None:
     if entry.target not in ("", *TARGETS):
         raise ValueError(f"invalid target {entry.target!r}; expected one of {', '.join(TARGETS)}")
     if entry.target and entry.nodes:
@@ -96,19 +94,31 @@ def _plan(entry: Entry, index: int, after_s: float, params: ScheduleParams) -> F
     ids = range(1, params.nodes + 1)
     if len(set(entry.nodes).intersection(ids)) != len(entry.nodes):
         raise ValueError(f"invalid nodes {list(entry.nodes)}; expected distinct numbers from 1 to {params.nodes}")
+
+
+def _plan(entry: Entry, index: int, after_s: float, params: ScheduleParams) -> FaultPlan:
+    """Fill in the defaults of a hand-written entry."""
+    family = _family(entry.family, params.families)
+    _check_entry(entry, family, params)
+
     kind = entry.kind or next(iter(family.variants), "some")
-    draw = family.aimed(kind, entry.target or "leader", params.nodes)
-    rest = [node for node in ids if node not in entry.nodes]
+    if entry.nodes:
+        draw = Draw(kind, "anyone", len(entry.nodes))
+    else:
+        draw = family.aimed(kind, entry.target or "leader", params.nodes)
+    rest = [node for node in range(1, params.nodes + 1) if node not in entry.nodes]
     substream(params.seed, "schedule", "order", index).shuffle(rest)
+
+    start_s = after_s if entry.start_s is None else entry.start_s
     duration_s = sum(fault_length_s(family, params)) / 2 if entry.duration_s is None else entry.duration_s
     return FaultPlan(
         index=index,
-        start_ms=round(1000 * (after_s if entry.start_s is None else entry.start_s)),
+        start_ms=round(1000 * start_s),
         duration_ms=round(1000 * duration_s),
         family=family.name,
-        kind=kind if entry.kind or entry.nodes else draw.kind,
-        aim="anyone" if entry.nodes else draw.aim,
-        count=len(entry.nodes) or draw.count,
+        kind=entry.kind or draw.kind,
+        aim=draw.aim,
+        count=draw.count,
         order=(*entry.nodes, *rest),
         reset=entry.reset or kind == "lose-replies",
     )

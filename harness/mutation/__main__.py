@@ -23,6 +23,7 @@ from harness.mutation.runner import BaselineFailed, Trial, all_mutants, draw, ru
 from harness.mutation.simulation import simulate_mutants
 from impl.runtime.output import crash_guard
 from impl.runtime.shutdown import sigterm_as_interrupt
+from linearizability.verdict import EXIT_CODES
 
 FOLDERS = ("impl/raft", "impl/node", "impl/storage", "impl/http", "impl/api", "linearizability")
 MAX_SIMULATION_S = 3600
@@ -32,7 +33,7 @@ DEVIATIONS = 3.0
 
 
 @crash_guard()
-def main(arguments: Sequence[str] | None = None) -> int:
+def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m harness.mutation",
         description="Measure how many random changes to the sources the tests detect.",
@@ -46,15 +47,25 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--floor", type=int, default=0, metavar="PERCENT", help="the minimum kill rate of each PATH")
     parser.add_argument("--only", nargs="+", metavar="ID", help="test only these mutants")
+
     checks = parser.add_mutually_exclusive_group()
     checks.add_argument("--chat", action="store_true", help="run `telegraft model chat` per mutant, and no tests")
     checks.add_argument(
         "--simulate", type=float, metavar="CPU_S", help="run the simulation for this long per mutant, and no tests"
     )
+    return parser
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    parser = _parser()
     options = parser.parse_args(arguments)
-    root, paths = Path.cwd(), [path.rstrip("/") for path in options.paths]
+    root = Path.cwd()
+    paths = [path.rstrip("/") for path in options.paths]
     if missing := [path for path in paths if not (root / path).exists()]:
         parser.error(f"{missing[0]} does not exist; give folders or files relative to the project root")
+    if options.simulate is not None and not 1 <= options.simulate <= MAX_SIMULATION_S:
+        parser.error(f"--simulate must be from 1 to {MAX_SIMULATION_S} seconds")
+
     if options.only:
         drawn = [(path, mutant) for path in paths for mutant in all_mutants(root, path) if mutant.id in options.only]
     else:
@@ -63,29 +74,42 @@ def main(arguments: Sequence[str] | None = None) -> int:
         drawn = draw(root, paths, seed, options.changes)
     if not drawn:
         parser.error("no mutants match the given paths and ids")
-    common = root, drawn, options.minutes, options.jobs
-    with sigterm_as_interrupt():
-        if options.chat:
-            try:
-                trials = trio.run(check_mutants, *common)
-            except BaselineFailed as error:
-                parser.error(f"the chat check fails without a mutant: {error}")
-        elif options.simulate is None:
-            trials = trio.run(run_mutants, *common)
-        elif not 1 <= options.simulate <= MAX_SIMULATION_S:
-            parser.error(f"--simulate must be from 1 to {MAX_SIMULATION_S} seconds")
-        else:
-            try:
-                trials = trio.run(simulate_mutants, *common, options.seed or 1, options.simulate)
-            except BaselineFailed as error:
-                parser.error(f"the simulation fails without a mutant: {error}")
+
+    try:
+        with sigterm_as_interrupt():
+            trials = trio.run(_test_mutants, options, root, drawn)
+    except BaselineFailed as error:
+        check = "the chat check" if options.chat else "the simulation"
+        parser.error(f"{check} fails without a mutant: {error}")
+    return _report(options, paths, trials, len(drawn))
+
+
+async def _test_mutants(options: argparse.Namespace, root: Path, drawn: Sequence[tuple[str, Mutant]]) -> list[Trial]:
+    if options.chat:
+        return await check_mutants(root, drawn, options.minutes, options.jobs)
+    if options.simulate is not None:
+        return await simulate_mutants(root, drawn, options.minutes, options.jobs, options.seed or 1, options.simulate)
+    return await run_mutants(root, drawn, options.minutes, options.jobs)
+
+
+def _report(options: argparse.Namespace, paths: Sequence[str], trials: Sequence[Trial], drawn: int) -> int:
+    """Print the survivors and each path's kill rate, and return the exit code."""
     for trial in trials:
         if trial.killed_by is None:
             print(survivor(trial) + (" --chat" if options.chat else ""))
-    below = [print_rate(path, [trial for trial in trials if trial.folder == path], options.floor) for path in paths]
-    if len(trials) < len(drawn):
-        print(f"out of time: tested {len(trials)} of {len(drawn)} mutants")
-    return 1 if any(below) else 0 if len(trials) == len(drawn) else 3
+
+    is_below_floor = False
+    for path in paths:
+        if print_rate(path, [trial for trial in trials if trial.folder == path], options.floor):
+            is_below_floor = True
+    if len(trials) < drawn:
+        print(f"out of time: tested {len(trials)} of {drawn} mutants")
+
+    if is_below_floor:
+        return EXIT_CODES["invalid"]
+    if len(trials) < drawn:
+        return EXIT_CODES["unknown"]
+    return EXIT_CODES["valid"]
 
 
 def print_rate(path: str, trials: Sequence[Trial], floor: int) -> bool:
@@ -94,7 +118,8 @@ def print_rate(path: str, trials: Sequence[Trial], floor: int) -> bool:
         print(f"{path}: no mutant was tested")
         return False
     killed = sum(trial.killed_by is not None for trial in trials)
-    rate, by_chance = killed / len(trials), math.sqrt(floor * (100 - floor) / len(trials))
+    rate = killed / len(trials)
+    by_chance = math.sqrt(floor * (100 - floor) / len(trials))
     error = math.sqrt(rate * (1 - rate) / len(trials))
     print(f"{path}: {killed} of {len(trials)} mutants killed, {rate:.0%} (standard error {error:.0%})")
     if rate * 100 >= floor - DEVIATIONS * by_chance:

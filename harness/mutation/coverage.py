@@ -50,11 +50,18 @@ def instrumented(source: bytes, number: int) -> bytes:
     tree = ast.parse(source)
     for offset, body in enumerate(_bodies(tree)):
         line = _first_line(body[0]) - 1
-        before, after = lines[line][: body[0].col_offset], lines[line][body[0].col_offset :]
+        before = lines[line][: body[0].col_offset]
+        after = lines[line][body[0].col_offset :]
         separator = b"; " if before.strip() else b"\n" + before
         lines[line] = before + f"_marks[{number + offset}] = 1".encode() + separator + after
+
+    # Nothing may precede the docstring or an import from ``__future__``.
     future = [node for node in tree.body if isinstance(node, ast.ImportFrom) and node.module == "__future__"]
-    at = _last_line(future[-1]) if future else _last_line(tree.body[0]) if ast.get_docstring(tree) else 0
+    at = 0
+    if future:
+        at = _last_line(future[-1])
+    elif ast.get_docstring(tree):
+        at = _last_line(tree.body[0])
     lines.insert(at, f"from {MODULE} import marks as _marks\n".encode())
     return b"".join(lines)
 

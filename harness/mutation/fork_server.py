@@ -57,7 +57,8 @@ class SelectedTests:
     """Pytest plugin that runs only the named tests, in order, and records the first failure."""
 
     def __init__(self, names: list[str] | None, report: dict[str, Any]) -> None:
-        self._names, self._report = names, report
+        self._names = names
+        self._report = report
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
@@ -134,6 +135,7 @@ def in_fork(request: dict[str, Any], folder: Path) -> dict[str, Any]:
     """Execute one request in a fork and return the response. Output and temporary files go to ``folder``."""
     answer = folder / "answer.json"
     answer.unlink(missing_ok=True)
+
     child = os.fork()
     if child == 0:
         status = 1
@@ -151,7 +153,8 @@ def in_fork(request: dict[str, Any], folder: Path) -> dict[str, Any]:
             traceback.print_exc()
         finally:
             sys.stdout.flush()
-            os._exit(status)
+            os._exit(status)  # the child must never return into the server's loop
+
     until = time.monotonic() + WALL_CLOCK_FACTOR * request["limit_s"]
     done = status = 0
     try:
@@ -163,6 +166,7 @@ def in_fork(request: dict[str, Any], folder: Path) -> dict[str, Any]:
             os.killpg(child, signal.SIGKILL)
         if not done:
             os.waitpid(child, 0)
+
     if not done:
         return {"status": "hung"}
     report = json.loads(answer.read_text(encoding="utf-8")) if answer.exists() else {}

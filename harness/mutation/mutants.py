@@ -71,7 +71,8 @@ def mutants_of(path: str, source: bytes) -> list[Mutant]:
 class _Finder(ast.NodeVisitor):
     def __init__(self, path: str, source: bytes) -> None:
         self.found: list[Mutant] = []
-        self._path, self._source = path, source
+        self._path = path
+        self._source = source
         self._lines = list(accumulate(map(len, source.splitlines(keepends=True)), initial=0))
         self._inside: list[str] = []
         self._same: Counter[str] = Counter()
@@ -95,7 +96,8 @@ class _Finder(ast.NodeVisitor):
         self._same[known_by] += 1
         name = hashlib.sha256(f"{known_by}\n{self._same[known_by]}".encode()).hexdigest()[:10]
         line = self._source.count(b"\n", 0, start) + 1
-        self.found.append(Mutant(name, self._path, where, line, start, end, new, self._source))
+        mutant = Mutant(name, self._path, where, line=line, start=start, end=end, new=new, source=self._source)
+        self.found.append(mutant)
 
     def _replace(self, node: ast.expr | ast.stmt, new: str) -> None:
         self._add(node, *self._span(node), new)
@@ -223,12 +225,14 @@ class _Finder(ast.NodeVisitor):
         self.generic_visit(node)
 
     def _swap_arguments(self, call: ast.Call, left: ast.expr, right: ast.expr) -> None:
-        (start, left_end), (right_start, end) = self._span(left), self._span(right)
+        start, left_end = self._span(left)
+        right_start, end = self._span(right)
         if self._text(left) != self._text(right):
             between = self._source[left_end:right_start].decode()
             self._add(call, start, end, self._text(right) + between + self._text(left))
 
     def _drop_keyword(self, call: ast.Call, keyword: ast.keyword) -> None:
-        start, end = self._lines[keyword.lineno - 1] + keyword.col_offset, self._span(keyword.value)[1]
+        start = self._lines[keyword.lineno - 1] + keyword.col_offset
+        end = self._span(keyword.value)[1]
         comma = re.compile(rb"\s*,\s*").match(self._source, end)
         self._add(call, start, comma.end() if comma else end, "")

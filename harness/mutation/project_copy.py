@@ -22,7 +22,8 @@ class ProjectCopy:
     """A copy of the project with a fork server that runs its tests, one request at a time."""
 
     def __init__(self, root: Path, folder: Path) -> None:
-        self.root, self._folder = folder / "project", folder
+        self.root = folder / "project"
+        self._folder = folder
         shutil.copytree(root, self.root, ignore=IGNORED, symlinks=True)
         (folder / "tmp").mkdir(parents=True)
         self._written = 0

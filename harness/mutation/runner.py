@@ -78,18 +78,23 @@ def draw(root: Path, paths: Sequence[str], seed: int, count: int) -> list[tuple[
     return [(path, mutant) for _, _, path, mutant in sorted(drawn, key=lambda row: row[:2])]
 
 
+def _test_files(root: Path, packages: Sequence[str], mutated: set[str]) -> list[str]:
+    """Return the packages' test files, those nearest to a mutated path first."""
+    files = []
+    for package in packages:
+        files += [file.relative_to(root).as_posix() for file in sorted((root / package).rglob("test_*.py"))]
+    return sorted(files, key=lambda file: min(folder_distance(file, path) for path in mutated))
+
+
 async def run_mutants(root: Path, drawn: Sequence[tuple[str, Mutant]], minutes: float, workers: int) -> list[Trial]:
     """Test the mutants in order until the time budget is used up, printing the progress to stderr."""
     began = time.monotonic()
     packages = sorted({mutant.path.split("/")[0] for _, mutant in drawn})
-    test_files = [file for package in packages for file in sorted((root / package).rglob("test_*.py"))]
-    nearest = sorted(
-        (file.relative_to(root).as_posix() for file in test_files),
-        key=lambda file: min(folder_distance(file, path) for path, _ in drawn),
-    )
+    nearest = _test_files(root, packages, {path for path, _ in drawn})
     coverage = Coverage(Sources(root, [path for package in packages for path in sources_of(root, package)]))
     trials: list[Trial] = []
-    to_measure, to_try = iter(nearest), iter(drawn)
+    to_measure = iter(nearest)
+    to_try = iter(drawn)
 
     def report(text: str) -> None:
         print(f"{time.monotonic() - began:5.0f} s  {text}", file=sys.stderr, flush=True)

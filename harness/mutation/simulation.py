@@ -31,7 +31,8 @@ async def simulate_mutants(
     """Give each mutant the seeds from ``first_seed`` on that take ``cpu_s`` without it. Raises ``BaselineFailed``."""
     sources = Sources(root, {mutant.path for _, mutant in drawn})
     trials: list[Trial] = []
-    remaining, deadline = iter(drawn), trio.current_time() + minutes * 60
+    remaining = iter(drawn)
+    deadline = trio.current_time() + minutes * 60
 
     async def work(copy: ProjectCopy) -> None:
         for path, mutant in remaining:
@@ -50,10 +51,15 @@ async def simulate_mutants(
 
     with tempfile.TemporaryDirectory(prefix="mutation-", ignore_cleanup_errors=True) as folder:
         copies = [ProjectCopy(root, Path(folder) / str(number)) for number in range(workers)]
+
+        # Find out how many seeds fit into the time.
         sample = await _simulate(copies[0], "--seeds", f"{first_seed}..{first_seed + round(cpu_s / SEED_CPU_S)}")
         if cause := _cause(sample):
             raise BaselineFailed(cause)
-        seeds = f"{first_seed}..{first_seed + max(round(cpu_s / sample['cpu_s'] * sample['seeds']) - 1, 0)}"
+        seed_count = max(round(cpu_s / sample["cpu_s"] * sample["seeds"]), 1)
+        seeds = f"{first_seed}..{first_seed + seed_count - 1}"
+
+        # Record which code they execute, because a mutant elsewhere needs no run.
         sources.mark(copies[0])
         original = await _simulate(copies[0], "--seeds", seeds)
         if cause := _cause(original):
@@ -61,6 +67,7 @@ async def simulate_mutants(
         marks = (copies[0].root / FILE).read_bytes()
         executed = sources.executed(number for number, mark in enumerate(marks) if mark)
         sources.restore(copies[0])
+
         print(f"each mutant gets seeds {seeds}, which take {original['cpu_s']:.0f} s of CPU time", flush=True)
         async with trio.open_nursery() as nursery:
             for copy in copies:

@@ -27,6 +27,7 @@ All randomness comes from ``seed`` (failed writes and syncs) and from the genera
 from __future__ import annotations
 
 import errno
+import math
 import os
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
@@ -114,7 +115,7 @@ def _apply_to_names(names: dict[str, _Node], change: dict[str, _Node | None]) ->
 
 def _pieces(write: _Write, random: Random) -> Iterator[_Write]:
     """Simulate a torn write: split it into pieces at the file offsets that are multiples of a random size."""
-    step = max(random.choice(TEAR_BYTES), -(-len(write.data) // MAX_PIECES))
+    step = max(random.choice(TEAR_BYTES), math.ceil(len(write.data) / MAX_PIECES))
     start = 0
     while start < len(write.data):
         stop = min(len(write.data), start + step - (write.offset + start) % step)
@@ -146,6 +147,7 @@ def _after_power_loss(directory: _Directory, random: Random) -> _Directory:
     for operation in directory.pending:
         if random.random() < rate:
             _apply_to_names(names, operation)
+
     survivors: dict[str, _Node] = {}
     for name, node in sorted(names.items()):
         if isinstance(node, _Directory):
@@ -201,7 +203,8 @@ class SimulatedDisk:
         disk = SimulatedDisk(
             self._random.getrandbits(64), capacity_bytes=self.capacity_bytes, copies_on_write=self.copies_on_write
         )
-        disk._root, self._powered = self._root, False
+        disk._root = self._root
+        self._powered = False
         return disk
 
     def fail_nth_write(self, n: int) -> None:
@@ -275,7 +278,8 @@ class SimulatedDisk:
 
     def _move(self, old: Path, new: Path, node: _Node) -> None:
         """Move a file to another directory, atomically and durably, as a journaling file system does."""
-        source, target = self._directory(old.parent), self._directory(new.parent)
+        source = self._directory(old.parent)
+        target = self._directory(new.parent)
         if new.name in target.current:
             raise _error(errno.EEXIST, new)
         self._begin("rename", new)
@@ -379,18 +383,25 @@ class SimulatedFile:
 
     def write(self, offset: int, data: bytes) -> None:
         self._begin("write")
-        disk, file, error = self._disk, self._file, 0
+        disk = self._disk
+        file = self._file
+
+        # A failed write still stores a prefix of its data, so the error is raised last.
+        error = 0
         disk._writes_to_failure -= 1
         if disk._writes_to_failure == 0:
             error = errno.EIO
             data = data[: disk._random.randrange(len(data) + 1)]
+
         in_place = len(file.current) - offset  # negative if the write leaves a hole
         if disk.capacity_bytes is not None:
             free_bytes = max(disk.capacity_bytes - disk.used_bytes, 0)
-            room = max(free_bytes + (min(in_place, 0) if disk.copies_on_write else in_place), 0)
+            reusable_bytes = min(in_place, 0) if disk.copies_on_write else in_place
+            room = max(free_bytes + reusable_bytes, 0)
             if len(data) > room:
                 error = errno.ENOSPC
                 data = data[:room]
+
         if data:
             if disk.copies_on_write:
                 file.copied_bytes += max(min(in_place, len(data)), 0)
@@ -406,7 +417,8 @@ class SimulatedFile:
 
     def allocate(self, size_bytes: int) -> None:
         self._begin("allocate")
-        disk, file = self._disk, self._file
+        disk = self._disk
+        file = self._file
         if disk.capacity_bytes is not None:
             room = disk.capacity_bytes - disk.used_bytes + len(file.current)
             if size_bytes > max(room, len(file.current)):
@@ -419,8 +431,10 @@ class SimulatedFile:
 
     def sync(self) -> None:
         self._begin("sync")
-        disk, file = self._disk, self._file
+        disk = self._disk
+        file = self._file
         if disk._sync_fails():
+            # As on Linux, the writes are not retried. Changes of the size are journaled, and stay pending.
             torn = replace(file, pending=[operation for operation in file.pending if isinstance(operation, _Write)])
             file.durable = _surviving_content(torn, disk._random)
             file.pending = [operation for operation in file.pending if not isinstance(operation, _Write)]
@@ -458,7 +472,10 @@ def _parts(path: Path) -> tuple[str, ...]:
 
 
 def _used_bytes(directory: _Directory) -> int:
-    return sum(
-        len(node.current) + node.copied_bytes if isinstance(node, _File) else _used_bytes(node)
-        for node in directory.current.values()
-    )
+    total = 0
+    for node in directory.current.values():
+        if isinstance(node, _File):
+            total += len(node.current) + node.copied_bytes
+        else:
+            total += _used_bytes(node)
+    return total

@@ -30,6 +30,7 @@ def main(campaigns: Mapping[str, type[Campaign]]) -> None:
     options = parser.parse_args()
     if options.runs < 1:
         parser.error("--runs must be at least 1")
+
     chosen = list(campaigns.values()) if options.kind == "all" else [campaigns[options.kind]]
     verbose = options.runs == 1 and options.kind != "all" and not options.json
     record = run_all(chosen, range(options.seed, options.seed + options.runs), options.nodes, verbose)

@@ -18,6 +18,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
+from itertools import permutations
 
 from harness.simulation.core.invariants import Violation
 from harness.simulation.core.world import World
@@ -160,7 +161,8 @@ class Campaign:
         return 0
 
     def run(self) -> World:
-        world, actions = self.world, self.actions()
+        world = self.world
+        actions = self.actions()
         enabled = {name: weight for name, weight in asdict(self.weights).items() if weight > 0}
         try:
             for name in self.rng.choices(list(enabled), list(enabled.values()), k=self.steps):
@@ -233,9 +235,8 @@ class Campaign:
 
     def _random_busy_link(self) -> tuple[int, int] | None:
         world = self.world
-        links = [
-            pair for pair, link in world.links.items() if link and pair not in world.cuts and world.members[pair[1]].up
-        ]
+        busy = [pair for pair, link in world.links.items() if link and pair not in world.cuts]
+        links = [(source, target) for source, target in busy if world.members[target].up]
         return self.rng.choice(links) if links else None
 
     def _tick(self) -> None:
@@ -248,12 +249,14 @@ class Campaign:
                 self.world.tick(node)
 
     def _depose(self) -> None:
+        """Usually isolate the leader, and let a majority of the others time out."""
         world = self.world
         leader = world.leader()
         others = [node_id for node_id, member in world.members.items() if member.up and node_id != leader]
         quorum = len(world.members) // 2 + 1
         if len(others) < quorum:
             return
+
         if leader and self.rng.random() < 0.7:
             world.isolate(leader)
         nodes = self.rng.sample(others, quorum)
@@ -300,12 +303,14 @@ class Campaign:
             self.world.flush(node, 1)
 
     def _likely_leader(self) -> int | None:
-        leaders = [i for i, member in self.world.members.items() if member.leads]
-        return self.rng.choice(leaders) if leaders and self.rng.random() < 0.95 else self._random_live_node()
+        leaders = [node_id for node_id, member in self.world.members.items() if member.leads]
+        if leaders and self.rng.random() < 0.95:
+            return self.rng.choice(leaders)
+        return self._random_live_node()
 
     def _propose(self) -> None:
         if node := self._likely_leader():
-            self.world.propose(node, self.rng.choice([1, 1, 1, 2, 5]), self.rng.choice([0, 0, 30]))
+            self.world.propose(node, count=self.rng.choice([1, 1, 1, 2, 5]), size_bytes=self.rng.choice([0, 0, 30]))
 
     def _read(self) -> None:
         if node := self._likely_leader():
@@ -313,13 +318,15 @@ class Campaign:
 
     def _unreachable(self) -> None:
         if node := self._random_live_node():
-            self.world.unreachable(node, self.rng.choice([i for i in self.world.members if i != node] or [node]))
+            peers = [peer for peer in self.world.members if peer != node]
+            self.world.unreachable(node, self.rng.choice(peers or [node]))
 
     def _crash(self) -> None:
         if node := self._random_live_node():
             member = self.world.members[node]
             survive = self.rng.randrange(len(member.pending) + 1)
-            self.world.crash(node, survive, self.rng.choice([member.applied, self.rng.randint(0, member.applied)]))
+            applied = self.rng.choice([member.applied, self.rng.randint(0, member.applied)])
+            self.world.crash(node, survive, applied)
 
     def _restart(self) -> None:
         down = [node_id for node_id, member in self.world.members.items() if not member.up]
@@ -332,8 +339,10 @@ class Campaign:
 
     def _cut_node(self) -> None:
         leader = self.world.leader()
-        anyone = self.rng.choice(list(self.world.members))
-        self.world.isolate(leader if leader and self.rng.random() < 0.6 else anyone)
+        victim = self.rng.choice(list(self.world.members))
+        if leader and self.rng.random() < 0.6:
+            victim = leader
+        self.world.isolate(victim)
 
     def _bisect(self) -> None:
         nodes = list(self.world.members)
@@ -384,17 +393,27 @@ class Campaign:
             self.world.hang(node)
 
     def _stale_responses(self) -> None:
+        if leader := self.world.leader():
+            self._repeat_read_indexes(self._random_live_node() or leader)
+            self._repeat_old_appends(leader)
+
+    def _repeat_read_indexes(self, reader: int) -> None:
+        """Begin a read, and deliver responses to earlier reads, which must not release it."""
         world = self.world
-        leader = world.leader()
-        if not leader:
-            return
-        reader = self._random_live_node() or leader
-        late = [m for m in world.history if isinstance(m, ReadIndexResponse) and m.target == reader]
+        responses = [message for message in world.history if isinstance(message, ReadIndexResponse)]
+        earlier = [response for response in responses if response.target == reader]
+
         world.read(reader)
-        for answer in self.rng.sample(late, min(len(late), 2)):
-            world.repeat(answer)
+        for response in self.rng.sample(earlier, min(len(earlier), 2)):
+            world.repeat(response)
+
+    def _repeat_old_appends(self, leader: int) -> None:
+        """Begin a read, and let followers answer appends of the leader's earlier terms, which must not confirm it."""
+        world = self.world
         term = world.core(leader).term
-        old = [m for m in world.history if isinstance(m, AppendEntries) and m.source == leader and m.term < term]
+        appends = [message for message in world.history if isinstance(message, AppendEntries)]
+        old = [append for append in appends if append.source == leader and append.term < term]
+
         world.read(leader)
         for message in self.rng.sample(old, min(len(old), 3)):
             if world.members[message.target].up:
@@ -415,26 +434,29 @@ class PartialConnectivity(Campaign):
     steps = 150
 
     def demand_progress(self) -> None:
-        world, rng = self.world, self.rng
+        world = self.world
+        rng = self.rng
         world.heal()
         world.repair_disks()
+
         nodes = list(world.members)
         connected = rng.sample(nodes, len(nodes) // 2 + 1)
         mode = rng.choice(["one-way", "both", "isolate", "down"])
-        for a in nodes:
-            for b in nodes:
-                if a == b or (a in connected and b in connected):
-                    continue
-                if mode in ("isolate", "down") or rng.random() < 0.5:
-                    world.cut(a, b)
-                    if mode == "both":
-                        world.cut(b, a)
+        for source, target in permutations(nodes, 2):
+            if source in connected and target in connected:
+                continue
+            if mode in ("isolate", "down") or rng.random() < 0.5:
+                world.cut(source, target)
+                if mode == "both":
+                    world.cut(target, source)
+
         for node, member in world.members.items():
             if mode == "down" and node not in connected:
                 if member.up:
                     world.crash(node)
             elif not member.up:
                 world.restart(node)
+
         world.settle()
         timeout = 2 * world.election_ticks
         world.require_stable_leader(rng, SETTLE_ELECTION_TIMEOUTS * timeout, STEADY_ELECTION_TIMEOUTS * timeout)

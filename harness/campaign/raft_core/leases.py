@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import permutations
 
 from harness.campaign.raft_core.membership import Membership
 from harness.simulation.core.actions import DRIFT, LEASE_SHARE, TICK_MS
@@ -48,61 +49,83 @@ class Leases(Membership):
 
     def _depose(self) -> None:
         """Usually isolate the leader, then let time pass while it gets lease read requests and delayed responses."""
-        world, rng = self.world, self.rng
+        world = self.world
+        rng = self.rng
         leader = world.leader()
         if leader and rng.random() < 0.7:
             if rng.random() < 0.7:
                 self._deliver_heartbeats(leader)
             world.isolate(leader)
-        late = rng.choice([3, world.election_ticks, world.election_ticks + 1])
+
+        response_period = rng.choice([3, world.election_ticks, world.election_ticks + 1])
         for tick in range(rng.choice([1, 2, 3]) * world.election_ticks):
             world.elapse(rng)
             if rng.random() < 0.7:
                 self._settle_without(leader)
             self._lease_read(leader, 0.2)
-            if leader and tick % late == late - 1:
+            if leader and tick % response_period == response_period - 1:
                 self._deliver_responses(leader)
                 self._lease_read(leader, 1)
 
     def _late_confirmation(self) -> None:
-        world, rng = self.world, self.rng
+        """Renew a paused leader's lease just as the others are about to replace it, and then read from it."""
+        world = self.world
+        rng = self.rng
         world.heal()
-        for _ in range(4 * world.election_ticks):
-            if (leader := world.leader()) and world.core(leader).statistics().commit_index == len(world.committed):
-                break
-            world.elapse(rng)
-            world.settle()
-        else:
+        leader = self._wait_for_current_leader()
+        if leader is None:
             return
         others = [node for node in world.members if node != leader]
+
+        # The others time out and hold pre-votes, but their requests for votes stay in flight.
         for _ in range(world.election_ticks + rng.choice([2, 4, 6, 8])):
             world.elapse(rng, paused=leader)
         for _ in range(rng.choice([2, 3, 4]) * len(others)):
-            for other in others:
-                if world.members[other].up:
-                    world.flush(other)
-            in_flight = [
-                (a, b, position)
-                for a in others
-                for b in others
-                if a != b
-                for position, message in enumerate(world.links[a, b])
-                if not isinstance(message, RequestVote) or message.pre_vote
-            ]
-            if in_flight:
-                world.deliver(*rng.choice(in_flight))
+            self._deliver_one_except_vote_requests(others)
+
         self._deliver_heartbeats(leader)
         self._deliver_responses(leader)
         world.isolate(leader)
+
+        # Now those requests arrive. They must elect nobody while the lease lasts.
         for _ in range(rng.choice([1, 2, 3])):
-            self._lease_read(leader, 1)
-            for a, b in [(a, b) for a in others for b in others if a != b]:
-                for _ in range(len(world.links[a, b])):
-                    world.deliver(a, b, rng.randrange(len(world.links[a, b])))
-                    world.flush(b)
+            self._lease_read(leader, probability=1)
+            self._deliver_in_random_order(others)
             self._settle_without(leader)
-            self._lease_read(leader, 1)
-            world.elapse(rng, 1)
+            self._lease_read(leader, probability=1)
+            world.elapse(rng, quarters=1)
+
+    def _wait_for_current_leader(self) -> int | None:
+        """Let time pass until a leader knows of all commits, and return it. Give up after four election timeouts."""
+        world = self.world
+        for _ in range(4 * world.election_ticks):
+            leader = world.leader()
+            if leader and world.core(leader).commit_index == len(world.committed):
+                return leader
+            world.elapse(self.rng)
+            world.settle()
+        return None
+
+    def _deliver_one_except_vote_requests(self, nodes: list[int]) -> None:
+        world = self.world
+        for node in nodes:
+            if world.members[node].up:
+                world.flush(node)
+
+        deliverable = []
+        for source, target in permutations(nodes, 2):
+            for position, message in enumerate(world.links[source, target]):
+                if not isinstance(message, RequestVote) or message.pre_vote:
+                    deliverable.append((source, target, position))
+        if deliverable:
+            world.deliver(*self.rng.choice(deliverable))
+
+    def _deliver_in_random_order(self, nodes: list[int]) -> None:
+        for source, target in permutations(nodes, 2):
+            link = self.world.links[source, target]
+            for _ in range(len(link)):
+                self.world.deliver(source, target, self.rng.randrange(len(link)))
+                self.world.flush(target)
 
     def _deliver_heartbeats(self, leader: int) -> None:
         """Deliver a heartbeat round to all followers, leaving their responses in flight."""

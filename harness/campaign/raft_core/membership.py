@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from harness.campaign.raft_core.faults import Campaign
+from harness.simulation.core.invariants import is_quorum, majority_of
 from impl.raft.configuration import configuration_of
 from impl.raft.core import Core
 from impl.raft.messages import AppendEntries, Configuration
@@ -51,61 +52,61 @@ class Membership(Campaign):
         """Return every configuration that a member uses now, or could adopt after a restart or from a delayed or
         duplicated message."""
         world = self.world
-        configs = [world.configuration_at(len(world.committed)), world.deciding]
+        messages = list(world.history)
+        for link in world.links.values():
+            messages += link
+
+        configs: list[Configuration | None] = [world.configuration_at(len(world.committed)), world.deciding]
         for member in world.members.values():
             configs.append(member.core.configuration)
-            configs.extend(found for e in member.written_entries if (found := configuration_of(e)) is not None)
-        for message in [*world.history, *(message for link in world.links.values() for message in link)]:
+            configs += map(configuration_of, member.written_entries)
+        for message in messages:
             if isinstance(message, AppendEntries):
-                configs.extend(found for e in message.entries if (found := configuration_of(e)) is not None)
-        return [config for config in configs if config.voters]
+                configs += map(configuration_of, message.entries)
+        return [config for config in configs if config is not None and config.voters]
 
-    def _has_quorum(self, config: Configuration, lost: set[int]) -> bool:
-        """Return whether the configuration has a quorum of members that are neither wiped nor in ``lost``."""
-        world = self.world
-        alive = {
-            named.node_id
-            for named in config.members
-            if named.node_id not in lost and world.members[named.node_id].incarnation == named.incarnation
-        }
-        return all(2 * len(alive & set(voters)) > len(voters) for voters in (config.voters, config.outgoing) if voters)
+    def _intact_members(self, config: Configuration) -> set[int]:
+        return {named.node_id for named in config.members if not self.world.is_wiped(named)}
 
     def _change(self) -> None:
-        world, rng = self.world, self.rng
         node = self._likely_leader()
         if not node:
             return
-        core = world.core(node)
-        config = core.configuration
-        intact = {
-            named.node_id for named in config.members if world.members[named.node_id].incarnation == named.incarnation
-        }
-        voters, learners = set(config.voters), set(config.learners)
-        non_members = set(world.members) - voters - learners
-        ready = sorted(learners & intact)
-        what = rng.choice(["add", "promote", "promote", "remove", "replace", "demote", "any"])
-        if what == "add" and non_members:
+
+        core = self.world.core(node)
+        voters, learners = self._draw_change(core.configuration)
+        if majority_of(voters, self._intact_members(core.configuration)):
+            # A third of the requests name an outdated configuration.
+            expected_index = self.rng.choice([None, None, None, None, 0, core.configuration_index - 1])
+            self.world.reconfigure(node, voters, learners, expected_index)
+
+    def _draw_change(self, config: Configuration) -> tuple[set[int], set[int]]:
+        """Return the voters and learners after a random change. A change that is not possible leaves them as is."""
+        rng = self.rng
+        voters = set(config.voters)
+        learners = set(config.learners)
+        non_members = set(self.world.members) - voters - learners
+        ready = sorted(learners & self._intact_members(config))
+
+        kind = rng.choice(["add", "promote", "promote", "remove", "replace", "demote", "any"])
+        if kind == "add" and non_members:
             learners.add(rng.choice(sorted(non_members)))
-        elif what == "promote" and ready:
+        elif kind == "promote" and ready:
             voters.add(rng.choice(ready))
-        elif what == "remove":
+        elif kind == "remove":
             gone = rng.choice(sorted(voters | learners) or [0])
             voters.discard(gone)
             learners.discard(gone)
-        elif what == "replace" and ready and voters:
+        elif kind == "replace" and ready and voters:
             voters.discard(rng.choice(sorted(voters)))
             voters.add(rng.choice(ready))
-        elif what == "demote" and voters:
+        elif kind == "demote" and voters:
             gone = rng.choice(sorted(voters))
             voters.discard(gone)
             learners.add(gone)
-        elif what == "any":
-            voters = {i for i in voters | set(ready) if rng.random() < 0.7}
-        learners -= voters
-        if 2 * len(voters & intact) > len(voters) and len(voters) >= 1:
-            world.reconfigure(
-                node, voters, learners, rng.choice([None, None, None, None, 0, core.configuration_index - 1])
-            )
+        elif kind == "any":
+            voters = {node for node in voters | set(ready) if rng.random() < 0.7}
+        return voters, learners - voters
 
     def _repair_membership(self) -> None:
         world = self.world
@@ -113,8 +114,8 @@ class Membership(Campaign):
         if not node:
             return
         config = world.core(node).configuration
-        lost = [n.node_id for n in config.members if world.members[n.node_id].incarnation != n.incarnation]
-        non_members = sorted(set(world.members) - {n.node_id for n in config.members})
+        lost = [named.node_id for named in config.members if world.is_wiped(named)]
+        non_members = sorted(set(world.members) - {member.node_id for member in config.members})
         if lost:
             world.remove(node, lost[0])
         elif config.learners:
@@ -128,5 +129,5 @@ class Membership(Campaign):
 
     def _wipe(self) -> None:
         node = self.rng.choice(list(self.world.members))
-        if all(self._has_quorum(config, {node}) for config in self._configurations()):
+        if all(is_quorum(config, self._intact_members(config) - {node}) for config in self._configurations()):
             self.world.wipe(node)

@@ -112,17 +112,21 @@ class CampaignRun:
     _first: tuple[RunPlan, RunOutcome] | None = None
 
     def run(self) -> Summary:
-        campaign, started = self.campaign, self.clock()
-        self._deadline, params = started + campaign.budget_s - WRAP_UP_S, campaign.params_of(campaign.seeds[0])
+        campaign = self.campaign
+        started = self.clock()
+        self._deadline = started + campaign.budget_s - WRAP_UP_S
+        params = campaign.params_of(campaign.seeds[0])
         self._name = params.name
         self.summary = summary = Summary(
             first_seed=campaign.seeds[0], bug=params.bug, system=params.system_name, run_dir=str(self.folder.path)
         )
+
         recorded = campaign.recorded
         results = ((plan, recorded) for plan in self._plans()) if recorded else self._run(self._plans())
         run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going)
         summary.replay = campaign.command(range(campaign.seeds[0], max(self._last_seed, campaign.seeds[0]) + 1))
         self.folder.write_json(self.folder.verdict, summary)
+
         if self._first:
             self._explain(*self._first)
         summary.duration_s = self.clock() - started
@@ -130,7 +134,8 @@ class CampaignRun:
 
     def _plans(self) -> Iterator[RunPlan]:
         """Yield the runs that should end in time. One that does not is canceled, and is unknown or invalid."""
-        campaign, deadline = self.campaign, time.time() + self._deadline - self.clock()
+        campaign = self.campaign
+        deadline = time.time() + self._deadline - self.clock()
         for seed in campaign.seeds:
             try:
                 params = campaign.params_of(seed)
@@ -156,15 +161,19 @@ class CampaignRun:
                 yield plan, result
 
     def _add(self, plan: RunPlan, result: RunOutcome | NoResult) -> None:
-        summary, seed = self.summary, plan.params.seed
+        summary = self.summary
+        seed = plan.params.seed
         self._last_seed = max(self._last_seed, seed)  # earlier seeds may still be running
         if isinstance(result, NoResult):
             command = self.campaign.command(range(seed, seed + 1))
             summary.without_result.append(SeedWithoutResult(seed, result.reason, command))
             return
-        record, kind = result.record, next(iter(result.violations), result.record["verdict"])
+
+        record = result.record
+        kind = next(iter(result.violations), result.record["verdict"])
         operations = sum(tally["ok"] + tally["fail"] + tally["unknown"] for tally in record["operations"].values())
         summary.count_work(record["faults"], operations, result.cpu_s)
+
         self._kinds[kind] += 1
         is_kept = self._kinds[kind] <= RUNS_KEPT
         replay = _replay_command(result.folder) if is_kept else self.campaign.command(range(seed, seed + 1))
@@ -172,8 +181,10 @@ class CampaignRun:
             summary.without_result.append(SeedWithoutResult(seed, record["reason"], replay))
         elif result.violations and summary.count_failure(kind):
             folder = str(result.folder) if is_kept else ""
-            summary.failures.append(FailedSeed(seed, kind, _detail(result), "", "", folder, replay))
+            failed_seed = FailedSeed(seed, kind, _detail(result), traceback="", digest="", folder=folder, replay=replay)
+            summary.failures.append(failed_seed)
             self._first = self._first or (plan, result)
+
         if is_kept:
             summary.folders[seed] = str(result.folder)
         if kind == "valid" or self._kinds[kind] > 1:
@@ -194,7 +205,9 @@ class CampaignRun:
             self.show(self.summary, f"shrunk to {plural(len(faults_of(shrinker.best.plan)), 'fault')}, {activity}")
 
         guesses = list(suspects(plan.params, read_timeline(plan.params, outcome)))
-        shrinker, fresh, problem = RunShrinker(plan, outcome, self._run, guesses, fits), [], ""
+        shrinker = RunShrinker(plan, outcome, self._run, guesses, fits)
+        fresh = []
+        problem = ""
         if self.campaign.shrink_s and not self.summary.interrupted:
             try:
                 shrinker.run(left_s, lambda: show(plural(shrinker.trials, "trial")))
@@ -209,8 +222,11 @@ class CampaignRun:
                 self.summary.interrupted = True
             except RunnerError as error:
                 problem = f" Shrinking stopped: {error}."
+
         example = _reproduction(shrinker.best.plan, shrinker.best.hits[0], shrinker.violation, len(faults_of(plan)))
-        example.trials, example.reproduced, example.runs = shrinker.trials, sum(fresh), len(fresh)
+        example.trials = shrinker.trials
+        example.reproduced = sum(fresh)
+        example.runs = len(fresh)
         is_smaller = shrinker.best.plan is not plan
         example.shrinking = _describe_shrinking(example, is_smaller=is_smaller) + problem
         example.shrink = "" if shrinker.is_done else shlex.join(["telegraft", "harness", "shrink", example.folder])

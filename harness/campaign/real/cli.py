@@ -77,8 +77,6 @@ def recorded_campaign(path: Path, shrink_s: float, *, report: bool) -> Campaign:
         read_timeline(params, outcome)
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise typer.BadParameter(f"{path} cannot be shrunk: {error}", param_hint="RUN_DIR") from None
-    command, seeds = (
-        shlex.join(["telegraft", "harness", "shrink", str(outcome.folder)]),
-        range(params.seed, params.seed + 1),
-    )
+    command = shlex.join(["telegraft", "harness", "shrink", str(outcome.folder)])
+    seeds = range(params.seed, params.seed + 1)
     return Campaign(lambda _: params, lambda _: command, seeds, shrink_s=shrink_s, report=report, recorded=outcome)

@@ -26,7 +26,8 @@ class Pace:
     """``jobs`` runs execute at a time. With ``adapts``, that is the number of cores, and more runs may share them."""
 
     def __init__(self, jobs: int, *, adapts: bool = False) -> None:
-        self._jobs, self._adapts = jobs, adapts
+        self._jobs = jobs
+        self._adapts = adapts
         self._times: deque[float] = deque(maxlen=SAMPLES)  # relative to the planned time
         self._loads: deque[float] = deque(maxlen=SAMPLES)  # in cores
 

@@ -31,8 +31,9 @@ from harness.systems.adapters.subreaper import PR_SET_CHILD_SUBREAPER
 from harness.systems.run_setup import run_class
 from impl.runtime.supervisor import children_of
 
-TIMEOUT_S, TIMEOUT_PER_DURATION = 900.0, 60
-"""A run is given up after the first plus the second times its duration. Its phases have lower limits of their own."""
+TIMEOUT_S = 900.0
+TIMEOUT_PER_DURATION = 60
+"""A run is given up after ``TIMEOUT_S`` plus this multiple of its duration. Its phases have lower limits."""
 
 STOP_GRACE_S = 6.0
 """Time for a canceled run to stop its nodes cleanly and check its history so far."""
@@ -97,11 +98,13 @@ def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
 
 
 def _execute(plan: RunPlan) -> RunOutcome | NoResult:
-    started, display = time.monotonic(), PlainLines(Console(quiet=True))
+    started = time.monotonic()
+    display = PlainLines(Console(quiet=True))
     result = trio.run(partial(run, plan.params, plan.out, display, run_class(plan.params), report=plan.report))
     if result.interrupted and result.record["verdict"] != "invalid":
         return NoResult(f"it was stopped after {time.monotonic() - started:.0f} s")
-    folder, files = result.folder.path, {}
+    folder = result.folder.path
+    files = {}
     if plan.is_remote:  # everything but the nodes' data
         files = {file: file.read_bytes() for file in (*folder.glob("*"), *folder.glob("*/*")) if file.is_file()}
         shutil.rmtree(folder, ignore_errors=True)

@@ -55,7 +55,8 @@ def _heading(example: Reproduction) -> str:
 
 def write_report(folder: Path) -> Path:
     """Write a campaign's report.html from its verdict.json, and return its path. Raises ``NotARunFolder``."""
-    summary, html = load_summary(folder, Summary), ""
+    summary = load_summary(folder, Summary)
+    html = ""
 
     def link(text: str, run_dir: str) -> str:
         target = os.path.relpath(Path(run_dir, "report.html"), summary.run_dir)
@@ -71,11 +72,13 @@ def write_report(folder: Path) -> Path:
             if text := getattr(example, name):
                 body += f"<h3>{label}</h3>{sections.copyable('', name, text)}"
         html += section("reproduction", "Counterexample", body)
+
     if lost := summary.without_result:
-        body = "".join(f'<p class="reason"><b>Seed {one.seed}:</b> {escaped(one.reason)}</p>' for one in lost)
+        body = "".join(f'<p class="reason"><b>Seed {run.seed}:</b> {escaped(run.reason)}</p>' for run in lost)
         html += section("unknown", f"Unknown: {plural(len(lost), 'seed')}", body)
     if links := list(filter(None, (link(f"seed {seed}", run_dir) for seed, run_dir in summary.folders.items()))):
         html += section("runs", "Reports of single runs", f"<p>{', '.join(links)}</p>")
+
     brand = f"campaign on {Path(summary.system).name}"
     page = report.render(summary, "campaign", brand, ("time", summary.duration_s), html)
     write_atomically(folder / "report.html", page)

@@ -33,13 +33,17 @@ class Timeline:
 
 def read_timeline(params: RunParams, outcome: RunOutcome) -> Timeline:
     """Raises ``OSError``, or ``ValueError`` for a damaged history."""
-    timeline, planned, core = Timeline(), list(draw_schedule(params).faults), set(outcome.record["core"])
+    timeline = Timeline()
+    planned = list(draw_schedule(params).faults)
+    core = set(outcome.record["core"])
     leader: int | None = None
     open_core: set[int] = set()  # processes with a pending operation of the core
     open_spans: dict[tuple[str, ...], list[float]] = {}  # by family and nodes
+
     with RunFolder(outcome.folder, outcome.folder).history.open("rb") as history:
         for event in map(msgspec.json.decode, history):
-            process, value = event["process"], event["value"]
+            process = event["process"]
+            value = event["value"]
             if process == CLUSTER and event["f"] == "leader":
                 leader = value["node"]
             elif process == NEMESIS and value.get("phase") == "start":
@@ -67,10 +71,12 @@ def suspects(params: RunParams, timeline: Timeline) -> Iterator[Sequence[FaultPl
     Faults that take nodes out of the quorum are more likely than the others, which run alongside them.
     """
     total = len(timeline.faults)
-    first, last = min(timeline.started_before, default=total), max(timeline.started_before, default=total)
+    first = min(timeline.started_before, default=total)
+    last = max(timeline.started_before, default=total)
     # A write is lost in the fault during or after it, or while a node recovers from the one before.
     near_write = [(first, 0), (first, -1), (first, 1)]
     anchors = [(last, 0), *near_write] if last < total else [*near_write, (last, 0)]  # a final read points at no fault
+
     removing = [fault for fault in timeline.faults if params.families[fault.family].removes_nodes]
     for size in range(1, MAX_SUSPECTS + 1):
         for started, more in anchors:

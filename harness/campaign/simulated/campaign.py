@@ -33,7 +33,9 @@ from linearizability.verdict import Verdict
 
 MISSING_EVENTS_NAMED = 8
 
-PLAN_FILE, DIGEST_FILE, VERSIONS_FILE = "plan.json", "digest.txt", "versions.json"
+PLAN_FILE = "plan.json"
+DIGEST_FILE = "digest.txt"
+VERSIONS_FILE = "versions.json"
 
 
 class Summary(BaseSummary, kw_only=True):
@@ -43,8 +45,10 @@ class Summary(BaseSummary, kw_only=True):
         """Return ``reason``, without the details of a failure that the counterexample gives for its shrunk plan."""
         if self.counterexample is None:
             return self.reason
-        others = f" ({self.failed:,} of {self.seeds:,} seeds failed)" if self.failed > 1 else ""
-        return f"seed {self.counterexample.seed} violates {self.counterexample.failure.property}{others}"
+        headline = f"seed {self.counterexample.seed} violates {self.counterexample.failure.property}"
+        if self.failed > 1:
+            headline += f" ({self.failed:,} of {self.seeds:,} seeds failed)"
+        return headline
 
 
 @dataclass(frozen=True)
@@ -71,9 +75,13 @@ class Campaign:
     def command(self, seeds: range) -> str:
         """Return the command that runs ``seeds`` with this campaign's options."""
         words = ["telegraft", "harness", "simulate", "--seeds", f"{seeds[0]}..{seeds[-1]}"]
-        words += ["--bug", self.bug] if self.bug else []
-        words += ["--state-machine", self.state_machine] if self.state_machine else []
-        return shlex.join(words + (["--keep-going"] if self.keep_going else []))
+        if self.bug:
+            words += ["--bug", self.bug]
+        if self.state_machine:
+            words += ["--state-machine", self.state_machine]
+        if self.keep_going:
+            words.append("--keep-going")
+        return shlex.join(words)
 
 
 def run_campaign(
@@ -95,17 +103,21 @@ def run_campaign(
 
     def add(plan: Plan, result: Outcome | NoResult) -> bool:
         _add(summary, plan, result, folder)
-        digest.update(f"{plan.seed} {result.digest if isinstance(result, Outcome) else None}\n".encode())
+        seed_digest = result.digest if isinstance(result, Outcome) else None
+        digest.update(f"{plan.seed} {seed_digest}\n".encode())
         on_progress(summary)
         return campaign.until_covered and all(summary.coverage.values())
 
     run_seeds(summary, runner(campaign.plans()), add, folder, keep_going=campaign.keep_going)
+
     summary.digest = digest.hexdigest()
-    summary.replay = (
-        replay_command(folder.path) if campaign.plan else campaign.command(campaign.seeds[: summary.seeds or 1])
-    )
+    if campaign.plan:
+        summary.replay = replay_command(folder.path)
+    else:
+        summary.replay = campaign.command(campaign.seeds[: summary.seeds or 1])
     if summary.verdict is Verdict.VALID:
         summary.verdict, summary.reason = _check_coverage(summary, campaign)
+
     folder.write_json(folder.verdict, summary)
     _save_digest(summary.digest, campaign.state_machine, folder, folder.path)
     return summary
@@ -113,17 +125,34 @@ def run_campaign(
 
 def _add(summary: Summary, plan: Plan, result: Outcome | NoResult, folder: RunFolder) -> None:
     if isinstance(result, NoResult):
-        summary.without_result.append(SeedWithoutResult(plan.seed, result.reason, _save(plan, None, folder)[1]))
+        path = _save(plan, None, folder)
+        summary.without_result.append(SeedWithoutResult(plan.seed, result.reason, replay_command(path)))
         return
+
     summary.count_work(result.faults, result.operations, result.cpu_s)
     summary.simulated_s += result.simulated_s
     for event, count in result.coverage.items():
-        (summary.coverage if event in summary.coverage else summary.other_events)[event] += count
-    if (failure := result.failure) and summary.count_failure(failure.property):
-        path, replay = _save(plan, result, folder)
-        summary.failures.append(
-            FailedSeed(plan.seed, failure.property, failure.detail, failure.traceback, result.digest, str(path), replay)
+        if event in summary.coverage:
+            summary.coverage[event] += count
+        else:
+            summary.other_events[event] += count
+
+    failure = result.failure
+    if failure is None:
+        return
+    is_listed = summary.count_failure(failure.property)
+    if is_listed:
+        path = _save(plan, result, folder)
+        failed_seed = FailedSeed(
+            seed=plan.seed,
+            property=failure.property,
+            detail=failure.detail,
+            traceback=failure.traceback,
+            digest=result.digest,
+            folder=str(path),
+            replay=replay_command(path),
         )
+        summary.failures.append(failed_seed)
 
 
 def save_plan(plan: Plan, outcome: Outcome | None, folder: RunFolder, path: Path) -> None:
@@ -137,12 +166,12 @@ def _save_digest(digest: str, state_machine: str, folder: RunFolder, path: Path)
     folder.write_json(path / VERSIONS_FILE, versions(state_machine))
 
 
-def _save(plan: Plan, outcome: Outcome | None, folder: RunFolder) -> tuple[Path, str]:
-    """Write the plan into a folder of its own. Return that folder and the command that replays it."""
+def _save(plan: Plan, outcome: Outcome | None, folder: RunFolder) -> Path:
+    """Write the plan into a folder of its own, and return that folder."""
     path = folder.path / f"seed-{plan.seed}"
     path.mkdir()
     save_plan(plan, outcome, folder, path)
-    return path, replay_command(path)
+    return path
 
 
 def replay_command(path: Path) -> str:
@@ -151,15 +180,21 @@ def replay_command(path: Path) -> str:
 
 def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, str]:
     """Return the verdict and its reason for a campaign whose seeds all passed."""
-    passed = f"{'the plan' if campaign.plan else plural(summary.seeds, 'seed')} passed"
-    passed += f" despite the injected bug {summary.bug}" if summary.bug else ""
-    if missing := [event for event, count in summary.coverage.items() if not count]:
-        named = "; ".join(missing[:MISSING_EVENTS_NAMED])
-        more = f"; and {len(missing) - MISSING_EVENTS_NAMED} more" if len(missing) > MISSING_EVENTS_NAMED else ""
-        advice = "Run more seeds with --seeds or --minutes"
-        if campaign.until_covered and summary.seeds < len(campaign.seeds):
-            advice = f"The {campaign.budget_s:g} s ran out first; without a limit: {campaign.command(campaign.seeds)}"
-        events = plural(len(missing), "required event")
-        return Verdict.UNKNOWN, f"{passed}, but {events} never occurred: {named}{more}. {advice}"
-    covered = f", and all {len(summary.coverage)} required events occurred" if summary.coverage else ""
-    return Verdict.VALID, passed + covered
+    subject = "the plan" if campaign.plan else plural(summary.seeds, "seed")
+    passed = f"{subject} passed"
+    if summary.bug:
+        passed += f" despite the injected bug {summary.bug}"
+    if not summary.coverage:
+        return Verdict.VALID, passed
+
+    missing = [event for event, count in summary.coverage.items() if not count]
+    if not missing:
+        return Verdict.VALID, f"{passed}, and all {len(summary.coverage)} required events occurred"
+
+    named = "; ".join(missing[:MISSING_EVENTS_NAMED])
+    if len(missing) > MISSING_EVENTS_NAMED:
+        named += f"; and {len(missing) - MISSING_EVENTS_NAMED} more"
+    advice = "Run more seeds with --seeds or --minutes"
+    if campaign.until_covered and summary.seeds < len(campaign.seeds):
+        advice = f"The {campaign.budget_s:g} s ran out first; without a limit: {campaign.command(campaign.seeds)}"
+    return Verdict.UNKNOWN, f"{passed}, but {plural(len(missing), 'required event')} never occurred: {named}. {advice}"

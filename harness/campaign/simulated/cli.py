@@ -17,12 +17,14 @@ from harness.campaign.cli import (
     total_lines,
     usable_cores,
 )
+from harness.campaign.processes import Runner
 from harness.campaign.simulated import replay
 from harness.campaign.simulated.campaign import Campaign, Summary, run_campaign
 from harness.campaign.simulated.counterexample import as_text
 from harness.campaign.simulated.processes import run_plans
 from harness.campaign.simulated.report import write_report
-from harness.run.run_folder import NotARunFolder, mark_latest, new_folder
+from harness.run.run_folder import NotARunFolder, RunFolder, mark_latest, new_folder
+from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
 from impl.runtime.output import ERROR, print_error
 from impl.runtime.shutdown import sigterm_as_interrupt
@@ -50,32 +52,43 @@ def simulate(
 ) -> int:
     """Run a campaign, shrink its first failure for up to ``shrink_s``, print the verdict, and return the exit code.
     ``original`` is the saved run that this one repeats, if any."""
-    jobs, expected = jobs or usable_cores(), replay.recorded_digest(original) if original else ""
+    jobs = jobs or usable_cores()
+    original_digest = replay.recorded_digest(original) if original else ""
     runner = choose_runner(run_plans, jobs, scheduler, campaign.state_machine)
+
     try:
         folder = new_folder(out, "replay" if original else "simulate", campaign.seeds[0])
         mark_latest(folder, everywhere=not original)  # runs/latest stays the campaign, with its other failures
-        what = describe_seeds(campaign.seeds, campaign.budget_s, jobs, scheduler)
-        ERROR.write_line(f"simulating {'a saved plan' if campaign.plan else what}")
-        with sigterm_as_interrupt(), progress_display() as show:
-            summary = run_campaign(
-                campaign, runner, folder, lambda summary: show(progress(summary, _coverage(summary)))
-            )
-            if not summary.interrupted and (campaign.plan or summary.failures):
-                plan = campaign.plan or replay.load_plan(Path(summary.failures[0].folder))
-                summary.counterexample = replay.explain(plan, folder, jobs, shrink_s, show)
-                folder.write_json(folder.verdict, summary)
+        seeds = describe_seeds(campaign.seeds, campaign.budget_s, jobs, scheduler)
+        ERROR.write_line(f"simulating {'a saved plan' if campaign.plan else seeds}")
+        summary = _run_and_explain(campaign, runner, folder, jobs, shrink_s)
         if report:
             write_report(folder.path)
     except OSError as error:
         return print_error(f"the campaign cannot be run or recorded: {error}. Check --out and --jobs")
+
     details = "\n".join(_details(summary, campaign.plan, report=report))
-    if original and expected and not shrink_s:
-        found = replay.recorded_digest(folder.path) if campaign.plan else summary.digest
-        details += f"\n{'run':12}{replay.describe_repetition(original, expected, found, campaign.state_machine)}"
+    if original and original_digest and not shrink_s:
+        digest = replay.recorded_digest(folder.path) if campaign.plan else summary.digest
+        details += (
+            f"\n{'run':12}{replay.describe_repetition(original, original_digest, digest, campaign.state_machine)}"
+        )
     if original and shrink_s and summary.verdict == "valid":
         details = f"The plan does not fail, so there is nothing to shrink.\n\n{details}"
     return conclude("simulate", summary, details, json=json, junit=junit, markdown=markdown)
+
+
+def _run_and_explain(
+    campaign: Campaign, runner: Runner[Plan, Outcome], folder: RunFolder, jobs: int, shrink_s: float
+) -> Summary:
+    """Run a campaign. Then run its saved plan or its first failure again, this time with all files recorded."""
+    with sigterm_as_interrupt(), progress_display() as show:
+        summary = run_campaign(campaign, runner, folder, lambda so_far: show(progress(so_far, _coverage(so_far))))
+        if not summary.interrupted and (campaign.plan or summary.failures):
+            plan = campaign.plan or replay.load_plan(Path(summary.failures[0].folder))
+            summary.counterexample = replay.explain(plan, folder, jobs, shrink_s, show)
+            folder.write_json(folder.verdict, summary)
+    return summary
 
 
 def repeat(path: Path, *, out: Path, json: bool, report: bool, shrink_s: float = 0, jobs: int | None = None) -> int:
@@ -88,8 +101,10 @@ def repeat(path: Path, *, out: Path, json: bool, report: bool, shrink_s: float =
 
 
 def _coverage(summary: Summary) -> str:
-    required = len(summary.coverage)
-    return f"{sum(map(bool, summary.coverage.values()))} of {required} required events" if required else ""
+    if not summary.coverage:
+        return ""
+    occurred = [event for event, count in summary.coverage.items() if count]
+    return f"{len(occurred)} of {len(summary.coverage)} required events"
 
 
 def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[str]:
@@ -97,15 +112,20 @@ def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[s
     if summary.counterexample:
         yield as_text(summary.counterexample) + "\n"
     yield from failure_lines(summary)
+
     planned = f"{len(plan.faults)} planned faults and actions" if plan else plural(len(summary.faults_by_kind), "kind")
     rows = {
-        "seeds": "" if plan else f"{summary.seeds:,} from {summary.first_seed}",
+        "seeds": f"{summary.seeds:,} from {summary.first_seed}",
         "faults": f"{summary.faults:,} took effect, of {planned}",
         "operations": f"{summary.operations:,}",
         "time": f"{summary.simulated_s:,.0f} s simulated in {summary.duration_s:,.1f} s ({summary.cpu_s:,.1f} s CPU)",
         "coverage": _coverage(summary),
-        "digest": "" if plan else summary.digest,
+        "digest": summary.digest,
     }
-    if plan and summary.counterexample and summary.counterexample.shrinking:
-        rows |= dict.fromkeys(("faults", "operations", "time"), "")  # they describe the plan before shrinking
+
+    # Empty rows are not printed.
+    if plan:
+        rows.update(seeds="", digest="")
+        if summary.counterexample and summary.counterexample.shrinking:
+            rows.update(faults="", operations="", time="")  # they describe the plan before shrinking
     yield from total_lines(summary, rows, report=report)

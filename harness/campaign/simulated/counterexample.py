@@ -39,11 +39,16 @@ def counterexample_of(outcome: Outcome, replay: str, shrinking: str = "") -> Cou
     failure = outcome.failure
     assert failure is not None
     end_s = max((max(event.time_s, event.end_s) for event in failure.evidence), default=failure.time_s)
-    events = sorted(
-        (*(event for event in outcome.events if event.time_s <= end_s), *failure.evidence),
-        key=lambda event: event.time_s,
-    )
+    events = [event for event in outcome.events if event.time_s <= end_s]
+    events += failure.evidence
+    events.sort(key=lambda event: event.time_s)
     return Counterexample(outcome.seed, failure, tuple(events), sum(outcome.faults.values()), replay, shrinking)
+
+
+def _abbreviated(client: str) -> str:
+    """Return a name's first letter and last two digits, which fit above a lane."""
+    digits = "".join(filter(str.isdigit, client))
+    return client[0] + digits[-2:]
 
 
 class _Diagram:
@@ -52,8 +57,8 @@ class _Diagram:
     def __init__(self, events: tuple[Event, ...]) -> None:
         self._clients = sorted({event.client for event in events if event.client})
         self._nodes = sorted({node for event in events for node in event.nodes})
-        short = [name[0] + "".join(filter(str.isdigit, name))[-2:] for name in self._clients]
-        self.names = short + [f"n{node}" for node in self._nodes]
+        self.names = [_abbreviated(client) for client in self._clients]
+        self.names += [f"n{node}" for node in self._nodes]
 
     def marks(self, event: Event) -> list[int]:
         """Return the lanes that get the event's mark."""
@@ -86,36 +91,59 @@ class _Diagram:
         else:
             parts = [f'<line x1="{x}" x2="{x}" y2="100%"/>' for x in centers]
             if arrow := self.arrow(event):
-                parts.append(f'<path d="M{centers[arrow[0]]} 15H{centers[arrow[1]]}m-7 -4l7 4l-7 4"/>')
+                client, node = arrow
+                parts.append(f'<path d="M{centers[client]} 15H{centers[node]}m-7 -4l7 4l-7 4"/>')
             parts += [f'<text x="{centers[lane]}" y="20">{MARKS[event.kind]}</text>' for lane in self.marks(event)]
         return f'<svg width="{len(centers) * LANE_PX}" height="30" aria-hidden="true">{"".join(parts)}</svg>'
 
 
 def _time(event: Event) -> str:
-    return f"{event.time_s:.3f}" + (f"–{event.end_s:.3f}" if event.end_s > event.time_s else "")
+    if event.end_s > event.time_s:
+        return f"{event.time_s:.3f}–{event.end_s:.3f}"
+    return f"{event.time_s:.3f}"
+
+
+def _events_as_text(events: tuple[Event, ...]) -> str:
+    if not events:
+        return ""
+
+    diagram = _Diagram(events)
+    heading = "time (s)"
+    width = max(len(heading), *(len(_time(event)) for event in events))
+    lanes = "".join(name.ljust(LANE_COLUMNS) for name in diagram.names)
+
+    lines = [f"     {heading:{width}}  {lanes}".rstrip()]
+    for number, event in enumerate(events, 1):
+        lines.append(f"{number:3}. {_time(event):{width}}  {diagram.text_row(event)}{visible(event.text)}")
+    return "\n".join(lines)
 
 
 def as_text(example: Counterexample) -> str:
     """Return the events, the contradiction and the replay command as plain text."""
-    diagram, failure = _Diagram(example.events), example.failure
-    width = max(map(len, ("time (s)", *map(_time, example.events))))
-    lines = [f"     {'time (s)':{width}}  {''.join(name.ljust(LANE_COLUMNS) for name in diagram.names)}".rstrip()]
-    for number, event in enumerate(example.events, 1):
-        lines.append(f"{number:3}. {_time(event):{width}}  {diagram.text_row(event)}{visible(event.text)}")
-    contradiction = fill(f"{failure.property}: {visible(failure.detail)}", TEXT_COLUMNS, break_on_hyphens=False)
-    paragraphs = (example.shrinking, "\n".join(lines) if example.events else "", contradiction, failure.traceback)
-    return "\n\n".join(part.rstrip() for part in (*paragraphs, f"replay: {example.replay}") if part)
+    failure = example.failure
+    paragraphs = (
+        example.shrinking,
+        _events_as_text(example.events),
+        fill(f"{failure.property}: {visible(failure.detail)}", TEXT_COLUMNS, break_on_hyphens=False),
+        failure.traceback,
+        f"replay: {example.replay}",
+    )
+    return "\n\n".join(paragraph.rstrip() for paragraph in paragraphs if paragraph)
 
 
 def as_html(example: Counterexample) -> str:
     """Return the events and the contradiction as HTML."""
-    diagram, failure = _Diagram(example.events), example.failure
-    rows = [f'<li class="lanes"><b></b>{diagram.svg_row(None)}</li>'] if example.events else []
-    rows += [
-        f'<li class="{event.kind}"><b>{number}</b>{diagram.svg_row(event)}'
-        f"<p><time>{_time(event)} s</time> {escaped(event.text)}</p></li>"
-        for number, event in enumerate(example.events, 1)
-    ]
+    diagram = _Diagram(example.events)
+    failure = example.failure
+    rows = []
+    legend = ""
+    if example.events:
+        rows.append(f'<li class="lanes"><b></b>{diagram.svg_row(None)}</li>')
+        legend = f'<p class="note">{escaped(LEGEND)}</p>'
+
+    for number, event in enumerate(example.events, 1):
+        text = f"<p><time>{_time(event)} s</time> {escaped(event.text)}</p>"
+        rows.append(f'<li class="{event.kind}"><b>{number}</b>{diagram.svg_row(event)}{text}</li>')
+
     contradiction = f'<p class="reason"><b>{escaped(failure.property)}:</b> {escaped(failure.detail)}</p>'
-    legend = f'<p class="note">{escaped(LEGEND)}</p>' if rows else ""
     return f'<div class="core-scroll"><ol class="sequence">{"".join(rows)}</ol>{contradiction}</div>{legend}'

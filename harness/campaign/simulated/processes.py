@@ -71,8 +71,13 @@ def _run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome
             return (sandbox.run or run_plan)(plan, scratch=Path(scratch))
 
         result, code, cpu_s = call_in_child(run, "the simulator", sandbox.timeout_s, callers)
-        if isinstance(result, NoResult) and code == -signal.SIGPROF:
-            detail = f"the run did not end within {sandbox.cpu_limit_s:g} s of CPU time"
-            failure = Failure("busy-loop", detail, time_s=0.0, traceback=stack.read_text())
-            result = Outcome(plan.seed, failure, "", {}, {}, operations=0, simulated_s=0.0, cpu_s=cpu_s, events=())
-    return msgspec.structs.replace(result, cpu_s=cpu_s) if isinstance(result, Outcome) else result
+        if isinstance(result, Outcome):
+            return msgspec.structs.replace(result, cpu_s=cpu_s)
+        if code != -signal.SIGPROF:
+            return result
+
+        detail = f"the run did not end within {sandbox.cpu_limit_s:g} s of CPU time"
+        failure = Failure("busy-loop", detail, time_s=0.0, traceback=stack.read_text())
+        return Outcome(
+            plan.seed, failure, digest="", faults={}, coverage={}, operations=0, simulated_s=0.0, cpu_s=cpu_s, events=()
+        )

@@ -82,18 +82,19 @@ def describe_repetition(original: Path, expected: str, found: str, state_machine
     """Say whether a run repeated the one that was recorded in ``original``, and if not, what has changed since."""
     if found == expected:
         return f"identical to the recorded run ({found})"
+
     changed: list[str] = []
     with suppress(OSError, ValueError):
         recorded = msgspec.json.decode((original / VERSIONS_FILE).read_bytes(), type=dict[str, str])
         changed = differences(recorded, versions(state_machine))
-    return (
-        f"differs from the recorded run: {'; '.join(changed) or 'the plan was edited, or a run is not deterministic'}"
-    )
+    cause = "; ".join(changed) or "the plan was edited, or a run is not deterministic"
+    return f"differs from the recorded run: {cause}"
 
 
 def record(plan: Plan, folder: RunFolder) -> Outcome | None:
     """Run a plan and write its files into the folder. Return None if its process gave no result."""
-    ((_, result),) = run_plans([plan], 1, Sandbox(partial(run_plan, out=folder.path.absolute())))
+    sandbox = Sandbox(run=partial(run_plan, out=folder.path.absolute()))
+    [(_, result)] = run_plans([plan], 1, sandbox)
     outcome = result if isinstance(result, Outcome) else None
     save_plan(plan, outcome, folder, folder.path)
     return outcome
@@ -103,9 +104,11 @@ def explain(
     plan: Plan, folder: RunFolder, jobs: int, budget_s: float, show: Callable[[str], None]
 ) -> Counterexample | None:
     """Record a plan's run. If it fails, shrink it for up to ``budget_s`` and return the counterexample."""
-    outcome, shrinking = record(plan, folder), ""
+    outcome = record(plan, folder)
     if outcome is None or outcome.failure is None:
         return None
+
+    shrinking = ""
     if budget_s > 0:
         shrinker = Shrinker(plan, outcome, partial(run_plans, jobs=jobs))
         with suppress(KeyboardInterrupt):  # keep the smallest plan so far
@@ -117,6 +120,7 @@ def explain(
             shrinking += f" To shrink it further: telegraft harness shrink {shlex.quote(str(folder.path))}"
         record(shrinker.plan, folder)
         outcome = shrinker.outcome
+
     example = counterexample_of(outcome, replay_command(folder.path), shrinking)
     (folder.path / "counterexample.txt").write_text(as_text(example) + "\n", encoding="utf-8")
     return example

@@ -30,7 +30,9 @@ def render(summary: Summary) -> str:
 
 
 def _counterexample(example: Counterexample) -> str:
-    html = (note(example.shrinking) if example.shrinking else "") + as_html(example)
+    html = as_html(example)
+    if example.shrinking:
+        html = note(example.shrinking) + html
     if example.failure.traceback:
         html += f"<details open><summary>Traceback</summary><pre>{block(example.failure.traceback)}</pre></details>"
     return section("reproduction", "Counterexample", html + sections.copyable("replay", "replay", example.replay))

@@ -34,11 +34,17 @@ COUNTS = frozenset({"voters", "clients", "rate_per_client"})
 def _shorter_runs(plan: Plan) -> Iterator[Plan]:
     """Yield the plan without its end, and without its beginning."""
     for share in (0.2, 0.5, 0.75):
-        if (kept_s := round(plan.duration_s * share, 3)) >= MIN_DURATION_S:
-            yield replace(plan, duration_s=kept_s, faults=tuple(one for one in plan.faults if one.at_s < kept_s))
-            cut_s = plan.duration_s - kept_s
-            later = (replace(one, at_s=round(one.at_s - cut_s, 3)) for one in plan.faults if one.at_s >= cut_s)
-            yield replace(plan, duration_s=kept_s, faults=tuple(later))
+        kept_s = round(plan.duration_s * share, 3)
+        if kept_s < MIN_DURATION_S:
+            continue
+
+        early = tuple(fault for fault in plan.faults if fault.at_s < kept_s)
+        yield replace(plan, duration_s=kept_s, faults=early)
+
+        cut_s = plan.duration_s - kept_s
+        late = [fault for fault in plan.faults if fault.at_s >= cut_s]
+        shifted = tuple(replace(fault, at_s=round(fault.at_s - cut_s, 3)) for fault in late)
+        yield replace(plan, duration_s=kept_s, faults=shifted)
 
 
 def _fewer_faults(plan: Plan) -> Iterator[Plan]:
@@ -46,15 +52,20 @@ def _fewer_faults(plan: Plan) -> Iterator[Plan]:
 
 
 def _simpler_fields(plan: Plan) -> Iterator[Plan]:
+    """Yield the plan with one field closer to its default, and without the faults of nodes that it then lacks."""
     for field in fields(Plan):
-        if field.name not in FIXED and not (plan.mode == "calm" and field.name in FIXED_IF_CALM):
-            default = field.default_factory() if field.default is NODEFAULT else field.default
-            value = getattr(plan, field.name)
-            simplest = min(value, default) if field.name in COUNTS else default
-            for simpler in _simpler_values(value, simplest):
-                candidate = replace(plan, **{field.name: simpler})
-                nodes = candidate.voters + candidate.learners
-                yield replace(candidate, faults=tuple(fault for fault in plan.faults if fault.node <= nodes))
+        if field.name in FIXED or (plan.mode == "calm" and field.name in FIXED_IF_CALM):
+            continue
+
+        value = getattr(plan, field.name)
+        simplest = field.default_factory() if field.default is NODEFAULT else field.default
+        if field.name in COUNTS:
+            simplest = min(value, simplest)
+
+        for simpler in _simpler_values(value, simplest):
+            candidate = replace(plan, **{field.name: simpler})
+            nodes = candidate.voters + candidate.learners
+            yield replace(candidate, faults=tuple(fault for fault in plan.faults if fault.node <= nodes))
 
 
 def _simpler_values(value: Any, default: Any) -> Iterator[Any]:
@@ -93,7 +104,9 @@ class Shrinker(BaseShrinker[Plan, Outcome]):
         self._property = outcome.failure.property
 
     def attempts(self, candidate: Plan, count: int) -> Iterator[Plan]:
-        for offset in range(count if _is_valid(candidate) else 0):
+        if not _is_valid(candidate):
+            return
+        for offset in range(count):
             yield replace(candidate, timing_seed=candidate.timing_seed + offset)
 
     def accepts(self, plan: Plan, outcome: Outcome) -> bool:

@@ -10,6 +10,8 @@ from harness.campaign.processes import NoResult
 from harness.campaign.real import processes
 from harness.run.params import RunParams
 
+pytestmark = pytest.mark.long
+
 STOPPED_CHILD = """
 import signal, sys
 from multiprocessing import Pipe

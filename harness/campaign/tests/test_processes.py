@@ -3,7 +3,11 @@
 import os
 import sys
 
+import pytest
+
 from harness.campaign.processes import ForkServer, run_in_processes
+
+pytestmark = pytest.mark.long
 
 
 def warm_up():

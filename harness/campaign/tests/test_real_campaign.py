@@ -50,6 +50,7 @@ def test_a_violation_that_shows_during_the_next_fault_is_traced_to_the_one_befor
     assert [fault.index for fault in faults_of(system.plans[2])] == shrunk_to(system) == [CULPRIT]
 
 
+@pytest.mark.long
 def test_a_bug_that_recurs_in_one_run_of_four_is_shrunk_in_most_campaigns(tmp_path):
     sizes = []
     for luck in range(5):
@@ -60,12 +61,14 @@ def test_a_bug_that_recurs_in_one_run_of_four_is_shrunk_in_most_campaigns(tmp_pa
     assert sum(size <= 3 for size in sizes) >= 4
 
 
+@pytest.mark.long
 def test_faults_far_from_the_violation_are_found_by_delta_debugging(tmp_path):
     system = FakeSystem(needs(REMOVING[0], REMOVING[-1]))
     system.campaign(tmp_path, SEED, shrink_s=10_000)
     assert shrunk_to(system) == [REMOVING[0], REMOVING[-1]]
 
 
+@pytest.mark.long
 def test_a_reliable_schedule_is_preferred_to_a_smaller_one_that_failed_once(tmp_path):
     reliable = needs(REMOVING[1], CULPRIT)
     system = FakeSystem(lambda plan, rng: ("lost-write", CULPRIT) if len(system.plans) == 2 else reliable(plan, rng))
@@ -74,6 +77,7 @@ def test_a_reliable_schedule_is_preferred_to_a_smaller_one_that_failed_once(tmp_
     assert shrunk_to(system) == [REMOVING[1], CULPRIT]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("otherwise", ["unknown", "crash", ("stale-read", CULPRIT)])
 def test_only_the_same_violation_counts_as_reproduced(tmp_path, otherwise):
     system = FakeSystem(lambda plan, rng: ("lost-write", CULPRIT) if len(system.plans) == 1 else otherwise)

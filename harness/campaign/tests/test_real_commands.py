@@ -17,15 +17,16 @@ from typer.testing import CliRunner
 from harness.campaign.processes import NoResult
 from harness.campaign.real import cli as campaign_cli
 from harness.campaign.real.processes import FORK_SERVER, RunPlan, run_plans
-from harness.campaign.simulated.tests.test_dask_cluster import DaskCluster
-from harness.campaign.simulated.tests.test_processes import wait_until
 from harness.campaign.testing import assert_valid_under_faults
+from harness.campaign.tests.support import DaskCluster, wait_until
 from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
 from harness.run.options import schedule_command
 from harness.run.params import RunParams
 from harness.systems.registry import params_for
 from harness.systems.tests import small_system
+
+pytestmark = pytest.mark.long
 
 STORE = small_system.__file__
 
@@ -113,8 +114,7 @@ def nodes_using(folder):
     return [line for line in processes_using(folder) if "small_store.py" in line]
 
 
-@pytest.mark.long
-def test_the_helper_fails_with_the_path_of_the_report(tmp_path):
+def test_assert_valid_fails_with_the_path_of_the_report(tmp_path):
     options = {"bug": "cache"}
     with pytest.raises(AssertionError, match="INVALID: seed 1 failed") as failure:
         assert_valid_under_faults(small_system.SmallStore, options=options, out=tmp_path, duration=2, faults="none")
@@ -123,7 +123,6 @@ def test_the_helper_fails_with_the_path_of_the_report(tmp_path):
     assert not processes_using(tmp_path)
 
 
-@pytest.mark.long
 def test_ctrl_c_ends_parallel_runs_and_their_nodes(tmp_path):
     command = [sys.executable, "-P", "-m", "impl", "harness", "run", "--system", STORE, "--out", str(tmp_path)]
     command += ["--seeds", "1..9", "--jobs", "2", "--nodes", "1", "--duration", "600", "--faults", "none", "--json"]
@@ -137,7 +136,6 @@ def test_ctrl_c_ends_parallel_runs_and_their_nodes(tmp_path):
     assert not processes_using(tmp_path)
 
 
-@pytest.mark.long
 def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_one(tmp_path):
     params = params_for(RunParams(seed=1, duration_s=600, nodes=1, faults=()), STORE, "", [], chose_faults=True)
     plans = [RunPlan(params, tmp_path / str(limit_s), deadline=time.time() + limit_s) for limit_s in (120, 3)]
@@ -153,7 +151,6 @@ def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_
     assert "canceled at the time limit" in result.reason
 
 
-@pytest.mark.long
 def test_a_dask_worker_executes_a_run_and_sends_back_its_files(tmp_path):
     options = ["--system", STORE, "--seeds", "1", "--nodes", "1", "--duration", "2", "--faults", "none", "--json"]
     with ExitStack() as exit_stack:
@@ -170,7 +167,7 @@ def test_a_dask_worker_executes_a_run_and_sends_back_its_files(tmp_path):
     assert not nodes_using(tmp_path)
 
 
-def test_the_helper_rejects_what_it_cannot_pass_on(tmp_path):
+def test_assert_valid_rejects_invalid_arguments(tmp_path):
     with pytest.raises(ValueError, match="consecutive seeds"):
         assert_valid_under_faults(STORE, seeds=range(1, 9, 2), out=tmp_path)
     with pytest.raises(ValueError, match="expected a dictionary"):
@@ -181,7 +178,7 @@ def test_the_helper_rejects_what_it_cannot_pass_on(tmp_path):
         assert_valid_under_faults(type("Local", (), {"__qualname__": "test.Local"}), out=tmp_path)
 
 
-def test_the_helper_runs_seed_1_if_seeds_and_minutes_are_none(monkeypatch):
+def test_assert_valid_runs_seed_1_by_default(monkeypatch):
     def run(command, **_):
         return subprocess.CompletedProcess(command, 0, json.dumps({"command": command}))
 

@@ -99,6 +99,7 @@ MAPPED = "m = mmap.mmap(put('f', b'....'), 0); m[:] = b'data'; "
 IOVEC = "d = ctypes.create_string_buffer(b'data'); v = struct.pack('PN', ctypes.addressof(d), 4); "
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "body",
     [
@@ -127,6 +128,7 @@ def test_synced_data_stays(body, power, home):
     assert (files(home), power.problem) == ({"f": b"data"}, "")
 
 
+@pytest.mark.long
 def test_sync_keeps_every_file(power, home):
     power.begin()
     (home / "f").write_bytes(b"data")
@@ -135,6 +137,7 @@ def test_sync_keeps_every_file(power, home):
     assert files(home) == {"f": b"data"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "body",
     [
@@ -158,6 +161,7 @@ def test_unsynced_changes_are_lost(body, power, home):
     assert files(home) == {"f": b"old"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("change", ["access=mmap.ACCESS_READ)", "access=mmap.ACCESS_COPY); m[:] = b'new'"])
 def test_a_mapping_that_stores_no_data_is_not_a_write(change, power, home):
     (home / "f").write_bytes(b"old")
@@ -165,12 +169,14 @@ def test_a_mapping_that_stores_no_data_is_not_a_write(change, power, home):
     assert (files(home), power.problem, power.has_seen_writes) == ({"f": b"old"}, "", False)
 
 
+@pytest.mark.long
 def test_a_file_that_is_renamed_without_a_sync_of_its_data_is_empty(power, home):
     (home / "f").write_bytes(b"old")
     lose(power, home, "put('g', b'new'); os.rename('g', 'f'); sync_directory()")
     assert files(home) == {"f": b""}
 
 
+@pytest.mark.long
 def test_a_file_from_before_the_start_keeps_its_content_when_moved_in(power, home):
     (home.parent / "f").write_bytes(b"data")
     threading.Event().wait(2 * power_loss.CLOCK_TICK_S)
@@ -178,6 +184,7 @@ def test_a_file_from_before_the_start_keeps_its_content_when_moved_in(power, hom
     assert files(home) == {"f": b"data"}
 
 
+@pytest.mark.long
 def test_lost_names_come_back_with_their_modes_and_links(power, home):
     (home / "d" / "e").mkdir(parents=True, mode=0o750)
     (home / "d" / "f").write_bytes(b"data")
@@ -191,18 +198,21 @@ def test_lost_names_come_back_with_their_modes_and_links(power, home):
     assert sorted(os.listdir(home)) == ["d", "hard", "soft"]
 
 
+@pytest.mark.long
 def test_a_new_file_does_not_inherit_the_synced_content_of_a_removed_one(power, home):
     body = "for n in range(20): f = put('f', b'data'); os.fsync(f); os.close(f); os.unlink('f'); put(str(n), b'x')"
     lose(power, home, body + "\nsync_directory()")
     assert set(files(home).values()) == {b""}
 
 
+@pytest.mark.long
 def test_no_name_is_lost_if_names_change_during_every_scan(power, home, monkeypatch):
     monkeypatch.setattr(TreeWatcher, "has_changed", lambda self: True)
     lose(power, home, "os.fsync(put('g', b'data')); os.rename('g', 'f')")
     assert files(home) == {"f": b"data"}
 
 
+@pytest.mark.long
 def test_a_sync_reads_neither_reserved_space_nor_other_files_nor_unchanged_directories(power, home):
     (home / "other").write_bytes(b"x" * BLOCK_BYTES)
     body = """
@@ -218,6 +228,7 @@ for _ in range(50):
         assert power.bytes_read == (1 + 50) * BLOCK_BYTES
 
 
+@pytest.mark.long
 def test_a_kill_during_a_sync_leaves_the_file_as_at_that_sync(power, home, monkeypatch):
     (home / "f").write_bytes(b"a" * 3 * BLOCK_BYTES)
     read_blocks, is_reading, is_killed = power_loss.file_tree.read_blocks, threading.Event(), threading.Event()
@@ -237,6 +248,7 @@ def test_a_kill_during_a_sync_leaves_the_file_as_at_that_sync(power, home, monke
     assert (files(home), power.problem) == ({"f": b"b" * 3 * BLOCK_BYTES}, "")
 
 
+@pytest.mark.long
 def test_random_loss_depends_on_the_seed_and_the_file(tmp_path):
     def sizes(name, seed):
         (home := tmp_path / name).mkdir()
@@ -252,6 +264,7 @@ def test_random_loss_depends_on_the_seed_and_the_file(tmp_path):
     assert {1, 40000} < set(first.values())
 
 
+@pytest.mark.long
 def test_a_random_part_has_whole_pages_and_no_gap_in_appended_data():
     old_size, new_size = 3 * PAGE_BYTES + 10, 6 * PAGE_BYTES + 10
     synced, latest = Content(old_size, {0: b"o" * old_size}), Content(new_size, {0: b"n" * new_size})
@@ -266,6 +279,7 @@ def test_a_random_part_has_whole_pages_and_no_gap_in_appended_data():
     assert len(overwritten) == 8
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("body", "reason"),
     [
@@ -275,7 +289,7 @@ def test_a_random_part_has_whole_pages_and_no_gap_in_appended_data():
         (f"os.fsync(put('big', b'x' * {2 * BLOCK_BYTES}))", "bytes of data"),
     ],
 )
-def test_nothing_is_lost_if_syncs_cannot_be_tracked(body, reason, power, home, monkeypatch):
+def test_files_are_kept_if_syncs_cannot_be_tracked(body, reason, power, home, monkeypatch):
     monkeypatch.setattr(power_loss, "MAX_DATA_BYTES", BLOCK_BYTES)
     assert lose(power, home, f"put('f', b'data'); {body}") == 0
     assert files(home)["f"] == b"data"
@@ -283,20 +297,23 @@ def test_nothing_is_lost_if_syncs_cannot_be_tracked(body, reason, power, home, m
         power.begin()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("body", [MAPPED + "m.flush()", "put('f', b'data', os.O_DSYNC)"])
-def test_nothing_is_lost_if_the_paths_of_syncs_belong_to_another_mount_namespace(body, power, home, monkeypatch):
+def test_files_are_kept_if_syncs_come_from_another_mount_namespace(body, power, home, monkeypatch):
     monkeypatch.setattr(sync_calls, "OWN_MOUNTS", "/proc/self/ns/net")  # creating a namespace may need privileges
     assert lose(power, home, body) == 0
     assert "another mount namespace" in power.problem
 
 
-def test_nothing_is_lost_while_another_process_writes(power, home, monkeypatch):
+@pytest.mark.long
+def test_files_are_kept_while_another_process_writes(power, home, monkeypatch):
     monkeypatch.setattr(power_loss, "WRITERS_TIMEOUT_S", 0)
     with (home / "f").open("wb"):
         assert lose(power, home, "put('f', b'data')") == 0
     assert f"process {os.getpid()} still has" in power.problem
 
 
+@pytest.mark.long
 async def test_a_node_that_uses_io_uring_ends_the_run(power, home):
     body = PRELUDE + "raw('io_uring_setup', 0, 0); print('ready', flush=True); libc.pause()"
     node = SupervisedNode(1, home.parent / "log", lambda: [[sys.executable, "-P", "-c", body]], is_ready_line=bool)
@@ -309,6 +326,7 @@ async def test_a_node_that_uses_io_uring_ends_the_run(power, home):
         await cluster.stop()
 
 
+@pytest.mark.long
 def test_a_kernel_without_the_feature_is_named(power, home, monkeypatch):
     monkeypatch.setattr(seccomp, "TSYNC_ESRCH", 1 << 30)  # a flag that this kernel does not know
     node = SupervisedNode(1, home.parent / "log", lambda: [["true"]])

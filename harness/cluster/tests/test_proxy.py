@@ -66,7 +66,7 @@ async def ended(stream: End) -> bool:
         return True
 
 
-async def test_carries_both_directions_and_counts() -> None:
+async def test_proxy_forwards_and_counts_both_directions() -> None:
     link = MemoryLink()
     async with connection(link) as near:
         (far,) = link.far_ends
@@ -79,7 +79,7 @@ async def test_carries_both_directions_and_counts() -> None:
     assert link.statistics().connections_open == 0
 
 
-async def test_half_close_passes_and_the_other_direction_goes_on() -> None:
+async def test_half_close_is_forwarded_and_leaves_the_other_direction_open() -> None:
     link = MemoryLink()
     async with connection(link) as near:
         (far,) = link.far_ends

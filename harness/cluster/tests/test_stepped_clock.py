@@ -63,6 +63,7 @@ async def offsets(site):
     return wall - time.time(), monotonic - time.monotonic()
 
 
+@pytest.mark.long
 async def test_a_fault_steps_the_clocks_of_its_nodes_and_restores_them(tmp_path):
     (tmp_path / "nodes").mkdir()
     cluster = await prepare(Clocks(), tmp_path, 2, lose_unsynced=True, step_clocks=True)
@@ -129,6 +130,7 @@ print(libc.pthread_cond_timedwait(words[2], words[1], ctypes.byref(soon)))
 """
 
 
+@pytest.mark.long
 def test_a_wait_until_a_time_of_day_ends_when_the_stepped_clock_shows_it(tmp_path):
     clock = SteppedClock(tmp_path / "1.clock", SteppedClock.compile_library(tmp_path))
     clock.step(86400)
@@ -138,6 +140,7 @@ def test_a_wait_until_a_time_of_day_ends_when_the_stepped_clock_shows_it(tmp_pat
     assert list(map(int, done.stdout.split())) == [-1, timed_out, timed_out]
 
 
+@pytest.mark.long
 def test_a_program_that_does_not_see_the_steps_is_named(tmp_path):
     clock = SteppedClock(tmp_path / "1.clock", SteppedClock.compile_library(tmp_path))
     in_go = tmp_path / "in-go"

@@ -16,8 +16,7 @@ from harness.faults.adapter_fault import AdapterFault
 from harness.faults.family import FaultMissed, Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.tests.test_chosen_faults import system
-from harness.faults.tests.test_nemesis import plan, target
+from harness.faults.tests.support import plan, system, target
 from harness.run.recorder import Recorder
 from harness.run.run_folder import load_params
 from harness.run.runner import Run
@@ -59,6 +58,7 @@ def test_mistakes_in_the_declaration_are_explained(named, declared, message):
         declaring(*named, declared=declared)
 
 
+@pytest.mark.long
 def test_a_fault_that_removes_a_node_is_scheduled_alone_and_on_a_minority():
     for seed in range(40):
         faults = draw_schedule(declaring("all", "member", seed=seed, duration_s=60, targets=("all",))).faults
@@ -165,6 +165,7 @@ class Maintained(Table):
 """
 
 
+@pytest.mark.long
 def test_faults_of_an_adapter_reach_the_verdict_and_the_report(tmp_path, monkeypatch):
     async def check_in_subprocess(*_, **__):
         return VALID

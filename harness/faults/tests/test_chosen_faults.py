@@ -11,21 +11,15 @@ from harness.faults.family import Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.schedule_file import MAX_FILE_BYTES, InvalidSchedule, read_schedule
-from harness.faults.tests.test_nemesis import plan, state, target
-from harness.faults.tests.test_optional_families import cut_pairs, observed
+from harness.faults.tests.support import cut_pairs, observed, plan, state, system, target
 from harness.run.checker_process import HistoryCheck
-from harness.run.params import RunParams, SystemParams
+from harness.run.params import RunParams
 from harness.run.recorder import Recorder
 from harness.run.run_folder import create, load_params
 from harness.run.tests.sample_findings import findings, verdict
 from harness.run.verdict import sanity_rows
 
 SEEDS = range(40)
-
-
-def system(**changes):
-    values = {"seed": 1, "adapter": "store", "model": "kv", "operations": (), "fault_s": (2.5, 4.5)}
-    return SystemParams(**values | changes)
 
 
 def schedules(**changes):
@@ -36,12 +30,14 @@ def total_kills(**changes):
     return sum(any((f.family, f.count) == ("kill", 3) for f in faults) for faults in schedules(**changes))
 
 
+@pytest.mark.long
 def test_schedules_of_a_system_kill_all_nodes():
     assert total_kills() == len(SEEDS)
     assert len(SEEDS) / 2 < total_kills(duration_s=15) < len(SEEDS)
     assert [total_kills(faults=("kill",), duration_s=s) for s in (3, 8, 30)] == [len(SEEDS)] * 3
 
 
+@pytest.mark.long
 def test_the_default_schedules_of_the_chat_are_those_of_the_last_release():
     runs = [RunParams(seed=s, duration_s=d, nodes=n) for s in range(50) for d in (2, 9, 30, 120) for n in (1, 3, 5)]
     digest = hashlib.sha256(b"".join(draw_schedule(params).encode() for params in runs)).hexdigest()
@@ -163,6 +159,7 @@ def test_a_hand_written_schedule_has_defaults(tmp_path):
 RECORDED = json.loads(draw_schedule(system()).encode())["faults"][0]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("content", "message"),
     [

@@ -10,7 +10,7 @@ from harness.cluster.fault_interface import NodeFailed
 from harness.faults.corrupt_file import BLOCK_BYTES, damage_one
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule
-from harness.faults.tests.test_nemesis import plan, target
+from harness.faults.tests.support import plan, target
 from harness.run.recorder import Recorder
 
 DATA = b"record" * 10

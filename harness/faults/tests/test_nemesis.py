@@ -4,97 +4,23 @@ from __future__ import annotations
 
 import io
 import json
-from pathlib import Path
-from typing import Any
 
 import pytest
 import trio
 import trio.testing
 
-from harness.chat.cluster import Cluster, Node
-from harness.cluster.disk_control import HEALTHY_DISK, DiskControl, DiskState
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.links import Links, dedicated_routes
+from harness.cluster.disk_control import DiskState
 from harness.cluster.node import NodeState
 from harness.faults.disk import SLOW_MS
-from harness.faults.family import FaultPlan, Target, draw_size, victims
+from harness.faults.family import FaultPlan, draw_size, victims
 from harness.faults.nemesis import RECOVERED_OPERATIONS, Nemesis
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
+from harness.faults.tests.support import FakeNode, plan, state, target
 from harness.randomness import substream
 from harness.run.params import DEFAULT_FAULTS, OPTIONAL_FAULTS, RunParams
 from harness.run.recorder import Recorder
 from linearizability.report.palette import family_colors
-
-NOWHERE = ("127.0.0.1", 1)
-
-
-class FakeNode(Node):
-    """A node without a process: only its state."""
-
-    comes_back = True
-    start_s = 0.1
-
-    async def start(self) -> None:
-        await trio.sleep(self.start_s)
-        if not self.comes_back:
-            raise NodeFailed(f"node {self.node_id} does not come back")
-        self.state = "up"
-
-    async def kill(self) -> None:
-        self.state = "down"
-
-    def pause(self) -> None:
-        if self.state == "up":
-            self.state = "paused"
-
-    def resume(self) -> None:
-        if self.state == "paused":
-            self.state = "up"
-
-
-class FakeDisk(DiskControl):
-    """A disk whose control file nobody reads."""
-
-    def _write(self) -> None: ...
-
-
-def target(nodes: int = 3, leader: int | None = 2) -> Target:
-    ids = range(1, nodes + 1)
-    made: dict[int, Node] = {n: FakeNode(n, NOWHERE, NOWHERE, Path("x"), Path("x"), Path("x"), []) for n in ids}
-    for node in made.values():
-        node.state, node.disk = "up", FakeDisk(Path("x"))
-    return Target(
-        Cluster(made, Links(dedicated_routes(dict.fromkeys(ids, NOWHERE), dict.fromkeys(ids, NOWHERE)))), lambda: leader
-    )
-
-
-def plan(family: str, kind: str, **changes: Any) -> FaultPlan:
-    values: dict[str, Any] = {
-        "index": 0,
-        "start_ms": 1000,
-        "duration_ms": 2000,
-        "aim": "leader",
-        "count": 1,
-        "order": (3, 1, 2),
-        "reset": False,
-    }
-    return FaultPlan(family=family, kind=kind, **(values | changes))
-
-
-def state(here: Target) -> tuple[list[str], set[str]]:
-    """States of the nodes, and the closed valves as ``link/direction`` and broken disks as ``node N: what``."""
-    shut = {
-        f"{link.name}/{direction.value}"
-        for link in here.cluster.links.routes.values()
-        for direction, valve in link.valves.items()
-        if not valve.is_open
-    }
-    for node in here.cluster.nodes.values():
-        if node.disk.state != HEALTHY_DISK:
-            shut.add(f"node {node.node_id}: {node.disk.state}")
-    return [node.state for node in here.cluster.nodes.values()], shut
-
 
 ALL_OF_2 = {f"{a}->{b}/{d}" for a, b in ((1, 2), (2, 1), (2, 3), (3, 2)) for d in ("forward", "backward")}
 
@@ -150,7 +76,7 @@ async def test_each_fault_has_its_effect_and_is_undone(
     assert nemesis.fired == {fault.family: 1}
 
 
-async def test_cancellation_heals_what_is_active(autojump_clock: trio.testing.MockClock) -> None:
+async def test_cancellation_heals_active_faults(autojump_clock: trio.testing.MockClock) -> None:
     here, stream = target(), io.BytesIO()
     faults = (plan("kill", "one"), plan("partition", "isolate-one", index=1), plan("pause", "one", start_ms=9000))
     nemesis = Nemesis(Schedule(1, 10, faults), here, Recorder(stream, lanes=1))
@@ -161,7 +87,7 @@ async def test_cancellation_heals_what_is_active(autojump_clock: trio.testing.Mo
     assert phases == ["start", "start", "end", "end"]
 
 
-async def test_what_one_fault_has_cut_stays_cut_when_another_heals(autojump_clock: trio.testing.MockClock) -> None:
+async def test_link_cut_by_two_faults_stays_cut_when_one_heals(autojump_clock: trio.testing.MockClock) -> None:
     here = target()
     long, short = plan("partition", "isolate-one", duration_ms=4000), plan("partition", "one-way-out", index=1)
     nemesis = Nemesis(Schedule(1, 10, (long, short)), here, Recorder(io.BytesIO(), lanes=1))
@@ -183,6 +109,7 @@ async def test_a_node_that_does_not_come_back_is_a_problem(autojump_clock: trio.
     assert nemesis.problems == ["node 2 does not come back"]
 
 
+@pytest.mark.long
 async def test_a_complete_schedule_leaves_nothing_broken(autojump_clock: trio.testing.MockClock) -> None:
     for seed in range(10):
         here = target()

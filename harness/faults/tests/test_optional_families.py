@@ -10,37 +10,16 @@ from itertools import combinations
 import pytest
 import trio
 
-from harness.cluster.proxy import Direction
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.faults.tests.test_nemesis import plan, state, target
-from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS, RunParams
+from harness.faults.tests.support import cut_pairs, observed, params, plan, state, target
+from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS
 from harness.run.recorder import Recorder
 from harness.run.tests.sample_findings import findings
 from harness.run.verdict import sanity_rows
 from harness.systems.cluster import prepare
-from harness.systems.registry import load, params_for
+from harness.systems.registry import load
 from harness.systems.tests.scripted_system import PATIENCE_S, SMALL
-
-
-def params(**changes):
-    return params_for(RunParams(seed=1), str(SMALL), "", [], chose_faults=False).model_copy(update=changes)
-
-
-async def observed(fault, here, look):
-    """What ``look`` sees each tenth of a second, from before a fault until after it."""
-    seen = []
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(Nemesis(Schedule(1, 4, (fault,)), here, Recorder(io.BytesIO(), lanes=1)).run)
-        for _ in range(45):
-            seen.append(look())
-            await trio.sleep(0.1)
-    return [one for place, one in enumerate(seen) if not place or one != seen[place - 1]]
-
-
-def cut_pairs(here):
-    links = dict(here.cluster.links.between_nodes())
-    return {pair for pair, link in links.items() if not link.valves[Direction.FORWARD].is_open}
 
 
 @pytest.mark.parametrize(
@@ -113,6 +92,7 @@ async def test_a_rolling_restart_that_is_cut_short_leaves_no_node_down(autojump_
     assert state(here)[0] == ["up"] * 3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [1, 2, 3, 5])
 def test_every_family_that_is_named_gets_its_turn(nodes):
     named = (*SYSTEM_FAULTS, *OPTIONAL_FAULTS)
@@ -122,6 +102,7 @@ def test_every_family_that_is_named_gets_its_turn(nodes):
         assert all(1 <= fault.count <= nodes for fault in faults)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("fault_s", "duration_s"), [((25.0, 30.0), 55), ((8.0, 12.0), 20), ((6.0, 10.0), 15)])
 def test_the_leader_is_hit_however_few_faults_there_is_room_for(fault_s, duration_s):
     for seed in range(50):

@@ -15,6 +15,8 @@ from harness.run.run_folder import load_params
 from harness.run.runner import Run
 from harness.systems.tests.table_system import VALID
 
+pytestmark = pytest.mark.long
+
 ADAPTER = """
 from harness.systems.tests.table_system import Table
 class InMemory(Table): ...

@@ -15,8 +15,8 @@ from harness.chat.run import ChatRun
 from harness.faults.nemesis import Nemesis
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import GAP_S, Schedule, draw_schedule, fault_interval
-from harness.faults.tests.test_nemesis import plan, target
-from harness.faults.tests.test_optional_families import params as system_params
+from harness.faults.tests.support import params as system_params
+from harness.faults.tests.support import plan, target
 from harness.run.display import Display
 from harness.run.params import DEFAULT_FAULTS, SYSTEM_FAULTS, RunParams
 from harness.run.recorder import Recorder
@@ -42,6 +42,7 @@ def parsed(monkeypatch):
     return parse
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [[], ["--state-machine", str(SMALL)], ["--system", str(SMALL)], ["--name", "demo"]])
 @pytest.mark.parametrize(
     ("faults", "required"),
@@ -101,6 +102,7 @@ async def test_a_fault_without_effect_does_not_count(family, kind, nodes, down, 
     assert (f"had no effect: {family}" in record["reason"]) == (verdict == "unknown")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "params",
     [

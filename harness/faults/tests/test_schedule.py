@@ -28,10 +28,12 @@ def test_the_same_seed_gives_the_same_bytes_in_any_process() -> None:
         assert there.stdout == here
 
 
+@pytest.mark.long
 def test_different_seeds_give_different_schedules() -> None:
     assert len({draw_schedule(RunParams(seed=seed)).encode() for seed in SEEDS}) == len(SEEDS)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_a_demo_fires_every_family_and_hits_the_leader_by_kill_partition_and_pause(nodes: int) -> None:
     for seed in SEEDS:
@@ -43,6 +45,7 @@ def test_a_demo_fires_every_family_and_hits_the_leader_by_kill_partition_and_pau
         assert {"kill", "partition", "pause"} <= on_leader
 
 
+@pytest.mark.long
 def test_at_most_two_faults_that_remove_nodes_overlap_and_never_of_one_family() -> None:
     for seed in SEEDS:
         faults = [f for f in draw_schedule(RunParams(seed=seed)).faults if FAMILIES[f.family].removes_nodes]
@@ -52,6 +55,7 @@ def test_at_most_two_faults_that_remove_nodes_overlap_and_never_of_one_family() 
             assert len(set(active)) == len(active)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("duration_s", [2.0, 4.0, 10.0, 30.0, 120.0])
 def test_faults_stay_inside_the_disturbed_part_of_the_run(duration_s: float) -> None:
     for seed in range(40):
@@ -62,6 +66,7 @@ def test_faults_stay_inside_the_disturbed_part_of_the_run(duration_s: float) -> 
         assert [fault.start_ms for fault in faults] == sorted(fault.start_ms for fault in faults)
 
 
+@pytest.mark.long
 def test_victims_are_possible_and_the_order_names_every_node() -> None:
     for seed in SEEDS:
         for fault in draw_schedule(RunParams(seed=seed, nodes=5)).faults:
@@ -70,7 +75,7 @@ def test_victims_are_possible_and_the_order_names_every_node() -> None:
 
 
 @pytest.mark.parametrize("chosen", [(), ("pause",), ("client-link",), ("partition", "client-link"), ("clock-step",)])
-def test_only_the_families_asked_for(chosen: tuple[str, ...]) -> None:
+def test_schedule_has_only_the_requested_families(chosen: tuple[str, ...]) -> None:
     for seed in range(20):
         schedule = draw_schedule(RunParams(seed=seed, faults=chosen))
         assert {fault.family for fault in schedule.faults} == set(chosen)

@@ -6,6 +6,8 @@ from harness.mutation.chat_check import check_mutants
 from harness.mutation.mutants import mutants_of
 from harness.mutation.runner import BaselineFailed
 
+pytestmark = pytest.mark.long
+
 SOURCE = b"""
 def compared(a):
     return a + a

@@ -49,11 +49,11 @@ def changed(source):
         ("a = f'{a + 1}'", set()),
     ],
 )
-def test_changes_of_one_statement(source, changes):
+def test_statement_yields_the_expected_mutants(source, changes):
     assert changed(source) == changes
 
 
-def test_what_alters_no_behavior_is_not_changed():
+def test_code_without_behavior_is_not_mutated():
     source = b'''
 """Not < this."""
 from typing import TYPE_CHECKING
@@ -72,7 +72,7 @@ class Point(Base, tag=1):
     assert mutants_of("m.py", source) == []
 
 
-def test_names_stay_when_lines_move_and_other_functions_change():
+def test_mutant_ids_survive_moved_lines_and_changes_to_other_functions():
     one = b"def f(a):\n    return a < 1\n\n\ndef g(a):\n    return a + 1\n"
     other = b"# new\n\ndef h(a):\n    return a < 1\n\n\ndef f(a):\n    return a < 1\n"
     names = [{change.id for change in mutants_of("m.py", text) if change.where == "f"} for text in (one, other)]
@@ -143,6 +143,7 @@ def shop(tmp_path, monkeypatch):
     (tmp_path / "shop" / "prices.py").write_text(PRICES)
     (tmp_path / "shop" / "tests" / "test_prices.py").write_text(TESTS)
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # the shop needs none, and each mutant would load them
     monkeypatch.setattr(coverage, "CACHE", tmp_path / ".cache")
     return tmp_path
 
@@ -172,6 +173,7 @@ def test_a_mutant_that_hangs_a_test_is_killed(shop):
     assert trio.run(answer)["status"] != 0
 
 
+@pytest.mark.long
 def test_the_same_seed_draws_the_same_mutants(shop):
     drawn = [[change.id for _, change in runner.draw(shop, ["shop"], seed, 5)] for seed in (1, 2)]
     assert drawn[0] != drawn[1]

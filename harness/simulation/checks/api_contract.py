@@ -27,9 +27,13 @@ def described(operation: Operation) -> Any:
 
 def resolved(schema: Any) -> tuple[Any, Any, Any]:
     """Follow a schema's reference, if any. Return the schema, and the least and greatest value or length it allows."""
-    schema = _description()["components"]["schemas"][schema["$ref"].split("/")[-1]] if "$ref" in schema else schema
+    if "$ref" in schema:
+        name = schema["$ref"].split("/")[-1]
+        schema = _description()["components"]["schemas"][name]
+
     low = schema.get("minimum", schema.get("minLength", schema.get("minItems", -math.inf)))
-    return schema, low, schema.get("maximum", schema.get("maxLength", schema.get("maxItems", math.inf)))
+    high = schema.get("maximum", schema.get("maxLength", schema.get("maxItems", math.inf)))
+    return schema, low, high
 
 
 def conforms(value: Any, schema: Any) -> bool:
@@ -38,27 +42,43 @@ def conforms(value: Any, schema: Any) -> bool:
         return schema
     schema, low, high = resolved(schema)
     if "type" not in schema:
-        return any(conforms(value, one) for one in schema.get("anyOf", [True]))
-    if type(value) is not _TYPES.get(schema["type"], type(None)) or value not in schema.get("enum", [value]):
+        return any(conforms(value, alternative) for alternative in schema.get("anyOf", [True]))
+
+    if type(value) is not _TYPES.get(schema["type"], type(None)):
         return False
+    if "enum" in schema and value not in schema["enum"]:
+        return False
+
     if isinstance(value, dict):
-        fields = schema.get("properties", {})
-        other = schema.get("additionalProperties", "properties" not in schema)  # only later releases may add fields
-        is_complete = value.keys() >= {*schema.get("required", ())}
-        return is_complete and all(conforms(item, fields.get(key, other)) for key, item in value.items())
+        return _object_conforms(value, schema)
     if isinstance(value, list):
         return low <= len(value) <= high and all(conforms(item, schema["items"]) for item in value)
-    is_match = "pattern" not in schema or re.fullmatch(schema["pattern"], str(value)) is not None
-    return is_match and low <= (len(value) if isinstance(value, str) else value or 0) <= high
+
+    if "pattern" in schema and not re.fullmatch(schema["pattern"], str(value)):
+        return False
+    if isinstance(value, str):
+        return bool(low <= len(value) <= high)
+    return bool(low <= (value or 0) <= high)
+
+
+def _object_conforms(value: dict[str, Any], schema: Any) -> bool:
+    if not value.keys() >= set(schema.get("required", ())):
+        return False
+
+    fields = schema.get("properties", {})
+    other_fields = schema.get("additionalProperties", "properties" not in schema)  # only later releases may add fields
+    return all(conforms(item, fields.get(key, other_fields)) for key, item in value.items())
 
 
 def contract_error(operation: Operation, response: httpx2.Response) -> str:
     """Describe how a response with a declared status contradicts the description, or return an empty string."""
-    status, headers = response.status_code, response.headers
-    wanted = described(operation)["responses"][str(status)]
-    if missing := [name for name in (REQUEST_ID_HEADER, "Cache-Control", *wanted["headers"]) if not headers.get(name)]:
-        return f"lacks the header {missing[0]}"
-    for media_type, content in wanted.get("content", {}).items():
+    headers = response.headers
+    declared = described(operation)["responses"][str(response.status_code)]
+    for name in (REQUEST_ID_HEADER, "Cache-Control", *declared["headers"]):
+        if not headers.get(name):
+            return f"lacks the header {name}"
+
+    for media_type, content in declared.get("content", {}).items():
         if not headers.get("Content-Type", "").startswith(media_type):
             return f"is not of the type {media_type}"
         is_checked = media_type.endswith(("/json", "+json")) and len(response.content) <= CHECKED_BYTES

@@ -19,8 +19,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import httpx2
 
@@ -77,6 +76,22 @@ _DELETIONS = {
 """The endpoints that do so if a run has a small step limit."""
 
 
+class _Leadership(NamedTuple):
+    """What a node knows of the leader, and reports in its response headers."""
+
+    term: int
+    leader_id: int
+    has_url: bool
+
+
+class _Start(NamedTuple):
+    """The moment from which a node's process could serve a request."""
+
+    time_s: float
+    process: NodeProcess
+    applied_index: int
+
+
 @dataclass(eq=False)
 class _Attempt:
     """One HTTP request."""
@@ -87,9 +102,8 @@ class _Attempt:
     node_id: int
     begin_s: float
     begin_index: int  # the highest that any node had applied
-    process: NodeProcess | None  # of its node, when it began
-    node_index: int  # the highest that this process had applied
     begin_leadership: int  # the position in its node's list of terms and leaders
+    running: _Start | None = None  # its node's process, if one was running when it began
     parts: list[_Part] = field(default_factory=list)
     socket: Socket | None = None
     end_s: float = 0.0
@@ -115,19 +129,36 @@ def _events(*parts: _Part) -> tuple[Event, ...]:
     return tuple(part.event for part in dict.fromkeys(parts))
 
 
+def _is_quiet(sock: Socket | None) -> bool:
+    """Return whether a socket is open, its process runs, and its peer has read all that it sent."""
+    if sock is None or sock.fileno() < 0:
+        return False
+    return not sock.unread_bytes and not sock.process.is_paused
+
+
+def _is_declared(operation: Operation, status: int, problem_type: str | None) -> bool:
+    """Return whether the API's description allows this response, other than as an internal error."""
+    if status == 504 and operation.endpoint == "custom_query":
+        return False  # a query has no effect that could be unknown
+    if status in (operation.status, 304):
+        return True
+    declared = {(kind.status, kind.type) for kind in operation.problems if kind is not problems.INTERNAL}
+    return (status, problem_type) in declared
+
+
 class AttemptChecker:
     """Judges the requests that pass through the transports of ``new_transport``."""
 
     def __init__(self, log: CommittedLog, cluster: SimulatedCluster, journal: Journal) -> None:
-        self._log, self._cluster, self._journal = log, cluster, journal
+        self._log = log
+        self._cluster = cluster
+        self._journal = journal
         self._ledger = Ledger[_Part](log)
-        self._starts: defaultdict[int, list[tuple[float, NodeProcess, int]]] = defaultdict(list)  # with applied index
-        self._leaderships: defaultdict[int, list[tuple[int, int, bool]]] = defaultdict(list)
-        """By node, its terms and leaders, and whether it had the leader's URL."""
+        self._starts: defaultdict[int, list[_Start]] = defaultdict(list)  # by node
+        self._leaderships: defaultdict[int, list[_Leadership]] = defaultdict(list)  # by node
+
         log.on_write.append(self._check_committed)
-        log.requests_for = lambda writes: _events(
-            *(part for write in writes for part in self._ledger.askers(write)[-2:])
-        )
+        log.requests_for = self._requests_for
         cluster.on_start.append(self._observe)
         cluster.network.on_send.append(self._note_socket)
 
@@ -136,20 +167,30 @@ class AttemptChecker:
         INTERCEPTOR.set(self._intercept)
 
     def _observe(self, process: NodeProcess) -> None:
-        raft, leaderships = process.node.raft, self._leaderships[process.node_id]
+        raft = process.node.raft
+        leaderships = self._leaderships[process.node_id]
         configured = {process.node_id, *raft.config.peer_urls}
 
-        def leadership(core: Core) -> tuple[int, int, bool]:
-            leaders = (member for member in core.configuration.members if member.node_id == core.leader_id)
-            return core.term, core.leader_id, any(one.url or one.node_id in configured for one in leaders)
+        def leadership(core: Core) -> _Leadership:
+            leader = core.configuration.member(core.leader_id)
+            has_url = leader is not None and (bool(leader.url) or leader.node_id in configured)
+            return _Leadership(core.term, core.leader_id, has_url)
 
         def note_leadership(core: Core, *_: object) -> None:
-            if not process.has_ended and leaderships[-1] != (now := leadership(core)):
-                leaderships.append(now)
+            current = leadership(core)
+            if not process.has_ended and current != leaderships[-1]:
+                leaderships.append(current)
 
         leaderships.append(leadership(raft.driver.core))
         raft.driver.on_step.append(note_leadership)
-        self._starts[process.node_id].append((self._cluster.clock.now, process, raft.machine.applied_index))
+        self._starts[process.node_id].append(_Start(self._cluster.clock.now, process, raft.machine.applied_index))
+
+    def _requests_for(self, writes: Sequence[CommittedWrite]) -> tuple[Event, ...]:
+        """Return the last two requests for each write, as evidence."""
+        parts = []
+        for write in writes:
+            parts += self._ledger.askers(write)[-2:]
+        return _events(*parts)
 
     def _fail(self, name: str, detail: str, *parts: _Part) -> None:
         """Fail with these requests as evidence, and the attempt before the last one that has its transaction id."""
@@ -167,13 +208,14 @@ class AttemptChecker:
         """Send a request and judge its response."""
         attempt = self._begin(request, Question(request, operation, path, self._ledger.sessions))
         token = _ATTEMPT.set(attempt)
-        found: Json = {}
+        body: Json = {}
         try:
             response = await send(request)
             attempt.socket = None
-            if "json" in (media_type := response.headers.get("Content-Type", "")):
+            media_type = response.headers.get("Content-Type", "")
+            if "json" in media_type:
                 try:
-                    found = api_model.decode_body(media_type, await response.aread())
+                    body = api_model.decode_body(media_type, await response.aread())
                 finally:
                     await response.aclose()
         except BaseException as error:
@@ -181,45 +223,52 @@ class AttemptChecker:
             raise
         finally:
             _ATTEMPT.reset(token)
-        found["status"] = response.status_code
-        set_responses(attempt.parts, found)
+
+        body["status"] = response.status_code
+        set_responses(attempt.parts, body)
         self._end(attempt)
         self._check_headers(attempt, response)
-        self._check_response(attempt, response, found)
+        self._check_response(attempt, response, body)
         return response
 
-    def _begin(self, request: httpx2.Request, q: Question) -> _Attempt:
+    def _begin(self, request: httpx2.Request, question: Question) -> _Attempt:
+        """Record a request that is about to be sent, and what its node knows at this moment."""
         machine = next(machine for machine in self._cluster.machines.values() if machine.host == request.url.host)
-        process = machine.process if machine.process and machine.process.server else None
         attempt = _Attempt(
             request,
-            q,
+            question,
             client=f"client {CURRENT_PROCESS.get().host.rpartition('.')[2]}",
             node_id=machine.node_id,
             begin_s=self._cluster.clock.now,
             begin_index=self._log.last_index,
-            process=process,
-            node_index=process.node.raft.machine.applied_index if process else 0,
-            begin_leadership=len(self._leaderships[machine.node_id]) - (process is not None),
+            begin_leadership=len(self._leaderships[machine.node_id]),
         )
-        name = q.operation.endpoint
-        attempt.parts = [_Part(q, attempt.begin_s, asked, attempt=attempt) for asked in parts_asked_by(q)]
-        for part in attempt.parts:
+        if machine.process and machine.process.server:
+            applied_index = machine.process.node.raft.machine.applied_index
+            attempt.running = _Start(attempt.begin_s, machine.process, applied_index)
+            attempt.begin_leadership -= 1  # the last one still holds
+
+        for requested in parts_asked_by(question):
+            part = _Part(question, attempt.begin_s, requested, attempt=attempt)
+            attempt.parts.append(part)
             self._ledger.add_request(part)
         for call in _CALLS.get():
-            call += attempt.parts
-        has_steps = name in _DELETIONS and self._cluster.limits.step_units < DEFAULT_LIMITS.step_units
-        if (
-            is_specified(name)
-            and name not in _MULTI_STEP
-            and not has_steps
-            and "before" not in q.query
-            and not uses_socket(request)
-        ):
-            has_token = "Authorization" in request.headers or q.operation.is_webhook
+            call.extend(attempt.parts)
+
+        if self._has_fixed_timeout(request, question):
+            has_token = "Authorization" in request.headers or question.operation.is_webhook
             steps = 3 if has_token else 1  # the token is looked up, and its use recorded
-            self._check_in_time(attempt, steps * self._cluster.limits.request_timeout_s, 0.0)
+            self._check_in_time(attempt, steps * self._cluster.limits.request_timeout_s, waited_s=0.0)
         return attempt
+
+    def _has_fixed_timeout(self, request: httpx2.Request, question: Question) -> bool:
+        """Return whether a node serves the request in a known number of steps, each of which has its own timeout."""
+        endpoint = question.operation.endpoint
+        if not is_specified(endpoint) or endpoint in _MULTI_STEP:
+            return False
+        if endpoint in _DELETIONS and self._cluster.limits.step_units < DEFAULT_LIMITS.step_units:
+            return False
+        return "before" not in question.query and not uses_socket(request)
 
     def _end(self, attempt: _Attempt, outcome: Any = None) -> None:
         attempt.end_s = self._cluster.clock.now
@@ -237,105 +286,147 @@ class AttemptChecker:
         """Count the time for which the node has had the whole request, has been serving, and has sent nothing."""
         if attempt.end_s:
             return
-        ends = [attempt.socket, attempt.socket and attempt.socket.peer]
-        is_waiting = all(end and end.fileno() >= 0 and not (end.unread_bytes or end.process.is_paused) for end in ends)
+
+        sock = attempt.socket
         process = self._cluster.machines[attempt.node_id].process
-        waited_s = waited_s + POLL_S if is_waiting and process and process.has_application else 0.0
+        is_waiting = sock is not None and _is_quiet(sock) and _is_quiet(sock.peer)
+        if is_waiting and process and process.has_application:
+            waited_s += POLL_S
+        else:
+            waited_s = 0.0
+
         if waited_s > limit_s + 3 * POLL_S:
             detail = f"node {attempt.node_id} has not responded after {waited_s:.1f} s; its timeout is {limit_s:g} s"
             self._fail("request-timeout", detail, attempt.parts[0])
         self._cluster.clock.call_later(POLL_S, self._check_in_time, attempt, limit_s, waited_s)
 
     def _check_headers(self, attempt: _Attempt, response: httpx2.Response) -> None:
-        names = (header_formats.NODE_HEADER, header_formats.TERM_HEADER, header_formats.LEADER_ID_HEADER)
-        node_id, term, leader_id = (int(response.headers.get(name, 0)) for name in names)
+        """Check that the headers name the right node, and a term and leader that it knew during the attempt."""
+        node_id = int(response.headers.get(header_formats.NODE_HEADER, 0))
+        term = int(response.headers.get(header_formats.TERM_HEADER, 0))
+        leader_id = int(response.headers.get(header_formats.LEADER_ID_HEADER, 0))
+        url = response.headers.get(header_formats.LEADER_HEADER)
         if not node_id and attempt.parts[0].outcome == "not done":  # the request did not reach the API
             return
-        url, leader = response.headers.get(header_formats.LEADER_HEADER), self._cluster.machines.get(leader_id)
-        known = self._leaderships[attempt.node_id][attempt.begin_leadership :]
-        is_true = (term, leader_id, bool(url)) in known and url in (None, leader and leader.url)
-        if node_id != attempt.node_id or not is_true:
-            detail = f"node {attempt.node_id} responds as node {node_id} with leader {leader_id} ({url}) in term {term}"
-            self._fail(
-                "leader-headers",
-                f"{detail}, but its (term, leader, has URL) were {known}",
-                attempt.parts[0],
-            )
 
-    def _check_response(self, attempt: _Attempt, response: httpx2.Response, found: Json) -> None:
-        operation, first = attempt.question.operation, attempt.parts[0]
-        name, status = operation.endpoint, found["status"]
-        declared = {(kind.status, kind.type) for kind in operation.problems if kind is not problems.INTERNAL}
-        is_unknown_query = status == 504 and name == "custom_query"
-        if is_unknown_query or (status not in (operation.status, 304) and (status, found.get("type")) not in declared):
-            detail = f"{name} must not respond with {status} {found.get('type')}: {shortened(found.get('detail'))}"
+        leader = self._cluster.machines.get(leader_id)
+        is_url_right = url is None or (leader is not None and url == leader.url)
+        known = self._leaderships[attempt.node_id][attempt.begin_leadership :]
+        if node_id == attempt.node_id and is_url_right and _Leadership(term, leader_id, bool(url)) in known:
+            return
+
+        claim = f"node {attempt.node_id} responds as node {node_id} with leader {leader_id} ({url}) in term {term}"
+        truth = f"its (term, leader, has URL) were {[tuple(leadership) for leadership in known]}"
+        self._fail("leader-headers", f"{claim}, but {truth}", attempt.parts[0])
+
+    def _check_response(self, attempt: _Attempt, response: httpx2.Response, body: Json) -> None:
+        """Check a response against the API's description, and then against the specification."""
+        operation = attempt.question.operation
+        name = operation.endpoint
+        status = body["status"]
+        first = attempt.parts[0]
+
+        if not _is_declared(operation, status, body.get("type")):
+            detail = f"{name} must not respond with {status} {body.get('type')}: {shortened(body.get('detail'))}"
             self._fail("declared-response", detail, first)
-        elif header_formats.NODE_HEADER in response.headers and (error := contract_error(operation, response)):
+            return
+        has_reached_api = header_formats.NODE_HEADER in response.headers
+        if has_reached_api and (error := contract_error(operation, response)):
             self._fail("declared-response", f"the {status} response of {name} {error}", first)
-        elif attempt.request.extensions.get("is_invalid"):  # its sender knows which status it must get
-            pass
-        elif status in (400, 413, 422) and name != "change_cluster":  # an operator may try to demote the only voter
-            self._fail("valid-request", f"a valid request is rejected: {shortened(found.get('detail'))}", first)
-        elif name == "send_many" and status == 200 and len(found["outcomes"]) != len(attempt.parts):
-            self._fail("write-response", f"{len(attempt.parts)} messages get {len(found['outcomes'])} outcomes", first)
-        elif self._log.is_specified and operation.admin_only and status in (200, 401, 403):
-            self._check_query(first)
-        elif self._log.is_specified and is_specified(name) and status != 304:
-            positions: dict[int, int] = {}  # of the last message of a batch, by chat
-            for part in attempt.parts:
-                if part.commands and part.outcome in ("done", "refused"):
-                    self._check_write(part, positions)
-                elif part.outcome in ("done", "refused"):
-                    self._check_query(part)
+            return
+        if attempt.request.extensions.get("is_invalid"):
+            return  # its sender knows which status it must get
+
+        if status in (400, 413, 422) and name != "change_cluster":  # an operator may try to demote the only voter
+            self._fail("valid-request", f"a valid request is rejected: {shortened(body.get('detail'))}", first)
+        elif name == "send_many" and status == 200 and len(body["outcomes"]) != len(attempt.parts):
+            self._fail("write-response", f"{len(attempt.parts)} messages get {len(body['outcomes'])} outcomes", first)
+        elif self._log.is_specified:
+            self._check_against_specification(attempt, status)
+
+    def _check_against_specification(self, attempt: _Attempt, status: int) -> None:
+        operation = attempt.question.operation
+        if operation.admin_only and status in (200, 401, 403):
+            self._check_query(attempt.parts[0])  # only its authorization is specified
+            return
+        if not is_specified(operation.endpoint) or status == 304:
+            return
+
+        positions: dict[int, int] = {}  # of the last message of a batch, by chat
+        for part in attempt.parts:
+            if part.outcome not in ("done", "refused"):
+                continue
+            if part.commands:
+                self._check_write(part, positions)
+            else:
+                self._check_query(part)
+
+    def _readable_indexes(self, attempt: _Attempt) -> tuple[int, int]:
+        """Return the lowest and highest log index whose state a query may have read."""
+        if not attempt.question.may_be_stale:
+            return attempt.begin_index, self._log.last_index
+
+        # A restart during the attempt can take the node back to an earlier state.
+        starts = [start for start in self._starts[attempt.node_id] if start.time_s >= attempt.begin_s]
+        if attempt.running is not None:
+            starts.append(attempt.running)
+        low = min(start.applied_index for start in starts)
+        high = max(start.process.node.raft.machine.applied_index for start in starts)
+        return low, high
 
     def _check_query(self, part: _Part) -> None:
-        attempt, found, states = part.attempt, part.response, self._log.states
-        q, low, high = attempt.question, attempt.begin_index, self._log.last_index
+        """Check that the specification gives the response in a state that the query may have read."""
+        attempt = part.attempt
         try:
-            if q.may_be_stale:
-                runs = [run[1:] for run in self._starts[attempt.node_id] if run[0] >= attempt.begin_s]
-                runs += [(attempt.process, attempt.node_index)] if attempt.process else []
-                low = min(index for _, index in runs)
-                high = max(process.node.raft.machine.applied_index for process, _ in runs)
-            allowed = partial(api_model.responses_to_query, q, found=found)
-            if any(matches(found, wanted) for wanted in allowed(states.between(low, high))):
+            low, high = self._readable_indexes(attempt)
+            states = self._log.states.between(low, high)
+            allowed = api_model.responses_to_query(attempt.question, states, part.response)
+            if any(matches(part.response, expected) for expected in allowed):
                 return
         except Question.INVALID as error:  # as for every write that could not be translated
             if part.outcome == "done":
                 self._fail("invalid-request", f"an invalid or unauthenticated request succeeds ({error!r})", part)
             return
+
         name, text, causes = self._ledger.explain_query(part, low, high)
         self._fail(name, f"node {attempt.node_id} answers with {text}", *self._last_askers(causes), part)
 
     def _check_write(self, part: _Part, positions: dict[int, int]) -> None:
-        attempt = part.attempt
-        found = part.response_with_digests()
-        writes = self._ledger.writes_of(part)
+        """Check that a response is the reply to a committed write that follows ``positions``, and advance that."""
+        question = part.attempt.question
+        actual = part.response_with_digests()
         chat_id = getattr(part.commands[0], "chat_id", 0)
-        steps = [write for write in writes if isinstance(write.reply, account.DoneInPart)]
-        writes = [write for write in writes if write not in steps]  # only the last step may be reported
-        self._journal.coverage["write done in several steps"] += bool(steps and part.outcome == "done")
-        wanted = [api_model.response_to_write(attempt.question, write) for write in writes]
-        matching = [write for write, one in zip(writes, wanted, strict=True) if matches(found, one)]
-        answers = f"node {attempt.node_id} answers {name_of(part.commands[0])} with"
-        if in_order := [write for write in matching if write.position > positions.get(chat_id, -1)]:
-            positions[chat_id] = in_order[0].position
-            first = self._ledger.writes_like(in_order[0].command)[0]
-            is_stored = (
-                first is not in_order[0] and first.reply == in_order[0].reply and hasattr(first.command, "txn_id")
-            )
-            self._journal.coverage["retry answered from a stored response"] += is_stored
-        elif self._is_early_refusal(part):
-            pass
-        elif matching:
+
+        # Of a write in several steps, only the last may be reported.
+        steps = self._ledger.writes_of(part)
+        writes = [write for write in steps if not isinstance(write.reply, account.DoneInPart)]
+        self._journal.cover_if("write done in several steps", len(writes) < len(steps) and part.outcome == "done")
+
+        matching = [write for write in writes if matches(actual, api_model.response_to_write(question, write))]
+        for write in matching:
+            if write.position > positions.get(chat_id, -1):
+                positions[chat_id] = write.position
+                self._journal.cover_if("retry answered from a stored response", self._has_stored_response(write))
+                return
+        if self._is_early_refusal(part):
+            return
+
+        answers = f"node {part.attempt.node_id} answers {name_of(part.commands[0])} with"
+        if matching:
             before = self._log.writes[positions[chat_id]]
             detail = f"{matching[0]} is committed before {before}, which precedes it in its batch"
             self._fail("batch-order", detail, *self._last_askers([before]), part)
         elif writes:
-            text = contrast(found, found | wanted[-1])[0]
-            self._fail("write-response", f"{answers} {text} for entry {writes[-1].log_index}", part)
+            expected = api_model.response_to_write(question, writes[-1])
+            difference, _ = contrast(actual, actual | expected)
+            self._fail("write-response", f"{answers} {difference} for entry {writes[-1].log_index}", part)
         else:
-            self._fail("uncommitted-write", f"{answers} {outcome_of(found)}, but has not committed that write", part)
+            self._fail("uncommitted-write", f"{answers} {outcome_of(actual)}, but has not committed that write", part)
+
+    def _has_stored_response(self, write: CommittedWrite) -> bool:
+        """Return whether a write repeats an earlier one with its transaction id, and got the same reply."""
+        first = self._ledger.writes_like(write.command)[0]
+        return first is not write and first.reply == write.reply and hasattr(first.command, "txn_id")
 
     def _is_early_refusal(self, part: _Part) -> bool:
         states = self._log.states.since(part.attempt.begin_index)
@@ -349,6 +440,7 @@ class AttemptChecker:
         self._check_explained(write)
 
     def _check_explained(self, write: CommittedWrite) -> None:
+        """Check that a client asked for a committed write, and has not been told that it failed."""
         if isinstance(write.command, PROPOSED_BY_NODES):
             return
         askers = self._ledger.askers(write)
@@ -359,10 +451,13 @@ class AttemptChecker:
     def count_unknown_outcomes(self) -> None:
         """Count the writes with an unknown outcome by whether they were committed. Call it at the end of a run."""
         committed = set(self._last_askers(self._log.writes))
-        for part in (part for part in self._ledger.write_requests() if part.outcome == "unknown"):
-            self._journal.coverage[
-                f"unknown outcome that {'committed' if part in committed else 'did not commit'}"
-            ] += 1
+        for part in self._ledger.write_requests():
+            if part.outcome != "unknown":
+                continue
+            if part in committed:
+                self._journal.coverage["unknown outcome that committed"] += 1
+            else:
+                self._journal.coverage["unknown outcome that did not commit"] += 1
 
 
 class CheckedClient(Client):
@@ -376,8 +471,12 @@ class CheckedClient(Client):
 
     async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[outcomes.Attempt, int, int]:
         def check(result: object) -> None:
-            shared = [part for batch, at in self._shares[id(request)] for part in batch[at : at + 1]]
-            self._check_conclusion(result, [*parts, *shared] if request.is_write else ())
+            if not request.is_write:
+                return
+            attempts = list(parts)
+            for batch, position in self._shares[id(request)]:
+                attempts += batch[position : position + 1]  # empty if the batch was never sent
+            self._check_conclusion(result, attempts)
 
         self._shares[id(request)] = []
         with _collected_attempts(_CALLS.get()) as parts:
@@ -403,26 +502,35 @@ class CheckedClient(Client):
     async def _send_batch(self, sends: Sequence[commands.Send], request: Request) -> list[SendOutcome]:
         with _collected_attempts(_CALLS.get()) as parts:
             results = await super()._send_batch(sends, request)
+
         for send, result in _conclusions(sends, results):
             fields = send.chat_id, send.txn_id, send.text
-            own = [part for part in parts if part.commands and part.commands[0][1:-1] == fields]
-            if isinstance(result, commands.Posted) and not any(part.outcome == "done" for part in own):
+            attempts = [part for part in parts if part.commands and part.commands[0][1:-1] == fields]
+            if isinstance(result, commands.Posted) and not any(part.outcome == "done" for part in attempts):
                 detail = f"the client reports that {send.txn_id} is posted, but no node has responded so"
-                self._journal.fail("client-conclusion", detail, _events(*own[-1:], *parts[-1:]))
-            self._check_conclusion(result.reply if isinstance(result, RequestRejected) else result, own)
+                self._journal.fail("client-conclusion", detail, _events(*attempts[-1:], *parts[-1:]))
+            self._check_conclusion(result.reply if isinstance(result, RequestRejected) else result, attempts)
         return results
 
-    def _check_conclusion(self, result: object, parts: Iterable[_Part]) -> None:
-        parts = list(parts)
-        part = next((part for part in parts if part.outcome in ("done", "unknown")), None)
-        has_txn_id = part is None or all(hasattr(command, "txn_id") for command in part.commands)
-        # Independent of the client's own rule. A retry without a transaction id is executed again.
-        is_inconclusive = isinstance(result, commands.Rejected) and (
-            result.reason in api_model.SESSION_REASONS or not has_txn_id
-        )
-        if part and (isinstance(result, NotDone | RequestInvalid) or is_inconclusive):
+    def _check_conclusion(self, result: object, parts: Sequence[_Part]) -> None:
+        """Check that the client reports no failure if one of the attempts may have had an effect."""
+        effective = [part for part in parts if part.outcome in ("done", "unknown")]
+        if effective and _denies_effect(result, effective[0]):
             detail = f"the client reports {shortened(repr(result), 60)}, but an attempt may have had an effect"
-            self._journal.fail("client-conclusion", detail, _events(part, parts[-1]))
+            self._journal.fail("client-conclusion", detail, _events(effective[0], parts[-1]))
+
+
+def _denies_effect(result: object, part: _Part) -> bool:
+    """Return whether a result reports a failure that need not hold for the earlier attempt ``part``.
+
+    This rule is deliberately independent of the client's own.
+    """
+    if not isinstance(result, commands.Rejected):
+        return isinstance(result, NotDone | RequestInvalid)
+
+    # A retry gets the stored response only if it has a transaction id and its session is still valid.
+    has_txn_id = all(hasattr(command, "txn_id") for command in part.commands)
+    return result.reason in api_model.SESSION_REASONS or not has_txn_id
 
 
 def _conclusions(
@@ -437,6 +545,7 @@ def _conclusions(
 
 @contextmanager
 def _collected_attempts(outer: tuple[list[_Part], ...]) -> Iterator[list[_Part]]:
+    """Collect the attempts that the current task makes during the block. The lists in ``outer`` get them too."""
     parts: list[_Part] = []
     token = _CALLS.set((*outer, parts))
     try:

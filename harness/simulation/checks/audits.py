@@ -24,14 +24,17 @@ from spec.chat.account_types import FindSession, InSession, SessionOpened, State
 
 PAGE_MESSAGES = 6
 
-COVERAGE = ("audit after a snapshot was installed",)
+AFTER_INSTALL = "audit after a snapshot was installed"
+COVERAGE = (AFTER_INSTALL,)
 
 
 class Audits:
     """Audits a node after a share ``rate`` of its batches, and after the first that follows a snapshot's install."""
 
     def __init__(self, rate: float, cluster: SimulatedCluster, log: CommittedLog, journal: Journal) -> None:
-        self._rate, self._log, self._journal = rate, log, journal
+        self._rate = rate
+        self._log = log
+        self._journal = journal
         self._random = substream(cluster.seed, "audits")
         self._sessions: list[int] = []
         self._memberships: dict[tuple[int, int], None] = {}  # user and chat
@@ -43,29 +46,43 @@ class Audits:
     def _note_write(self, write: CommittedWrite) -> None:
         if isinstance(write.reply, SessionOpened):
             self._sessions.append(write.reply.session_id)
-        chats = self._log.states[-1].chat.chats
-        self._memberships |= {(user_id, chat.chat_id): None for chat in chats for user_id in sorted(chat.members)}
+        for chat in self._log.states[-1].chat.chats:
+            for user_id in sorted(chat.members):
+                self._memberships[user_id, chat.chat_id] = None
 
     def _queries(self, state: State) -> Iterator[tuple[int, Any]]:
         """Yield each query, with the session in which to run it or 0."""
-        yield from ((0, FindSession(session_id)) for session_id in self._sessions)
-        logins = {one.user_id: one.session_id for one in state.sessions if not one.scope}
+        for session_id in self._sessions:
+            yield 0, FindSession(session_id)
+
+        logins = {session.user_id: session.session_id for session in state.sessions if not session.scope}
         for user_id, chat_id in self._memberships:
             yield logins.get(user_id, 0), ReadMessages(user_id, chat_id, 0, PAGE_MESSAGES)
 
     def _audit(self, process: NodeProcess, *_batch: object) -> None:
-        raft = process.node.raft
-        restores = raft.applier.statistics().restored
-        follows_install = restores > self._restores.get(process, 0)
-        if process.has_ended or self._journal.failure or not (follows_install or self._random.random() < self._rate):
+        if process.has_ended or self._journal.failure:
             return
+
+        applier = process.node.raft.applier
+        restores = applier.statistics().restored
+        follows_install = restores > self._restores.get(process, 0)
+        if not follows_install and self._random.random() >= self._rate:
+            return
+
         self._restores[process] = restores
-        self._journal.coverage[COVERAGE[0]] += follows_install
-        state = self._log.states[index := raft.machine.applied_index]
-        with suppress(*raft.applier.storage_errors):  # the disk is full
-            for session_id, query in self._queries(state):
-                asked: Any = to_impl(InSession(session_id, query) if session_id else query)
-                found, (_, wanted) = to_spec(raft.machine.query(asked)), execute(state, session_id, query)
-                if not same(found, wanted):
-                    detail = f"after entry {index}, node {process.node_id} answers {shortened(query)} with"
-                    self._journal.fail("specified-reply", f"{detail} {contrast(found, wanted)[0]}")
+        self._journal.cover_if(AFTER_INSTALL, follows_install)
+        with suppress(*applier.storage_errors):  # the disk is full
+            self._compare_replies(process)
+
+    def _compare_replies(self, process: NodeProcess) -> None:
+        machine = process.node.raft.machine
+        index = machine.applied_index
+        state = self._log.states[index]
+        for session_id, query in self._queries(state):
+            request: Any = to_impl(InSession(session_id, query) if session_id else query)
+            actual = to_spec(machine.query(request))
+            _, expected = execute(state, session_id, query)
+            if not same(actual, expected):
+                difference, _ = contrast(actual, expected)
+                detail = f"after entry {index}, node {process.node_id} answers {shortened(query)} with {difference}"
+                self._journal.fail("specified-reply", detail)

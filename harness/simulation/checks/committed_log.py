@@ -11,12 +11,11 @@ from typing import Any
 
 from harness.chat.replay.differences import contrast, shortened
 from harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, commands_in, execute
-from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
 from impl.raft import Core
 from impl.raft.events import Effects
 from impl.raft.messages import Entry
-from impl.storage.recovery import read_extent
 from model_checks.conformance.chat_lockstep import LogicalState, implemented_state, specified_state, to_spec
 from spec import chat
 from spec.chat.account_types import State
@@ -24,12 +23,19 @@ from spec.chat.account_types import State
 
 def entries_between(process: NodeProcess, first: int, last: int) -> list[Entry]:
     """Return the entries from ``first`` to ``last`` that a node's log holds, in memory or on disk."""
-    raft, entries = process.node.raft, []
-    log, wal = raft.driver.core.log, raft.persistence._wal
+    raft = process.node.raft
+    log = raft.driver.core.log
     first = max(first, log.base.index + 1)
-    for extent in wal._segments.extents(first, min(last, log.evicted)):
-        entries += read_extent(process.machine.disk, DATA_DIR, wal._seed, extent)
-    return [*(entry for entry in entries if first <= entry.index <= min(last, log.evicted)), *log.slice(first, last)]
+    last_evicted = min(last, log.evicted)
+
+    evicted: list[Entry] = []
+    while first + len(evicted) <= last_evicted:
+        # The machine's disk stays readable when the process has just been killed.
+        extent = raft.log_reader.wal.read(first + len(evicted), last_evicted, disk=process.machine.disk)
+        if not extent:
+            break
+        evicted += extent
+    return [*evicted, *log.slice(first, last)]
 
 
 class CommittedLog(SpecifiedLog):
@@ -43,7 +49,8 @@ class CommittedLog(SpecifiedLog):
         """Observers of each command, when the first node applies it."""
         self.requests_for: Callable[[Sequence[CommittedWrite]], Sequence[Event]] = lambda _: ()
         """Returns the clients' requests for some commands, as evidence."""
-        self._cluster, self._journal = cluster, journal
+        self._cluster = cluster
+        self._journal = journal
         self._replies: dict[int, tuple[int, Any]] = {}  # by index: the first node to apply it, and its reply
         self._specified_replies: dict[int, Any] = {}
         self._proposed_s: dict[tuple[int, int], float] = {}  # by index and term
@@ -58,7 +65,9 @@ class CommittedLog(SpecifiedLog):
         raft = process.node.raft
         raft.on_applied.append(partial(self._check_applied, process))
         raft.driver.on_step.append(self._note_proposals)
-        self._positions[process] = (applied := raft.machine.applied_index), 0
+
+        applied = raft.machine.applied_index
+        self._positions[process] = (applied, 0)
         if applied > self.last_index:  # a shutdown can interrupt a batch after it was applied, and commits it
             for entry in entries_between(process, self.last_index + 1, applied):
                 self._append(entry)
@@ -70,46 +79,70 @@ class CommittedLog(SpecifiedLog):
     def _check_applied(self, process: NodeProcess, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
         if process.has_ended or self._journal.failure:
             return
+
         last, restored_before = self._positions[process]
-        restored = process.node.raft.applier.statistics().restored
-        if restored > restored_before and process.node.raft.applier.statistics().rebuilds:
+        applier = process.node.raft.applier.statistics()
+        follows_snapshot = applier.restored > restored_before
+        if follows_snapshot and applier.rebuilds:
             last = 0  # a rebuilt state may be earlier than the one that it replaces
+
+        # Only the first entry after a snapshot may skip ahead, and not past what any node has applied.
+        highest_allowed = self.last_index + 1 if follows_snapshot else last + 1
         for entry, reply in zip(entries, replies, strict=True):
-            fail, applies = partial(self._fail_at, process.node_id, entry.index), f"applies entry {entry.index}"
-            if not last < entry.index <= (self.last_index if restored > restored_before else last) + 1:
-                fail("apply-order", f"{applies} after entry {last}, but must apply each entry once and in order")
+            if not last < entry.index <= highest_allowed:
+                detail = f"applies entry {entry.index} after entry {last}, but must apply each entry once and in order"
+                self._fail_at(process.node_id, entry.index, "apply-order", detail)
                 return
-            last, restored_before = entry.index, restored
-            if entry.index > self.last_index:
-                self._append(entry)
-            first, first_reply = self._replies.setdefault(entry.index, (process.node_id, reply))
-            if entry != self.entries[entry.index - 1]:
-                fail("state-machine-safety", f"{applies}, but node {first} applied another at that index")
-            elif reply != first_reply:
-                detail = f"{applies} with the reply {shortened(reply)}, but node {first} with {shortened(first_reply)}"
-                fail("equal-replies", detail)
-            elif writes := self._specified_replies.pop(entry.index, None):
-                replies_of_batch = map(to_spec, reply if type(reply) is tuple else (reply,))
-                for write, found in zip(writes, replies_of_batch, strict=True):
-                    if type(found) is not type(write.reply) or found != write.reply:
-                        self._fail_reply(process.node_id, write, found)
-        self._positions[process] = last, restored
+            self._check_entry(process.node_id, entry, reply)
+            last = entry.index
+            highest_allowed = last + 1
+        self._positions[process] = (last, applier.restored)
+
+    def _check_entry(self, node_id: int, entry: Entry, reply: Any) -> None:
+        """Compare the first node that applies an entry with the specification, and later nodes with the first."""
+        if entry.index > self.last_index:
+            self._append(entry)
+
+        first_node, first_reply = self._replies.setdefault(entry.index, (node_id, reply))
+        if entry != self.entries[entry.index - 1]:
+            detail = f"applies entry {entry.index}, but node {first_node} applied another at that index"
+            self._fail_at(node_id, entry.index, "state-machine-safety", detail)
+            return
+        if reply != first_reply:
+            detail = f"applies entry {entry.index} with the reply {shortened(reply)}"
+            detail += f", but node {first_node} with {shortened(first_reply)}"
+            self._fail_at(node_id, entry.index, "equal-replies", detail)
+            return
+
+        writes = self._specified_replies.pop(entry.index, None)
+        if not writes:
+            return
+        replies = reply if type(reply) is tuple else (reply,)  # a batch has one reply per command
+        for write, actual in zip(writes, map(to_spec, replies), strict=True):
+            if type(actual) is not type(write.reply) or actual != write.reply:
+                self._fail_reply(node_id, write, actual)
 
     def _fail_at(self, node_id: int, index: int, name: str, detail: str) -> None:
         self._fail(name, node_id, f"applies entry {index}", detail, self.writes_at(index)[:2])
 
-    def _fail_reply(self, node_id: int, write: CommittedWrite, found: Any) -> None:
+    def _fail_reply(self, node_id: int, write: CommittedWrite, actual: Any) -> None:
+        """Report a reply that differs from the specification's, with the earlier writes that explain the right one."""
+
         def answer(state: State) -> Any:
             return execute(state, write.session_id, write.command, write.step_limit, write.rules_version)[1]
 
-        def scope(one: CommittedWrite) -> list[Any]:
-            return [getattr(one.command, name, None) for name in ("txn_id", "chat_id", "actor", "username")]
+        def scope(committed: CommittedWrite) -> list[Any]:
+            return [getattr(committed.command, name, None) for name in ("txn_id", "chat_id", "actor", "username")]
 
         txn_id, chat_id, *_ = scope(write)
-        if causes := [one for one in self.writes[: write.position] if txn_id and scope(one) == scope(write)][:1]:
-            text = f"{contrast(found, write.reply)[0]}, because entry {causes[0].log_index} has the same transaction id"
+        earlier_attempts = [other for other in self.writes[: write.position] if scope(other) == scope(write)]
+        if txn_id and earlier_attempts:
+            causes = earlier_attempts[:1]
+            difference, _ = contrast(actual, write.reply)
+            text = f"{difference}, because entry {causes[0].log_index} has the same transaction id"
         else:
-            text, causes = self.explain(found, write.reply, write.log_index - 1, answer, chat_id)
+            text, causes = self.explain(actual, write.reply, write.log_index - 1, answer, chat_id)
+
         step = f"applies entry {write.log_index}"
         self._fail("specified-reply", node_id, step, f"answers {write} with {text}", [*causes, write])
 
@@ -128,14 +161,17 @@ class CommittedLog(SpecifiedLog):
 
     async def check_final_states(self) -> None:
         """Compare the whole database of each running node with the specification's state at that node's index."""
+        if not self.is_specified:
+            return
+
         specified = cache(self._specified_state)
-        for node_id, node in self._cluster.nodes.items() if self.is_specified else ():
-            index, found = await node.raft.applier.between_batches(partial(_read_state, self._cluster, node_id))
-            wanted = specified(index, self.last_index)
+        for node_id, node in self._cluster.nodes.items():
+            index, actual = await node.raft.applier.between_batches(partial(_read_state, self._cluster, node_id))
+            expected = specified(index, self.last_index)
             if index < self.last_index:  # the responses that were stored by then are not known
-                wanted = wanted._replace(responses=found.responses)
-            if found != wanted:
-                text, causes = self.explain(found, wanted, index, specified_state)
+                expected = expected._replace(responses=actual.responses)
+            if actual != expected:
+                text, causes = self.explain(actual, expected, index, specified_state)
                 self._fail("specified-state", node_id, f"ends at entry {index}", f"stores {text}", causes)
 
     def _specified_state(self, index: int, _last_index: int) -> LogicalState:

@@ -23,7 +23,18 @@ from harness.simulation.cluster.client_mix import route_events
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
     """Return the names of the required events, for the chat or for a user's state machine."""
-    of_chat = (
+    common = (
+        *nemesis.COVERAGE,
+        *route_events(has_state_machine=has_state_machine),
+        *raft.COVERAGE,
+        *lost_history.COVERAGE,
+        *recovery.COVERAGE,
+        *node_logs.COVERAGE,
+    )
+    if has_state_machine:
+        return (*common, *plugin_clients.COVERAGE)
+    return (
+        *common,
         *attempts.COVERAGE,
         *audits.COVERAGE,
         *subscriptions.COVERAGE,
@@ -32,13 +43,4 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *traces.COVERAGE,
         recovery.VERIFIED,
         plugin_clients.KILLED,
-    )
-    return (
-        *nemesis.COVERAGE,
-        *route_events(has_state_machine=has_state_machine),
-        *raft.COVERAGE,
-        *lost_history.COVERAGE,
-        *recovery.COVERAGE,
-        *node_logs.COVERAGE,
-        *(plugin_clients.COVERAGE if has_state_machine else of_chat),
     )

@@ -3,11 +3,15 @@ files as its options demand."""
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from functools import partial
+from typing import NamedTuple
 
-from harness.simulation.cluster.machines import DATA_DIR, HTTP_PORT, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.file_damage import segments_of, snapshots_of
+from harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import wait_out
@@ -16,8 +20,7 @@ from impl.raft import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Persisted, Propose, Read
 from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import NORMAL, Entry
-from impl.storage.codec import decode_segment_header, first_sequence_of
-from impl.storage.initialization import SNAPSHOTS_FOLDER
+from impl.storage.codec import decode_segment_header
 
 IDLE_TIMEOUT_S = 15.0
 """The time in which an idle cluster must release everything: longer than any request that was abandoned can last."""
@@ -29,129 +32,234 @@ RELEASE_S = 30.0
 def held_for_requests(process: NodeProcess) -> dict[str, int]:
     """Return how much a node holds of each thing that only a request in progress needs."""
     assert process.server is not None
-    raft, now, http = process.node.raft, process.node.statistics(), process.server.counters
-    quotas = process.server.quotas
+    raft = process.node.raft
+    reported = process.node.statistics()
+    http = process.server.counters
+    quotas = (process.server.quotas.writes.statistics(), process.server.quotas.reads.statistics())
+
+    # A socket whose client has closed it is readable.
     sockets = process.machine.cluster.network.connections_of(process.host)
     connected = sum(sock.getsockname()[1] == HTTP_PORT and not sock.is_readable() for sock in sockets)
+
     return {
-        "open requests": now.requests.open,
-        "forwarded requests": len(raft.requests._futures) + len(raft.requests._asked),
-        "waiting writes": now.writes.waiting + now.writes.in_log + len(raft.writes._sizes),
+        "open requests": reported.requests.open,
+        "forwarded requests": reported.requests.awaited_replies,
+        "waiting writes": reported.writes.waiting + reported.writes.in_log + reported.writes.shared_entries,
         "queued writes": len(raft.driver.write_queue),
-        "waiting reads": now.reads.waiting + now.raft.pending_reads,
-        "waiting queries and jobs": now.applier.waiting_queries + len(raft.applier._futures),
-        "waiting membership changes": now.membership.waiting,
-        "unwritten log batches": now.persistence.waiting_batches,
-        "open snapshots": process.state_machine.statistics().open_snapshots + len(raft.snapshotter._readers),
-        "undispatched changes": len(process.node.subscriptions._pending),
-        "turns": sum(
-            len(quota._in_flight) + len(quota._waiting) + len(quota.paced) for quota in (quotas.writes, quotas.reads)
-        ),
+        "waiting reads": reported.reads.waiting + reported.raft.pending_reads,
+        "waiting queries and jobs": reported.applier.waiting_queries + reported.applier.open_requests,
+        "waiting membership changes": reported.membership.waiting,
+        "unwritten log batches": reported.persistence.waiting_batches,
+        "open snapshots": process.state_machine.statistics().open_snapshots + reported.snapshots.held,
+        "undispatched changes": process.node.subscriptions.queue_statistics().pending_changes,
+        "turns": sum(quota.clients_in_flight + quota.clients_waiting + quota.clients_paced for quota in quotas),
         "closed connections": max(http.open_connections - connected, 0),
         "requests without a connection": max(http.open_requests - connected, 0),
-        "subscribers": now.subscriptions.subscribers,
+        "subscribers": reported.subscriptions.subscribers,
     }
+
+
+class _Figure(NamedTuple):
+    """A statistic or a use of the disk, and the range of its correct values."""
+
+    name: str
+    value: float
+    least: float
+    most: float
+
+
+def _exactly(name: str, value: float, expected: float) -> _Figure:
+    return _Figure(name, value, expected, expected)
+
+
+@dataclass
+class _Activity:
+    """What has passed through one process's core, counted independently of the node's statistics."""
+
+    proposals: int = 0
+    reads: int = 0
+    syncs: int = 0
+    stored_chunks: int = 0
+    compactions: int = 0
+    transfers: int = 0  # of snapshots to other nodes
+    restores: int = 0
+    applied_entries: int = 0
+    applied_bytes: int = 0
+    compacted_bytes: int = 0  # the applied bytes at the last compaction
+
+    def count_applied(self, entries: Sequence[Entry], _replies: object) -> None:
+        self.applied_entries += len(entries)
+        self.applied_bytes += sum(len(entry.payload) for entry in entries)
+
+    def count_step(self, _: Core, event: Event, effects: Effects) -> None:
+        if type(event) is Propose:
+            self.proposals += len(event.proposals)
+        elif type(event) is Read:
+            self.reads += len(event.tokens)
+        elif type(event) is Persisted:
+            self.syncs += 1
+        elif type(event) is ChunkStored:
+            self.stored_chunks += 1
+        elif type(event) is Compact:
+            self.compactions += 1
+            self.compacted_bytes = self.applied_bytes
+
+        for chunk in effects.chunks:
+            if chunk.offset == 0:
+                self.transfers += 1
+        if effects.restore is not None:
+            self.restores += 1
+
+
+def _counter_figures(process: NodeProcess, activity: _Activity) -> Iterator[_Figure]:
+    raft = process.node.raft
+    reported = raft.statistics()
+    yield _exactly("count of proposals", reported.driver.proposals, activity.proposals)
+    yield _exactly("count of reads", reported.driver.reads, activity.reads)
+    yield _exactly("count of syncs", reported.persistence.syncs, activity.syncs)
+    yield _exactly("count of syncs in the histogram", sum(reported.persistence.sync_counts), activity.syncs)
+    yield _exactly("count of received chunks", reported.transfers.received_chunks, activity.stored_chunks)
+    yield _exactly("backlog", raft.driver.catch_up.backlog, 0)
+    yield _exactly("count of full disks", reported.disk_full, 0)
+    if raft.limits.commit_period_s < 1:  # a longer one is not worth waiting for
+        yield _exactly("count of uncommitted writes", raft.machine.uncommitted, 0)
+
+
+def _log_figures(process: NodeProcess, segments: Sequence[bytes]) -> Iterator[_Figure]:
+    raft = process.node.raft
+    log = raft.driver.core.log
+    reported = raft.statistics().persistence.log
+    yield _exactly("count of log segments", reported.segments, len(segments))
+    yield _exactly("size of the log's files", reported.allocated_bytes, sum(map(len, segments)))
+    yield _exactly("last index of the log's files", reported.last_index, log.last_index)
+    yield _exactly("base index of the log's files", reported.base_index, log.base.index)
+
+    # A segment that ends at or before the base must have been removed. The next one's header says where it ends.
+    if len(segments) > 1:
+        header = decode_segment_header(segments[1])[0]
+        yield _Figure("last index of the oldest segment", header.last_index, log.base.index + 1, math.inf)
+
+
+def _overdue_snapshot_figures(process: NodeProcess, activity: _Activity) -> Iterator[_Figure]:
+    """Yield how much of the log awaits a snapshot, unless the node has a reason to postpone that."""
+    raft = process.node.raft
+    config = raft.config
+    snapshots = raft.statistics().snapshots
+    if snapshots.failed or raft.transfers.sends_until_s() >= process.clock.now:
+        return
+
+    waiting_bytes = 0 if activity.restores else activity.applied_bytes - activity.compacted_bytes
+    log_bytes = waiting_bytes + snapshots.entries_since * ENTRY_OVERHEAD_BYTES
+    if snapshots.newest_bytes > max(config.snapshot_bytes, log_bytes // LOG_TO_SNAPSHOT_RATIO):
+        return  # a large snapshot is renewed only when the log has grown in proportion
+
+    yield _Figure("count of bytes that await a snapshot", waiting_bytes, 0, config.snapshot_bytes - 1)
+    yield _Figure("count of entries that await a snapshot", snapshots.entries_since, 0, config.snapshot_entries - 1)
+
+
+def _last_index_in(segments: Sequence[bytes], entries: Sequence[Entry]) -> int:
+    """Return the index of the last of these entries whose payload is in a segment, or 0."""
+    for entry in reversed(entries):
+        if any(entry.payload in segment for segment in segments):
+            return entry.index
+    return 0
 
 
 class IdleChecker:
     """Counts what passes through each node's core, and compares the node with those counts at the end of a run."""
 
     def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
-        self._cluster, self._journal = cluster, journal
+        self._cluster = cluster
+        self._journal = journal
         self._limits = plan.limits
         self._faults = Counter(fault.kind for fault in plan.faults)
         self._erases = "max_erase_s" in plan.limits and cluster.machines[1].config().erase_hours > 0
-        self._seen: dict[NodeProcess, Counter[object]] = defaultdict(Counter)  # what has passed through each core
+        self._activity: dict[NodeProcess, _Activity] = defaultdict(_Activity)
         cluster.on_start.append(self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
-        process.node.raft.driver.on_step.append(partial(self._count, self._seen[process]))
-        process.node.raft.on_applied.append(partial(self._count_applied, self._seen[process]))
+        activity = self._activity[process]
+        process.node.raft.driver.on_step.append(activity.count_step)
+        process.node.raft.on_applied.append(activity.count_applied)
 
-    def _count_applied(self, seen: Counter[object], entries: Sequence[Entry], _: object) -> None:
-        seen["applied"] += len(entries)
-        seen["applied bytes"] += sum(len(entry.payload) for entry in entries)
+    def _figures(self, process: NodeProcess, expired: Sequence[Entry]) -> Iterator[_Figure]:
+        activity = self._activity[process]
+        disk = process.machine.disk
+        segments = [disk.read_file(path) for path in segments_of(disk)]
 
-    def _count(self, seen: Counter[object], _: Core, event: Event, effects: Effects) -> None:
-        requests = event.proposals if type(event) is Propose else event.tokens if type(event) is Read else ()
-        seen[type(event)] += len(requests) or 1
-        seen["transfers"] += sum(chunk.offset == 0 for chunk in effects.chunks)
-        if type(event) is Compact:
-            seen["covered bytes"] = seen["applied bytes"]
-        seen["restores"] += effects.restore is not None
+        yield from _counter_figures(process, activity)
+        yield from _log_figures(process, segments)
+        yield from _overdue_snapshot_figures(process, activity)
+        yield from self._snapshot_figures(process, activity)
+        # This search is slow unless it succeeds at once, so it comes last.
+        yield _exactly("last index of the expired entries in files", _last_index_in(segments, expired), 0)
 
-    def _figures(self, process: NodeProcess, expired: Sequence[Entry]) -> Iterable[tuple[str, float, float, float]]:
-        """Return the name, value, and least and greatest correct value of each statistic and use of the disk."""
-        raft, disk, seen = process.node.raft, process.machine.disk, self._seen[process]
-        now, config, log = raft.statistics(), raft.config, raft.driver.core.log
-        names = [name for name in disk.list_directory(DATA_DIR) if first_sequence_of(name) is not None]
-        segments = [disk.read_file(DATA_DIR / name) for name in names]
-        folder, writer, snapshots = DATA_DIR / SNAPSHOTS_FOLDER, now.persistence, now.snapshots
-        files = disk.list_directory(folder) if folder.name in disk.list_directory(DATA_DIR) else []
-        sizes = {int(name.split("-")[1]): disk.file_size(folder / name) for name in files if "." not in name}
-        is_passed_over = seen[ChunkStored] and snapshots.newest_index in (0, *sizes)  # a received one may be needless
-        newest = snapshots.newest_index if is_passed_over else max(sizes, default=0)
-        for name, value, true in (
-            ("count of proposals", now.driver.proposals, seen[Propose]),
-            ("count of reads", now.driver.reads, seen[Read]),
-            ("count of syncs", writer.syncs, seen[Persisted]),
-            ("count of syncs in the histogram", sum(writer.sync_counts), seen[Persisted]),
-            ("count of received chunks", now.transfers.received_chunks, seen[ChunkStored]),
-            ("count of log segments", writer.log.segments, len(segments)),
-            ("size of the log's files", writer.log.allocated_bytes, sum(map(len, segments))),
-            ("last index of the log's files", writer.log.last_index, log.last_index),
-            ("base index of the log's files", writer.log.base_index, log.base.index),
-            ("index of the newest snapshot", snapshots.newest_index, newest),
-            ("size of the newest snapshot", snapshots.newest_bytes, sizes.get(newest, 0)),
-            ("count of entries since the snapshot", snapshots.entries_since, raft.applier.applied_index - newest),
-            ("backlog", raft.driver.catch_up.backlog, 0),
-            ("count of full disks", now.disk_full, 0),
-        ):
-            yield name, value, true, true
-        if len(segments) > 1:
-            end = decode_segment_header(segments[1])[0].last_index
-            yield "last index of the oldest segment", end, log.base.index + 1, max(end, log.base.index + 1)
-        if raft.limits.commit_period_s < 1:  # a longer one is not worth waiting for
-            yield "count of uncommitted writes", raft.machine.uncommitted, 0, 0
-        if not snapshots.failed and raft.transfers.sends_until_s() < process.clock.now:
-            waiting_bytes = 0 if seen["restores"] else seen["applied bytes"] - seen["covered bytes"]
-            log_bytes = waiting_bytes + snapshots.entries_since * ENTRY_OVERHEAD_BYTES
-            if snapshots.newest_bytes <= max(config.snapshot_bytes, log_bytes // LOG_TO_SNAPSHOT_RATIO):
-                yield "count of bytes that await a snapshot", waiting_bytes, 0, config.snapshot_bytes - 1
-                yield "count of entries that await a snapshot", snapshots.entries_since, 0, config.snapshot_entries - 1
-        extra = 1 + self._faults["backup"] + seen[ChunkStored]
-        if snapshots.taken or now.applier.restored:
-            yield "count of snapshot files", len(sizes), 1, extra
-        if snapshots.taken and not self._erases and not seen["restores"] and not self._cluster.has_wrong_row:
-            due = seen["applied"] // config.snapshot_entries + seen["applied bytes"] // config.snapshot_bytes
-            due += seen["transfers"] if "max_log_memory_bytes" in self._limits else 0  # each may renew the snapshot
-            yield "count of snapshots taken", snapshots.taken, seen[Compact], min(due + extra, seen[Compact])
-            most = config.keep_entries + config.snapshot_entries
-            yield "count of entries that the log keeps before the snapshot", newest - log.base.index, 0, most
-        # This search is slow unless it succeeds at once. So it comes last, and begins with the entry that expires last.
-        kept = (entry.index for entry in reversed(expired) for segment in segments if entry.payload in segment)
-        yield "last index of the expired entries in files", next(kept, 0), 0, 0
+    def _snapshot_figures(self, process: NodeProcess, activity: _Activity) -> Iterator[_Figure]:
+        raft = process.node.raft
+        disk = process.machine.disk
+        reported = raft.statistics().snapshots
+        sizes = {int(path.name.split("-")[1]): disk.file_size(path) for path in snapshots_of(disk)}  # by index
+
+        newest = max(sizes, default=0)
+        if activity.stored_chunks and reported.newest_index in (0, *sizes):
+            newest = reported.newest_index  # a later one may have been received, but not needed
+        entries_since = raft.applier.applied_index - newest
+        yield _exactly("index of the newest snapshot", reported.newest_index, newest)
+        yield _exactly("size of the newest snapshot", reported.newest_bytes, sizes.get(newest, 0))
+        yield _exactly("count of entries since the snapshot", reported.entries_since, entries_since)
+
+        unscheduled = 1 + self._faults["backup"] + activity.stored_chunks
+        if reported.taken or raft.applier.statistics().restored:
+            yield _Figure("count of snapshot files", len(sizes), 1, unscheduled)
+
+        has_other_causes = self._erases or activity.restores or self._cluster.has_wrong_row
+        if not reported.taken or has_other_causes:
+            return
+        config = raft.config
+        due = activity.applied_entries // config.snapshot_entries + activity.applied_bytes // config.snapshot_bytes
+        if "max_log_memory_bytes" in self._limits:
+            due += activity.transfers  # each may renew the snapshot
+        most_taken = min(due + unscheduled, activity.compactions)
+        yield _Figure("count of snapshots taken", reported.taken, activity.compactions, most_taken)
+
+        kept = newest - raft.driver.core.log.base.index
+        most_kept = config.keep_entries + config.snapshot_entries
+        yield _Figure("count of entries that the log keeps before the snapshot", kept, 0, most_kept)
 
     def _idle_violation(self, process: NodeProcess, expired: Sequence[Entry]) -> tuple[str, str] | None:
-        if held := [f"{name}: {n}" for name, n in held_for_requests(process).items() if n]:
+        """Return the property that a node would violate if it stayed as it is, and a description."""
+        held = [f"{name}: {count}" for name, count in held_for_requests(process).items() if count]
+        if held:
             return "leak", f"still holds {', '.join(held)}"
+
         for name, value, least, most in self._figures(process, expired):
-            if not least <= value <= most:
-                return "idle-node", f"has {value} as its {name}, not {least if value < least else most}"
+            if value < least:
+                return "idle-node", f"has {value} as its {name}, not {least}"
+            if value > most:
+                return "idle-node", f"has {value} as its {name}, not {most}"
         return None
+
+    def _expired(self, committed: Sequence[Entry]) -> list[Entry]:
+        """Return the entries that the nodes must erase from their files once they are idle."""
+        had_wrong_clocks = any(machine.had_wrong_clock for machine in self._cluster.machines.values())
+        if not self._erases or had_wrong_clocks:
+            return []
+        return [entry for entry in committed if entry.kind == NORMAL and entry.payload]
 
     async def check(self, committed: Sequence[Entry]) -> None:
         """Once the clients have stopped and all faults have healed, check that each member comes to rest."""
-        had_wrong_clocks = any(machine.had_wrong_clock for machine in self._cluster.machines.values())
-        must_erase = self._erases and not had_wrong_clocks
-        expired = [entry for entry in committed if must_erase and entry.kind == NORMAL and entry.payload]
-        for node_id, node in self._cluster.nodes.items():
+        cluster = self._cluster
+        expired = self._expired(committed)
+        for node_id, node in cluster.nodes.items():
             if await wait_out(node.subscriptions.has_subscribers, RELEASE_S):
                 self._journal.fail("leaked-subscriber", f"node {node_id} keeps a subscriber whose client has gone")
-        deadline = self._cluster.clock.now + IDLE_TIMEOUT_S
-        leader = self._cluster.nodes.get(self._cluster.leader_id())
-        for member in leader.raft.driver.core.configuration.members if leader else ():
-            process, left_s = self._cluster.machines[member.node_id].process, deadline - self._cluster.clock.now
-            if process and (violation := await wait_out(partial(self._idle_violation, process, expired), left_s)):
-                detail = f"{IDLE_TIMEOUT_S:g} s after the last request, node {member.node_id}"
-                self._journal.fail(violation[0], f"{detail} {violation[1]}")
+
+        deadline_s = cluster.clock.now + IDLE_TIMEOUT_S
+        for node_id in cluster.member_ids():
+            process = cluster.machines[node_id].process
+            if process is None:
+                continue
+            violation = await wait_out(partial(self._idle_violation, process, expired), deadline_s - cluster.clock.now)
+            if violation is not None:
+                name, detail = violation
+                self._journal.fail(name, f"{IDLE_TIMEOUT_S:g} s after the last request, node {node_id} {detail}")

@@ -15,7 +15,9 @@ import trio
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import POLL_S, wait_out
+from impl.api.error_mapping import REJECTIONS
 from impl.chat.commands import ListMembers, UseSession
+from impl.chat.node.node import ChatNode
 from impl.chat.store.logical_state import NEVER_AN_ID
 from impl.node.log_guard import FENCED
 from impl.node.service import NotDone, OutcomeUnknown
@@ -30,29 +32,42 @@ ELECTION_TIMEOUTS = 15
 """Enough for a leader with a hung disk to step down, and for several split votes."""
 
 
+def _follows(node: ChatNode, leader: Core) -> bool:
+    known = node.raft.leadership()
+    return known.term == leader.term and known.leader_id == leader.node_id
+
+
 def unsettled(cluster: SimulatedCluster, members: list[int], last_indexes: dict[int, int]) -> str:
     """Describe why these nodes have not caught up with a leader at rest, or return "". ``last_indexes`` has the entry
     that they must reach, by term; a term that it lacks gets the leader's last entry."""
-    nodes, leader_id = cluster.nodes, cluster.leader_id()
+    nodes = cluster.nodes
+    leader_id = cluster.leader_id()
     if not leader_id:
         return "there is no leader"
+
     leader = nodes[leader_id].raft.driver.core
     index = last_indexes.setdefault(leader.term, leader.log.last_index)
     is_changing = leader.configuration.joint or leader.configuration_index > leader.commit_index
     if is_changing or nodes[leader_id].raft.statistics().membership.waiting:
         return f"node {leader_id} still has a membership change or a transfer in progress"
+
     for node_id in members:
-        if node_id not in nodes or nodes[node_id].raft.leadership()[1:3] != (leader.term, leader_id):
+        if node_id not in nodes or not _follows(nodes[node_id], leader):
             return f"node {node_id} does not follow the leader, node {leader_id}"
-        if FENCED in nodes[node_id].raft.alarms:
+        raft = nodes[node_id].raft
+        if FENCED in raft.alarms:
             return f"node {node_id} is still fenced"
-        if (applied_index := nodes[node_id].raft.applier.applied_index) < index:
+        applied_index = raft.applier.applied_index
+        if applied_index < index:
             return f"node {node_id} has applied only {applied_index} of the leader's {index} entries"
     return ""
 
 
-FAST_S, PROMPT_S = 0.00001, 0.0009
-"""A latency of networks and disks, and a time for a request that allows many such round trips but no timer."""
+FAST_S = 0.00001
+"""The latency of networks and disks while that of requests is measured."""
+
+PROMPT_S = 0.0009
+"""A time for a request that allows many such round trips, but no timer."""
 
 PROBES = (("write", UseSession(NEVER_AN_ID)), ("read", ListMembers(1, 1)))
 
@@ -61,7 +76,8 @@ class Liveness:
     """Waits for nodes to catch up and to serve, and fails the run if that takes longer than ``limit_s``."""
 
     def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
-        self._cluster, self._journal = cluster, journal
+        self._cluster = cluster
+        self._journal = journal
         config = cluster.machines[1].config()
         self.limit_s = RECONNECT_S + ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000
 
@@ -84,16 +100,22 @@ class Liveness:
         """Check that each of these nodes completes a write and a linearizable read in time."""
         deadline_s = trio.current_time() + self.limit_s
         for node_id in node_ids:
-            for what, command in PROBES:
-                while trio.current_time() < deadline_s:
-                    await trio.sleep(POLL_S)
-                    if (process := self._cluster.machines[node_id].process) and process.server:
-                        with process.entered(), suppress(NotDone, OutcomeUnknown):
-                            await process.node.execute(command, timeout_s=1.0)
-                            break
-                else:
+            for kind, command in PROBES:
+                if not await self._serves(node_id, command, deadline_s):
                     nodes = f"nodes {', '.join(map(str, node_ids))} are healthy"
-                    self._journal.fail(name, f"{nodes}, but node {node_id} serves no {what} in {self.limit_s:g} s")
+                    self._journal.fail(name, f"{nodes}, but node {node_id} serves no {kind} in {self.limit_s:g} s")
+
+    async def _serves(self, node_id: int, command: UseSession | ListMembers, deadline_s: float) -> bool:
+        """Retry a command on a node, and return whether it completes before the deadline."""
+        while trio.current_time() < deadline_s:
+            await trio.sleep(POLL_S)
+            process = self._cluster.machines[node_id].process
+            if process is None or process.server is None:
+                continue
+            with process.entered(), suppress(NotDone, OutcomeUnknown):
+                await process.node.execute(command, timeout_s=1.0)
+                return True
+        return False
 
 
 async def check_latency(cluster: SimulatedCluster, journal: Journal) -> None:
@@ -101,28 +123,43 @@ async def check_latency(cluster: SimulatedCluster, journal: Journal) -> None:
     cluster.network.conditions = replace(cluster.network.conditions, latency_s=(FAST_S, FAST_S))
     cluster.disk_latency_s = FAST_S
     await trio.sleep(POLL_S)  # for the slower messages and disk operations that have begun
-    leader = cluster.nodes.get(cluster.leader_id())
-    for node_id in [leader.raft.config.node_id, *leader.raft.driver.core.progress][:2] if leader else ():
-        process, best_s = cluster.machines[node_id].process, math.inf
+
+    leader = cluster.leader()
+    if leader is None:
+        return
+    followers = list(leader.raft.driver.core.progress)
+    for node_id in (leader.raft.config.node_id, *followers[:1]):
+        process = cluster.machines[node_id].process
         assert process is not None
-        for _ in range(3):  # other work can delay one attempt
-            started_s = trio.current_time()
-            with process.entered(), suppress(NotDone, OutcomeUnknown):
-                for _, command in PROBES:
-                    await process.node.execute(command, timeout_s=1.0)
-                if (best_s := min(best_s, trio.current_time() - started_s)) <= PROMPT_S:
-                    break
-        else:
+        best_s = await _best_latency_s(process)
+        if best_s > PROMPT_S:
             detail = f"a write and a read on node {node_id} take {best_s * 1000:.1f} ms"
             journal.fail("latency", f"{detail}, although networks and disks take only {FAST_S * 1000:g} ms")
+
+
+async def _best_latency_s(process: NodeProcess) -> float:
+    """Time a write and a read. Other work can delay them, so a slow attempt is repeated twice."""
+    best_s = math.inf
+    for _ in range(3):
+        started_s = trio.current_time()
+        with process.entered(), suppress(NotDone, OutcomeUnknown):
+            for _, command in PROBES:
+                await process.node.execute(command, timeout_s=1.0)
+            best_s = min(best_s, trio.current_time() - started_s)
+        if best_s <= PROMPT_S:
+            break
+    return best_s
 
 
 def _ended_with_session(record: dict[str, Any]) -> bool:
     """Whether a node closed the operation's WebSocket because the session ended. The outcome then stays unknown,
     since the retry is rejected for the same reason."""
-    # The detail names only the last error: the closed WebSocket, or the rejection of the retry.
+    # An unknown outcome has no code in a history. Its detail quotes the last error: the reason with which the WebSocket
+    # was closed, or the API's explanation of that reason.
     detail = record["value"]["detail"]
-    return record["type"] == "info" and ("session-ended" in detail or "The session has ended" in detail)
+    reason = "session-ended"
+    explanation = REJECTIONS[reason].removesuffix(".")
+    return record["type"] == "info" and (reason in detail or explanation in detail)
 
 
 class CalmChecks:
@@ -136,8 +173,12 @@ class CalmChecks:
         cluster.on_start.append(lambda process: process.node.raft.driver.on_step.append(partial(self._step, process)))
 
     def _step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
-        stands = self.has_begun and core.role == "candidate" and effects.persist and effects.persist.hard_state
-        if stands and not (self.may_hand_over and type(event) is Receive and type(event.message) is TimeoutNow):
+        starts_election = core.role == "candidate" and effects.persist and effects.persist.hard_state
+        if not self.has_begun or not starts_election:
+            return
+
+        is_transfer = type(event) is Receive and type(event.message) is TimeoutNow
+        if not (is_transfer and self.may_hand_over):
             detail = f"node {process.node_id} starts an election in term {core.term} that no operation asked for"
             self._journal.fail("needless-election", detail)
 

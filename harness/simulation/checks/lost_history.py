@@ -18,17 +18,19 @@ from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import wait_out
 from impl.node.log_guard import LOG_DIVERGED, MARK_PERIOD_S
 
-COVERAGE = ("lost history contained",)
+CONTAINED = "lost history contained"
+COVERAGE = (CONTAINED,)
 
 
 async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random: Random) -> None:
     """Run the scenario, if the cluster consists of three voters."""
-    leader = cluster.nodes.get(cluster.leader_id())
+    leader = cluster.leader()
     if leader is None or not len(cluster.machines) == len(leader.raft.driver.core.configuration.voters) == 3:
         return
+
     holder, forgetful, absent = random.sample([*cluster.machines.values()], 3)
     liveness = Liveness(cluster, journal)
-    cluster.on_start.clear()
+    cluster.on_start.clear()  # the other checks would report the loss that this one causes
 
     def run_only(*machines: Machine) -> None:
         for machine in cluster.machines.values():
@@ -49,13 +51,14 @@ async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random
         return node is not None and LOG_DIVERGED in node.raft.alarms and bool(node.raft.log_guard.stored.diverged)
 
     def is_reported() -> bool:
-        node = cluster.nodes.get(cluster.leader_id())
+        node = cluster.leader()
         return node is not None and LOG_DIVERGED.name in node.raft.statistics().members[holder.node_id].alarms
 
     def log_end() -> tuple[int, int]:
         log = cluster.nodes[holder.node_id].raft.driver.core.log
         return log.last_index, log.last_term
 
+    # Commit entries that only the holder will remember.
     run_only()
     copy = DirectoryCopy(forgetful, random)
     run_only(holder, forgetful)
@@ -63,6 +66,7 @@ async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random
     await trio.sleep(MARK_PERIOD_S * 1.5)
     end = log_end()
 
+    # Let the other two commit different entries in their place.
     journal.note("fault", f"node {forgetful.node_id} is rolled back while node {holder.node_id} is down")
     copy.restore()
     forgetful.may_have_forgotten = True
@@ -71,10 +75,11 @@ async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random
     await write_on(absent)
     await write_on(forgetful)  # until it has applied an entry of the new history, it could still follow the old one
 
+    # The holder must notice, and neither give up its entries nor stop the others.
     holder.start()
     await require(is_alarmed, "but raises no alarm")
     run_only(holder, forgetful, absent)
     await require(is_reported, "but after a restart the cluster's health does not show it")
     await require(lambda: log_end() == end, "and its log has changed")
     await liveness.check_serving([forgetful.node_id, absent.node_id], "liveness")
-    journal.coverage[COVERAGE[0]] += 1
+    journal.coverage[CONTAINED] += 1

@@ -21,20 +21,21 @@ from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.node.peer_verification import member_at
 from impl.raft import Core
 from impl.raft.messages import Configuration
+from impl.runtime import log_events
 
-UNEXPECTED_WARNINGS = ("peer stream refused",)
+UNEXPECTED_WARNINGS = (log_events.PEER_STREAM_REFUSED,)
 """The simulated network never corrupts data, so a malformed frame is the sender's bug."""
 
 COVERED_LINES = {
-    "torn tail removed": "torn log tail removed",
-    "state replaced by a snapshot": "snapshot installed",
-    "damaged log replaced": "damaged log replaced",
-    "rebuilt the state": "database rebuilt",
-    "state set aside and rebuilt": "state rebuilt from a peer",
-    "disk full": "write waited for disk space",
-    "leadership transferred": "leadership handed over at shutdown",
+    log_events.TORN_TAIL_REMOVED: "torn log tail removed",
+    log_events.SNAPSHOT_INSTALLED: "snapshot installed",
+    log_events.DAMAGED_LOG_REPLACED: "damaged log replaced",
+    log_events.STATE_REBUILT_FROM_LOG: "database rebuilt",
+    log_events.STATE_REBUILT_FROM_PEER: "state rebuilt from a peer",
+    log_events.DISK_FULL: "write waited for disk space",
+    log_events.LEADERSHIP_TRANSFERRED: "leadership handed over at shutdown",
 }
-"""The coverage event for a line, by its beginning."""
+"""The coverage event for a line."""
 
 COVERAGE = tuple(COVERED_LINES.values())
 
@@ -52,7 +53,8 @@ class NodeLogs:
 
     def _observe(self, process: NodeProcess) -> None:
         def note(core: Core, *_: object) -> None:
-            if core.configuration not in (known := self._configurations.setdefault(core.configuration_index, [])):
+            known = self._configurations.setdefault(core.configuration_index, [])
+            if core.configuration not in known:
                 known.append(core.configuration)
 
         self._incarnations.setdefault(process.node_id, set()).add(process.machine.incarnation)
@@ -60,14 +62,17 @@ class NodeLogs:
 
     def _was_removed(self, node_id: int, incarnation: int) -> bool:
         """Return whether a configuration that lists this incarnation of a node was followed by one that does not."""
-        members = [member_at(index, one, node_id) for index, all_ in self._configurations.items() for one in all_]
+        members = []
+        for index, configurations in self._configurations.items():
+            members += [member_at(index, configuration, node_id) for configuration in configurations]
+
         first = min((index for index, listed in members if listed == incarnation), default=math.inf)
         return any(index >= first and listed != incarnation for index, listed in members)
 
     def _is_explained(self, process: NodeProcess, message: str, peer: int) -> bool:
         """Return whether a correct node may log an error: that it was removed, or that it refuses a peer when one of
         the two has had another data directory."""
-        if message.startswith("a peer is refused"):
+        if message.startswith(log_events.PEER_REFUSED):
             return any(len(self._incarnations.get(node_id, ())) > 1 for node_id in (peer, process.node_id))
         incarnation = process.node.raft.identity.incarnation
         return message in MEMBERSHIP_LOST_MESSAGES.values() and self._was_removed(process.node_id, incarnation)
@@ -82,26 +87,40 @@ class NodeLogs:
             structlog.configure(**before)
 
     def _check(self, _: object, level: str, fields: structlog.typing.EventDict) -> NoReturn:
+        """Take a line as structlog's only processor, and keep it from being printed."""
         process = CURRENT_PROCESS.get(None)
-        if not isinstance(process, NodeProcess) or process.has_ended:
-            raise structlog.DropEvent
+        if isinstance(process, NodeProcess) and not process.has_ended:
+            self._check_line(process, level, fields)
+        raise structlog.DropEvent
+
+    def _check_line(self, process: NodeProcess, level: str, fields: structlog.typing.EventDict) -> None:
         if second_bootstrap.explains(self._journal, process, fields):
-            raise structlog.DropEvent
-        message, has_traceback = fields.pop("event"), fields.pop("exc_info", False)
+            return
+
+        message = fields.pop("event")
+        has_traceback = fields.pop("exc_info", False)
         details = "".join(f" {name}={value}" for name, value in fields.items())
         self.lines.append(f"{process.clock.now:10.6f} node {process.node_id} {level:7} {message}{details}\n")
+
         if timestamps.explains_alarm(self._cluster, fields.get("alarm")):
-            raise structlog.DropEvent
+            return
         if explains_alarm(process, fields.get("alarm", ""), fields.get("detail", "")):
-            raise structlog.DropEvent
+            return
+
         if has_traceback:
             trace = traceback.format_exc()
-            self._journal.fail("exception", f"node {process.node_id}: {message}: {trace.splitlines()[-1]}", (), trace)
-        elif file_damage.explains(process, message, fields) or storage_outages.explains(process, message, fields):
-            pass
-        elif message.startswith(UNEXPECTED_WARNINGS) or (
-            level == "error" and not self._is_explained(process, message, fields.get("peer", 0))
-        ):
+            detail = f"node {process.node_id}: {message}: {trace.splitlines()[-1]}"
+            self._journal.fail("exception", detail, traceback=trace)
+        elif self._is_unexpected(process, level, message, fields):
             self._journal.fail("logged-error", f"node {process.node_id} logs: {message}{details}")
-        self._journal.coverage.update(event for start, event in COVERED_LINES.items() if message.startswith(start))
-        raise structlog.DropEvent
+        if message in COVERED_LINES:
+            self._journal.coverage[COVERED_LINES[message]] += 1
+
+    def _is_unexpected(
+        self, process: NodeProcess, level: str, message: str, fields: structlog.typing.EventDict
+    ) -> bool:
+        if file_damage.explains(process, message, fields) or storage_outages.explains(process, message, fields):
+            return False
+        if message in UNEXPECTED_WARNINGS:
+            return True
+        return level == "error" and not self._is_explained(process, message, fields.get("peer", 0))

@@ -26,7 +26,7 @@ from impl.client.operator import Json
 from impl.node.member_health import answer_timeout_s
 from impl.raft import Core
 from impl.raft.configuration import configuration_of, final, initial_configuration
-from impl.raft.messages import Configuration, Entry, Member
+from impl.raft.messages import Base, Configuration, Entry, Member
 from impl.raft.progress import Progress
 from impl.runtime.config import NodeConfig
 from impl.storage.disk import RealDisk
@@ -53,22 +53,37 @@ def _true_progress(progress: Progress | None, last_index: int, config: NodeConfi
     """Return a member's lag and reachability, as the API encodes them. The leader has no ``progress``."""
     if progress is None:
         return {"match_index": last_index, "behind": 0, "reachable": True, "last_contact_ms": 0}
-    contact_ms = None if progress.silent_ticks is None else progress.silent_ticks * config.tick_ms
-    reachable = progress.reachable and contact_ms is not None and contact_ms < answer_timeout_s(config) * 1000
-    behind = max(last_index - progress.match + progress.backlog, 0 if reachable else 1)
+
+    contact_ms = None
+    reachable = False
+    if progress.silent_ticks is not None:
+        contact_ms = progress.silent_ticks * config.tick_ms
+        reachable = progress.reachable and contact_ms < answer_timeout_s(config) * 1000
+
+    behind = max(last_index - progress.match + progress.backlog, 0)
+    if not reachable:
+        behind = max(behind, 1)  # a silent member never counts as caught up
     return {"match_index": progress.match, "behind": behind, "reachable": reachable, "last_contact_ms": contact_ms}
+
+
+def _true_members(core: Core, config: NodeConfig) -> list[Json]:
+    """Return the members as a leader lists them. Other nodes list none."""
+    if not core.leader:
+        return []
+
+    voters = core.configuration.voters
+    voters_before = core.configuration.outgoing or voters
+    members = []
+    for member in core.configuration.members:
+        node_id = member.node_id
+        role = _ROLES[node_id in voters, node_id in voters_before]
+        identity = {"node_id": node_id, "incarnation": str(member.incarnation), "peer": member.peer, "role": role}
+        members.append(identity | _true_progress(core.progress.get(node_id), core.log.last_index, config))
+    return members
 
 
 def _true_state(process: NodeProcess, core: Core) -> Json:
     """Return the fields of a node's status and, on a leader, of its view of the cluster, as the API encodes them."""
-    configuration, last_index = core.configuration, core.log.last_index
-    voters, before = configuration.voters, configuration.outgoing or configuration.voters
-    members = [
-        {"node_id": node_id, "incarnation": str(member.incarnation), "peer": member.peer}
-        | {"role": _ROLES[node_id in voters, node_id in before]}
-        | _true_progress(core.progress.get(node_id), last_index, process.node.config)
-        for node_id, member in ((member.node_id, member) for member in configuration.members if core.leader)
-    ]
     return {
         "node_id": core.node_id,
         "run_id": process.node.raft.run_id,
@@ -77,18 +92,35 @@ def _true_state(process: NodeProcess, core: Core) -> Json:
         "term": core.term,
         "leader_id": core.leader_id,
         "commit_index": core.commit_index,
-        "last_index": last_index,
+        "last_index": core.log.last_index,
         "configuration_index": core.configuration_index,
-        "changing": configuration.joint or core.configuration_index > core.commit_index,
-        "members": members,
+        "changing": core.configuration.joint or core.configuration_index > core.commit_index,
+        "members": _true_members(core, process.node.config),
     }
+
+
+def _agrees(answer: Json, state: Json) -> bool:
+    """Return whether a response and a true state are equal in all fields that both have."""
+    return all(answer[key] == value for key, value in state.items() if key in answer)
+
+
+def _requested_change(request: httpx2.Request) -> _Change:
+    body = msgspec.json.decode(request.content)
+    members = []
+    for fields in body["members"]:
+        fields["incarnation"] = int(fields["incarnation"])
+        members.append(Member(**fields))
+    members.sort(key=lambda member: member.node_id)
+    return _Change(body["expected_index"], Configuration(tuple(members), tuple(body["voters"])))
 
 
 class OperatorResponses(httpx2.AsyncBaseTransport):
     """The operator's HTTP transport. It follows the committed log, and checks each response that passes through."""
 
     def __init__(self, cluster: SimulatedCluster, journal: Journal, inner: httpx2.AsyncBaseTransport) -> None:
-        self._cluster, self._journal, self._inner = cluster, journal, inner
+        self._cluster = cluster
+        self._journal = journal
+        self._inner = inner
         self._fail = partial(journal.fail, "operator-response")
         self.configuration = initial_configuration(cluster.initial_members)
         """The latest committed configuration."""
@@ -111,67 +143,96 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
             states.append(_true_state(process, core))
         if core.commit_index > len(self._entries):
             for entry in entries_between(process, len(self._entries) + 1, core.commit_index):
-                self._entries.append(entry)
-                if (configuration := configuration_of(entry)) is not None:
-                    if not self.configuration.joint:
-                        self._committed_changes[max(self._configurations)] = final(configuration)
-                    self.configuration = self._configurations[entry.index] = configuration
-                    self._check_changes()
+                self._note_committed(entry)
+
+    def _note_committed(self, entry: Entry) -> None:
+        self._entries.append(entry)
+        configuration = configuration_of(entry)
+        if configuration is None:
+            return
+
+        if not self.configuration.joint:  # leaving a joint configuration only completes the previous change
+            self._committed_changes[max(self._configurations)] = final(configuration)
+        self.configuration = configuration
+        self._configurations[entry.index] = configuration
+        self._check_changes()
 
     def pending_changes(self) -> list[Configuration]:
         """Return the configurations that were requested and may still be committed."""
         index = max(self._configurations)
-        return [one.wanted for one in self._changes if one.may_commit and one.expected_index >= index]
+        return [change.wanted for change in self._changes if change.may_commit and change.expected_index >= index]
 
     def possible_voters(self) -> list[tuple[int, ...]]:
         """Return the sets of voters that are in force, or may still come into force through a request already made."""
-        pending = [wanted.voters for wanted in self.pending_changes()]
+        pending = [configuration.voters for configuration in self.pending_changes()]
         return [voters for voters in (self.configuration.voters, self.configuration.outgoing, *pending) if voters]
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-        route, change = request.url.path.rpartition("/")[2], None
+        route = request.url.path.rpartition("/")[2]
+        change = None
         if route == "changes":
-            body = msgspec.json.decode(request.content)
-            members = (Member(**one | {"incarnation": int(one["incarnation"])}) for one in body["members"])
-            wanted = Configuration(tuple(sorted(members, key=lambda one: one.node_id)), tuple(body["voters"]))
-            self._changes.append(change := _Change(body["expected_index"], wanted))
+            change = _requested_change(request)
+            self._changes.append(change)
         elif route != "snapshot":
-            running = (machine.process for machine in self._cluster.machines.values())
-            self._watches[request] = [_true_state(p, p.node.raft.driver.core) for p in running if p and p.server]
+            self._watches[request] = self._current_states()
+
         try:
             response = await self._inner.handle_async_request(request)
         finally:
             states = self._watches.pop(request, [])
+
         if response.status_code in (400, 404, 500):
             self._fail(f"{request.method} {request.url} returns {response.status_code}")
         if route == "snapshot" and response.is_success:
             await trio.sleep(self.download_pause_s)
-            return response
+            return response  # its content goes to a file, for ``check_backup``
+
         answer = msgspec.json.decode(await response.aread())
         if change is not None:
-            change.status = response.status_code
-            self._check_changes()
-            if response.is_success and self._configurations.get(answer["configuration_index"]) != change.wanted:
-                self._fail(f"a change to the voters {change.wanted.voters} is reported as done, but is not committed")
+            self._check_change_response(change, response, answer)
         elif response.is_success and route == "transfer":
-            if len({(state["node_id"], state["term"]) for state in states}) == len({s["node_id"] for s in states}):
-                self._fail("a leadership transfer is reported as done, but no node has entered a new term")
+            self._check_transfer(states)
         elif response.is_success and route != "comparisons":
-            for member in answer.get("members", ()):
-                del member["url"], member["version"], member["comparison"], member["alarms"]
-                if (member.pop("state") == "unreachable") == member["reachable"]:
-                    self._fail(f"GET {request.url} returns a state that contradicts the reachability: {member}")
-                if (member.pop("applied_index") or 0) > len(self._entries):
-                    self._fail(f"GET {request.url} returns an applied index that is not committed: {member}")
-            if not any(all(answer.get(key, value) == value for key, value in state.items()) for state in states):
-                self._fail(f"GET {request.url} returns what was never true during the request: {answer}")
+            self._check_view(request.url, answer, states)
         return response
+
+    def _current_states(self) -> list[Json]:
+        return [_true_state(process, process.node.raft.driver.core) for process in self._cluster.processes()]
+
+    def _check_change_response(self, change: _Change, response: httpx2.Response, answer: Json) -> None:
+        change.status = response.status_code
+        self._check_changes()
+        if response.is_success and self._configurations.get(answer["configuration_index"]) != change.wanted:
+            self._fail(f"a change to the voters {change.wanted.voters} is reported as done, but is not committed")
+
+    def _check_transfer(self, states: list[Json]) -> None:
+        nodes = {state["node_id"] for state in states}
+        terms_of_nodes = {(state["node_id"], state["term"]) for state in states}
+        if len(terms_of_nodes) == len(nodes):
+            self._fail("a leadership transfer is reported as done, but no node has entered a new term")
+
+    def _check_view(self, url: httpx2.URL, answer: Json, states: list[Json]) -> None:
+        """Check that a status, or a view of the cluster, is one of the ``states`` during its request."""
+        for member in answer.get("members", ()):
+            # The Raft core does not know these fields, so they cannot be compared with it.
+            del member["url"], member["version"], member["comparison"], member["alarms"]
+            health = member.pop("state")
+            applied_index = member.pop("applied_index") or 0
+
+            if member["reachable"] == (health == "unreachable"):
+                self._fail(f"GET {url} returns a state that contradicts the reachability: {member}")
+            if applied_index > len(self._entries):
+                self._fail(f"GET {url} returns an applied index that is not committed: {member}")
+
+        if not any(_agrees(answer, state) for state in states):
+            self._fail(f"GET {url} returns what was never true during the request: {answer}")
 
     async def aclose(self) -> None:
         """Close the idle connections. Later requests open new ones."""
         await self._inner.aclose()
 
     def _check_changes(self) -> None:
+        """Check that each committed change was requested, and that at most one of its rivals is reported as done."""
         for index, outcome in self._committed_changes.items():
             rivals = [change for change in self._changes if change.expected_index == index and change.may_commit]
             if not any(change.wanted == outcome for change in rivals):
@@ -184,9 +245,13 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         if not applied_index <= index <= len(self._entries):
             self._fail(f"a backup ends at entry {index}, outside of {applied_index} to {len(self._entries)}")
             return
-        base, last = read_header(RealDisk(), file)[0].base, max(one for one in self._configurations if one <= index)
-        if msgspec.structs.astuple(base) != (index, self._entries[index - 1].term, self._configurations[last], last):
+
+        base = read_header(RealDisk(), file)[0].base
+        term = self._entries[index - 1].term
+        configuration_index = max(changed_at for changed_at in self._configurations if changed_at <= index)
+        if base != Base(index, term, self._configurations[configuration_index], configuration_index):
             self._fail(f"the header of a backup at entry {index} does not match the committed log: {base}")
+
         restored = prepare_state(IN_MEMORY, payload(RealDisk(), file), Origin(CLUSTER_NAME, 0, 1))
         restored.discard()
         if self._cluster.options.get("state_machine") is None:

@@ -16,7 +16,7 @@ from harness.simulation.runtime.scheduler import wait_out
 from impl.node.log_guard import LOG_END_LOST
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Rejoin
-from impl.raft.messages import AppendEntriesResponse, HardState, RequestVote, RequestVoteResponse
+from impl.raft.messages import AppendEntriesResponse, Entry, HardState, Message, RequestVote, RequestVoteResponse
 
 CONVERGENCE_S = 10.0
 """The time in which all members must apply the whole log once nothing disturbs the cluster."""
@@ -39,16 +39,19 @@ class RaftInvariants:
     """Observes every step of every node's core."""
 
     def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
-        self._cluster, self._journal = cluster, journal
+        self._cluster = cluster
+        self._journal = journal
         self._leaders: dict[int, NodeProcess] = {}  # by term
         self._promises: dict[tuple[int, int], _Promises] = {}  # by node id and incarnation
         self._committed: dict[int, int] = {}  # the term of each committed entry, by index
-        self._commit_index = self._commit_term = 0  # the highest index, and the term in which it was seen committed
+        self._commit_index = 0  # the highest of any node
+        self._commit_term = 0  # in which that index was first seen committed
         cluster.on_start.append(self._check_recovered)
 
     def _check_recovered(self, process: NodeProcess) -> None:
         raft = process.node.raft
-        core, name = raft.driver.core, f"node {process.node_id}"
+        core = raft.driver.core
+        name = f"node {process.node_id}"
         promises = self._promises.setdefault((process.node_id, raft.identity.incarnation), _Promises())
         raft.alarms.clear(LOG_END_LOST)  # a tear within a sector looks like damage; the promises show any real loss
         raft.driver.on_step.append(partial(self._check_step, process, promises))
@@ -81,31 +84,45 @@ class RaftInvariants:
     ) -> None:
         if process.has_ended:
             return
+
         if promises.forgotten:
             self._check_fenced(promises, event, effects)
         if effects.configuration is not None and len(effects.configuration.voters) == 1:
             self._cluster.had_sole_voter = True
         if core.role == "leader" and self._leaders.get(core.term) is not process:
             self._check_new_leader(process, core)
+
         for message in effects.send:
-            if type(message) is AppendEntriesResponse and message.success:
-                if (message.term, message.index) > (promises.term, promises.index):
-                    promises.term, promises.index = message.term, message.index
-                    promises.entry = message.index, core.log.term_at(message.index)
-            elif type(message) is RequestVote and not message.pre_vote:
-                self._check_vote(process, promises, message.term, message.source)
-            elif type(message) is RequestVoteResponse and message.granted and not message.pre_vote:
-                self._check_vote(process, promises, message.term, message.target)
+            self._note_promise(process, promises, core, message)
         if effects.persist is not None:
             index, term = promises.entry
             if index > core.log.base.index and core.log.term_at(index) != term:
                 promises.entry = (0, 0)  # a later leader has overwritten it
+
         for entry in effects.apply:
-            if (term := self._committed.setdefault(entry.index, entry.term)) != entry.term:
-                detail = f"node {process.node_id} commits entry {entry.index} of term {entry.term}"
-                self._journal.fail("state-machine-safety", f"{detail}, but that of term {term} was committed before")
-            if entry.index > self._commit_index:
-                self._commit_index, self._commit_term = entry.index, core.term
+            self._check_committed(core, entry)
+
+    def _note_promise(self, process: NodeProcess, promises: _Promises, core: Core, message: Message) -> None:
+        """Record the acknowledgement or vote in an outgoing message. A candidate's request is a vote for itself."""
+        if type(message) is AppendEntriesResponse and message.success:
+            if (message.term, message.index) > (promises.term, promises.index):
+                promises.term = message.term
+                promises.index = message.index
+                promises.entry = (message.index, core.log.term_at(message.index))
+        elif type(message) is RequestVote and not message.pre_vote:
+            self._check_vote(process, promises, message.term, message.source)
+        elif type(message) is RequestVoteResponse and message.granted and not message.pre_vote:
+            self._check_vote(process, promises, message.term, message.target)
+
+    def _check_committed(self, core: Core, entry: Entry) -> None:
+        first_term = self._committed.setdefault(entry.index, entry.term)
+        if first_term != entry.term:
+            detail = f"node {core.node_id} commits entry {entry.index} of term {entry.term}"
+            self._journal.fail("state-machine-safety", f"{detail}, but that of term {first_term} was committed before")
+
+        if entry.index > self._commit_index:
+            self._commit_index = entry.index
+            self._commit_term = core.term
 
     def _check_fenced(self, promises: _Promises, event: Event, effects: Effects) -> None:
         if type(event) is Rejoin:
@@ -114,37 +131,43 @@ class RaftInvariants:
             self._journal.fail("unfenced", f"{promises.forgotten}, and it answers peers without having been fenced")
 
     def _check_new_leader(self, process: NodeProcess, core: Core) -> None:
-        journal, node_id, index = self._journal, process.node_id, self._commit_index
-        journal.note("leader", f"node {node_id} becomes leader in term {core.term}", node_id)
-        journal.coverage["leader change"] += bool(self._leaders)
-        if (first := self._leaders.setdefault(core.term, process)) is not process:
-            journal.fail(
-                "election-safety", f"nodes {first.node_id} and {node_id} were both elected in term {core.term}"
-            )
-        is_later = core.term > self._commit_term and index > core.log.base.index
-        if is_later and core.log.term_at(index) != self._committed[index]:
-            journal.fail(
-                "leader-completeness", f"node {node_id} leads term {core.term} without committed entry {index}"
-            )
+        node_id = process.node_id
+        self._journal.note("leader", f"node {node_id} becomes leader in term {core.term}", node_id)
+        self._journal.cover_if("leader change", bool(self._leaders))
+
+        first = self._leaders.setdefault(core.term, process)
+        if first is not process:
+            detail = f"nodes {first.node_id} and {node_id} were both elected in term {core.term}"
+            self._journal.fail("election-safety", detail)
+
+        # Delayed votes can elect a leader for an old term, which need not have what later terms committed.
+        index = self._commit_index
+        must_hold_entry = core.term > self._commit_term and index > core.log.base.index
+        if must_hold_entry and core.log.term_at(index) != self._committed[index]:
+            detail = f"node {node_id} leads term {core.term} without committed entry {index}"
+            self._journal.fail("leader-completeness", detail)
 
     def _check_vote(self, process: NodeProcess, promises: _Promises, term: int, candidate: int) -> None:
         if term > promises.term:
-            promises.term, promises.index = term, 0
-        if (first := promises.votes.setdefault(term, candidate)) != candidate:
+            promises.term = term
+            promises.index = 0
+
+        first = promises.votes.setdefault(term, candidate)
+        if first != candidate:
             detail = f"node {process.node_id} votes for both node {first} and node {candidate} in term {term}"
             self._journal.fail("one-vote-per-term", detail)
 
     async def check_final_states(self) -> None:
         """Wait until all members have applied the leader's whole log, and check that their states are equal."""
-        if problem := await wait_out(lambda: unsettled(self._cluster, self._members(), {}), CONVERGENCE_S):
+        cluster = self._cluster
+        problem = await wait_out(lambda: unsettled(cluster, cluster.member_ids(), {}), CONVERGENCE_S)
+        if problem:
             self._journal.fail("liveness", f"{CONVERGENCE_S:g} s after the last request, {problem}")
             return
-        members = self._members()
-        digests = {node_id: self._cluster.nodes[node_id].raft.machine.digest() for node_id in members}
-        self._journal.digest.update(digests[members[0]].encode())
-        if other := next((node_id for node_id in members if digests[node_id] != digests[members[0]]), 0):
-            self._journal.fail("equal-states", f"nodes {members[0]} and {other} end with different states")
 
-    def _members(self) -> list[int]:
-        leader = self._cluster.nodes.get(self._cluster.leader_id())
-        return [member.node_id for member in leader.raft.driver.core.configuration.members] if leader else []
+        first, *others = cluster.member_ids()
+        digest = cluster.nodes[first].raft.machine.digest()
+        self._journal.digest.update(digest.encode())
+        for other in others:
+            if cluster.nodes[other].raft.machine.digest() != digest:
+                self._journal.fail("equal-states", f"nodes {first} and {other} end with different states")

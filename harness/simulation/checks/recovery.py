@@ -14,12 +14,12 @@ from contextvars import Context
 from dataclasses import replace
 from functools import partial
 from io import BytesIO
-from typing import Any
+from typing import Any, NamedTuple
 
 from harness.randomness import substream
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.cluster.faults import RARE_OPERATIONS
-from harness.simulation.cluster.file_damage import damage_file
+from harness.simulation.cluster.file_damage import damage_file, segments_of
 from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.supervisor import Supervisor
@@ -41,21 +41,44 @@ TRIAL_RATE = 1 / 25
 REPAIRS = 2
 """The number of refused copies that a run repairs."""
 
-COVERAGE = ("damaged directory refused",)
+REFUSED = "damaged directory refused"
+COVERAGE = (REFUSED,)
 VERIFIED = "database verified"
 """Required of the chat only."""
 
 
 def _open(process: NodeProcess, disk: SimulatedDisk, applied_index: int = 0) -> OpenDirectory[Any]:
     """Open a data directory. In place of a state machine, it gets the payload of its newest snapshot."""
-    read_snapshot: Any = lambda _identity, _base, _entries, read: BytesIO(b"".join(read() or ()))  # noqa: E731
+
+    def read_snapshot(_identity: object, _base: object, _entries: object, read_blocks: Any) -> Any:
+        return BytesIO(b"".join(read_blocks() or ()))
+
     limits = replace(process.machine.cluster.limits, max_log_memory_bytes=sys.maxsize)  # to compare all entries
     return open_directory(disk, process.machine.config(), read_snapshot, lambda _: applied_index, limits)
 
 
-def _content(opened: OpenDirectory[Any]) -> tuple[object, ...]:
-    log = opened.hard_state, opened.base, opened.entries
-    return opened.identity, opened.directory_id, opened.pins.all, log, opened.newest, opened.machine.getvalue()
+class _Content(NamedTuple):
+    """What a node recovers from its data directory."""
+
+    identities: object
+    log: object
+    snapshot: object
+    snapshot_payload: bytes
+
+    @classmethod
+    def of(cls, opened: OpenDirectory[Any]) -> _Content:
+        return cls(
+            identities=(opened.identity, opened.directory_id, opened.pins.all),
+            log=(opened.hard_state, opened.base, opened.entries),
+            snapshot=opened.newest,
+            snapshot_payload=opened.machine.getvalue(),
+        )
+
+    def is_equivalent_to(self, other: _Content) -> bool:
+        if self.snapshot == other.snapshot:
+            return self == other
+        # The log may reach back to an older snapshot, which then takes the place of a damaged one.
+        return self.identities == other.identities and self.log == other.log
 
 
 class RecoveryTrials:
@@ -64,7 +87,9 @@ class RecoveryTrials:
     def __init__(
         self, cluster: SimulatedCluster, supervisor: Supervisor, raft: RaftInvariants, journal: Journal
     ) -> None:
-        self._cluster, self._raft, self._journal = cluster, raft, journal
+        self._cluster = cluster
+        self._raft = raft
+        self._journal = journal
         self._random = substream(cluster.seed, "recovery trials")
         cluster.on_start.append(lambda process: process.node.raft.driver.on_step.append(partial(self._step, process)))
         supervisor.on_disk_operation.append(lambda process, name, _: self._draw(process, name in RARE_OPERATIONS))
@@ -79,27 +104,34 @@ class RecoveryTrials:
             Context().run(self._try, process)  # outside of the process, whose log it must not enter
 
     def _try(self, process: NodeProcess) -> None:
-        name, disk = f"after a power loss now, node {process.node_id}", process.machine.disk.crash(self._random)
-        node, disk.capacity_bytes = process.server.node.raft if process.server else None, None
+        """Recover a copy of a node's disk as a power loss would leave it, and then again with one file damaged."""
+        name = f"after a power loss now, node {process.node_id}"
+        disk = process.machine.disk.crash(self._random)
+        disk.capacity_bytes = None
+        applied_index = process.node.raft.machine.applied_index if process.server else 0
         try:
-            with closing(_open(process, disk, node.machine.applied_index if node else 0)) as opened:
-                content = _content(opened)
+            with closing(_open(process, disk, applied_index)) as opened:
+                content = _Content.of(opened)
         except StorageError as error:
             self._journal.fail("log-durability", f"{name} cannot start: {error}")
             return
+
         self._raft.check_promises(process.machine, name, opened.hard_state, last_index(opened.base, opened.entries))
-        if node and (lost := sorted({*node.peer_verifier._pins.all} - {*opened.pins.all})):
-            self._journal.fail("pin-durability", f"{name} forgets the data directory of node {lost[0][0]}")
+        if process.server is not None:
+            *peer_pins, _own_pin = process.node.raft.peer_verifier.known()
+            lost_pins = set(peer_pins) - set(opened.pins.all)
+            if lost_pins:
+                peer_id = min(lost_pins).node_id
+                self._journal.fail("pin-durability", f"{name} forgets the data directory of node {peer_id}")
+
         damage = self._damage(disk, opened)
         try:
             with closing(_open(process, disk)) as damaged:
-                # The log may reach back to an older snapshot, which then takes the place of a damaged one.
-                compared = slice(None if damaged.newest == opened.newest else -2)
-                if _content(damaged)[compared] != content[compared] and not damaged.integrity.stored.fenced:
+                if not damaged.integrity.stored.fenced and not _Content.of(damaged).is_equivalent_to(content):
                     self._journal.fail("unnoticed-damage", f"{name} starts with other content if {damage}")
         except (LogDamaged, SnapshotDamaged, SnapshotNeeded):
-            self._journal.coverage["damaged directory refused"] += 1
-            if self._journal.coverage["damaged directory refused"] <= REPAIRS:
+            self._journal.coverage[REFUSED] += 1
+            if self._journal.coverage[REFUSED] <= REPAIRS:
                 self._repair(process, disk, opened.identity, f"node {process.node_id}, on which {damage},")
 
     def _repair(self, process: NodeProcess, disk: SimulatedDisk, owner: Identity, name: str) -> None:
@@ -109,7 +141,9 @@ class RecoveryTrials:
         moved = set_aside(disk, DATA_DIR, segment_bytes=self._cluster.limits.segment_bytes)
         if moved.before != owner or contents != [disk.read_file(moved.folder / file) for file in files]:
             self._journal.fail("wrong-repair", f"{name} loses its files or its identity when they are set aside")
-        with closing(_open(process, disk.crash(substream(self._cluster.seed, "repair")))) as new:
+
+        after_power_loss = disk.crash(substream(self._cluster.seed, "repair"))
+        with closing(_open(process, after_power_loss)) as new:
             is_empty = not (new.hard_state.term or new.entries or new.newest or new.pins.all)
             if not is_empty or new.identity != moved.after or moved.after.incarnation == owner.incarnation:
                 self._journal.fail("wrong-repair", f"{name} does not start anew after its files are set aside")
@@ -117,14 +151,19 @@ class RecoveryTrials:
     async def check_verification(self, committed: Sequence[Entry]) -> None:
         """Verify the leader's database against its snapshot and the log: as it is, or with a changed table."""
         machine = self._cluster.machines.get(self._cluster.leader_id())
-        if machine is None or (process := machine.process) is None:
+        if machine is None or machine.process is None:
             return
-        is_changed, path = self._cluster.seed % 2, self._random.choice((None, machine.database_dir / "verified"))
+        process = machine.process
+        is_changed = self._cluster.seed % 2 == 1
+        path = self._random.choice((None, machine.database_dir / "verified"))
 
         def compare(_: object) -> list[str]:
-            state, disk = process.state_machine, machine.disk.crash(self._random)
+            state = process.state_machine
+            disk = machine.disk.crash(self._random)
             with closing(Context().run(_open, process, disk)) as opened:
                 blocks = [opened.machine.getvalue()] if opened.newest else None
+
+            # The change is rolled back, because the node keeps running on this database.
             state.database.conn.execute("SAVEPOINT changed")
             state.database.conn.execute("UPDATE users SET username = username || '?' WHERE ?", (is_changed,))
             problems = verify(state.database.conn, state.origin, blocks, committed, path)
@@ -133,15 +172,20 @@ class RecoveryTrials:
 
         problems = await process.node.raft.applier.between_batches(compare)
         self._journal.coverage[VERIFIED] += 1
-        if problems != ["the rows of its table users differ from the log"] * is_changed:
-            database = "a database with changed usernames" if is_changed else "a correct database"
-            self._journal.fail("wrong-verification", f"the verification of {database} reports {problems}")
+        if is_changed and problems != ["the rows of its table users differ from the log"]:
+            detail = f"the verification of a database with changed usernames reports {problems}"
+            self._journal.fail("wrong-verification", detail)
+        elif not is_changed and problems:
+            self._journal.fail("wrong-verification", f"the verification of a correct database reports {problems}")
 
     def _damage(self, disk: SimulatedDisk, opened: OpenDirectory[Any]) -> str:
         """Damage one file in a way that a node can notice, and describe that."""
-        random, names = self._random, disk.list_directory(DATA_DIR)
-        segments = [DATA_DIR / name for name in names if first_sequence_of(name) is not None]
+        random = self._random
+        names = disk.list_directory(DATA_DIR)
+        segments = segments_of(disk)
         others = [DATA_DIR / name for name in (IDENTITY_FILE, PINS_FILE) if name in names]
         snapshots = [opened.newest.path] if opened.newest else segments
-        path = random.choice(random.choice((segments, segments, others, snapshots)))
+
+        candidates = random.choice((segments, segments, others, snapshots))
+        path = random.choice(candidates)
         return damage_file(disk, path, random, may_remove=path in segments[:-1])

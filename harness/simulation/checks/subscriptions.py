@@ -32,9 +32,11 @@ from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import wait_out
 from impl.api.error_mapping import REJECTIONS
+from impl.api.quotas import quota_key
 from impl.chat.subscriptions import presence
 from impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
 from impl.chat.subscriptions.subscriber import ChatPresence, Gap
+from impl.client.client import Client
 from impl.client.credentials import session_of
 from impl.raft import Core
 from model_checks.conformance.chat_lockstep import to_spec
@@ -85,7 +87,8 @@ class _Watch:
     evidence: deque[Event] = field(default_factory=lambda: deque(maxlen=2))
 
     def has_access(self, state: State) -> bool:
-        if not (token := self.subscription.client.token):
+        token = self.subscription.client.token
+        if not token:
             return not state.needs_sessions
         return session_of(token) in (session.session_id for session in state.sessions)
 
@@ -96,15 +99,24 @@ class _Watch:
     def user_id(self) -> int:
         return self.subscription.client.user_id or 0
 
+    @property
+    def next_expected(self) -> spec.Event | None:
+        return self.expected[0] if self.expected else None
+
 
 class _Leaderless:
     """Follows when a node may end its streams because it is out of service, or for lack of a leader. It looks for one
     only every ``IDLE_CHECK_S``."""
 
     def __init__(self, process: NodeProcess) -> None:
-        self._clock, self._limit_s = process.clock, process.node.raft.limits.leaderless_s
-        self._stepped_s = self._led_since_s = self._seen_s = self._clock.now  # seen: it has found a leader since then
-        self._leader_id, self._due_s = 0, -1.0
+        self._clock = process.clock
+        self._limit_s = process.node.raft.limits.leaderless_s
+        self._leader_id = 0
+        self._stepped_s = self._clock.now
+        self._led_since_s = self._clock.now  # since when it has known a leader without being paused
+        self._seen_s = self._clock.now  # its periodic check has certainly found a leader since then
+        self._due_s = -1.0  # when it last had a reason to end its streams
+
         process.node.raft.driver.on_step.append(self._step)
         self._alarms = process.node.raft.alarms
         self._alarms.on_change.append(self._alarms_changed)
@@ -113,18 +125,25 @@ class _Leaderless:
         if self._alarms.blocking is not None:
             self._due_s = self._clock.now
 
-    def _step(self, core: Core | None = None, *_: object) -> None:
+    def _step(self, core: Core, *_: object) -> None:
+        self._catch_up()
+        self._leader_id = core.leader_id
+
+    def _catch_up(self) -> None:
+        """Account for the time since the last step, during which the node's leader was ``_leader_id``."""
         now = self._clock.now
         if not self._leader_id and now - self._seen_s >= self._limit_s:
             self._due_s = now
-        if not self._leader_id or now - self._stepped_s > STEP_GAP_S:
+
+        was_paused = now - self._stepped_s > STEP_GAP_S
+        if not self._leader_id or was_paused:
             self._led_since_s = now
         elif now - self._led_since_s > IDLE_CHECK_S + STEP_GAP_S:
             self._seen_s = now - IDLE_CHECK_S - STEP_GAP_S
-        self._leader_id, self._stepped_s = core.leader_id if core else self._leader_id, now
+        self._stepped_s = now
 
     def was_due_since(self, time_s: float) -> bool:
-        self._step()
+        self._catch_up()
         return self._due_s >= time_s
 
 
@@ -132,7 +151,10 @@ class SubscriptionChecks:
     """The observer of all subscriptions of a run."""
 
     def __init__(self, cluster: SimulatedCluster, log: CommittedLog, journal: Journal, *, is_calm: bool) -> None:
-        self._cluster, self._log, self._journal, self._is_calm = cluster, log, journal, is_calm
+        self._cluster = cluster
+        self._log = log
+        self._journal = journal
+        self._is_calm = is_calm
         self._leaderless: dict[NodeProcess, _Leaderless] = {}
         self._watches: dict[Subscription, _Watch] = {}
         self._applied: dict[NodeProcess, int] = {}
@@ -141,22 +163,26 @@ class SubscriptionChecks:
         cluster.on_start.append(self._observe_node)
 
     def _observe_node(self, process: NodeProcess) -> None:
-        self._applied[process], self._leaderless[process] = 0, _Leaderless(process)
+        self._applied[process] = 0
+        self._leaderless[process] = _Leaderless(process)
         process.node.raft.on_applied.append(lambda entries, _: self._applied.update({process: entries[-1].index}))
 
     def _observe_segment(self, sock: Socket, _: bytes) -> None:
-        if (extra_s := self._cluster.network.extra_latency_s) and client_host(0) in sock.route:
+        extra_s = self._cluster.network.extra_latency_s
+        if extra_s and client_host(0) in sock.route:
             arrival_s = self._cluster.clock.now + sum(extra_s.get(host, 0.0) for host in sock.route)
             self._slow_until_s = max(self._slow_until_s, arrival_s)
 
     def _note(self, watch: _Watch, text: str) -> Event:
+        """Return an event that says what the subscriber does now, as evidence."""
         nodes = () if watch.machine is None else (watch.machine.node_id,)
         users = self._log.states[watch.first_index].chat.users
         name = next((user.username for user in users if user.user_id == watch.user_id), "a user")
         return Event(self._cluster.clock.now, "client", f"{name} {text}", nodes, name, self._cluster.clock.now)
 
     def _fail(self, watch: _Watch, name: str, text: str) -> None:
-        subscription, last = watch.subscription, self._note(watch, text)
+        subscription = watch.subscription
+        last = self._note(watch, text)
         start = "from now" if subscription.since is None else f"after position {shortened(subscription.since)}"
         request = self._note(watch, f"subscribes to /v1/{subscription.transport} {start}")
         request = msgspec.structs.replace(request, time_s=watch.requested_s, end_s=watch.requested_s)
@@ -169,6 +195,7 @@ class SubscriptionChecks:
         if notice == "requested":
             self._begin(subscription)
             return
+
         watch = self._watches[subscription]
         if notice == "closed":
             del self._watches[subscription]
@@ -188,21 +215,33 @@ class SubscriptionChecks:
         elif isinstance(notice, ChatPresence):
             self._check_presence(watch, notice)
         elif isinstance(notice, End):
-            self._check_end(watch, notice.reason)
+            self._check_end(watch, notice)
 
     def _begin(self, subscription: Subscription) -> None:
-        machine = next((one for one in self._cluster.machines.values() if one.url == subscription.url), None)
-        process, index, now = machine.process if machine else None, self._log.last_index, self._cluster.clock.now
-        watch = _Watch(subscription, machine, process, index, subscription.since or 0, now, led_at_s=now)
-        watch.has_position = subscription.since is not None
+        machines = {machine.url: machine for machine in self._cluster.machines.values()}
+        machine = machines.get(subscription.url)
+        process = machine.process if machine else None
+        now = self._cluster.clock.now
+        watch = _Watch(
+            subscription,
+            machine,
+            process,
+            first_index=self._log.last_index,
+            position=subscription.since or 0,
+            has_position=subscription.since is not None,
+            requested_s=now,
+            led_at_s=now,
+        )
         if process is not None and process.server is not None:
             watch.restores = process.node.raft.applier.statistics().restored
             watch.was_joining = process.node.status().membership == "waiting"
+
         self._watches[subscription] = watch
-        self._move_to(watch, index)
+        self._move_to(watch, watch.first_index)
         self._cluster.clock.call_later(TICK_S, self._tick, watch)
 
     def _move_to(self, watch: _Watch, index: int) -> None:
+        """Expect the messages of the state at ``index``. They are computed anew only if a chat has changed."""
         state = self._log.states[index]
         if index == watch.first_index or state.chat.chats is not self._log.states[watch.index].chat.chats:
             watch.expected = deque(watch.events_after(state, watch.position))
@@ -212,22 +251,32 @@ class SubscriptionChecks:
         """Move to the earliest state for which ``explains`` holds, given the next message in it. Return False if there
         is none before the log or the subscriber's access ends."""
         while watch.has_access(state := self._log.states[watch.index]):
-            if explains(watch.expected[0] if watch.expected else None, state):
+            if explains(watch.next_expected, state):
                 return True
             if watch.index == self._log.last_index:
                 break
             self._move_to(watch, watch.index + 1)
         return False
 
+    def _infer_start(self, watch: _Watch, first_page: Page) -> None:
+        """Set the position of a subscription "from now", which only its first page reveals."""
+        start = first_page.position
+        if first_page.events:
+            start = first_page.events[0].message.message_id - 1
+        if watch.subscription.transport == "socket":
+            start = min(start, watch.position)
+
+        watch.has_position = True
+        watch.position = max(start, self._log.states[watch.first_index].chat.last_id)
+        self._move_to(watch, watch.first_index)
+
     def _check_page(self, watch: _Watch, page: Page) -> None:
-        subscription, watch.has_begun = watch.subscription, True
+        """Check a page's messages, that its position skips none, and that an empty one does not come early."""
+        subscription = watch.subscription
+        watch.has_begun = True
         if not watch.has_position:
-            start = page.events[0].message.message_id - 1 if page.events else page.position
-            if subscription.transport == "socket":
-                start = min(start, watch.position)
-            watch.has_position = True
-            watch.position = max(start, self._log.states[watch.first_index].chat.last_id)
-            self._move_to(watch, watch.first_index)
+            self._infer_start(watch, page)
+
         for event in page.events:
             self._check_message(watch, spec.Event(event.chat_id, to_spec(event.message)))
             if event.message.id_ahead_ms != id_ahead_ms(self._log.states[-1].chat, event.message.message_id):
@@ -237,85 +286,121 @@ class SubscriptionChecks:
             is_skipped = following is not None and (page.is_all or following.message.message_id <= page.position)
             return not is_skipped and watch.position <= page.position <= state.chat.last_id
 
-        if (page.is_all or page.position != watch.position) and not self._advance(watch, is_complete):
+        claims_more = page.is_all or page.position != watch.position
+        if claims_more and not self._advance(watch, is_complete):
             claim = f"is told that nothing is left {'after' if page.is_all else 'up to'} {shortened(page.position)}"
             self._fail(watch, "wrong-delivery", f"{claim}, which is wrong at {shortened(watch.position)}")
         watch.position = page.position
+
         waited_s = self._cluster.clock.now - watch.requested_s
         if not page.events and subscription.since is not None and waited_s < subscription.wait_s:
             self._fail(watch, "wrong-delivery", f"gets an empty response before its wait of {subscription.wait_s} s")
 
     def _check_message(self, watch: _Watch, event: spec.Event) -> None:
-        message, due = event.message, watch.expected[0] if watch.expected else None
         received = f"receives {_describe(event)}"
-
-        def is_next(following: spec.Event | None, _: State) -> bool:
-            return following is not None and following.message.message_id == message.message_id
-
-        def is_in(state: State) -> bool:
-            return message in chat_of(state.chat, event.chat_id).messages[message.seq - 1 : message.seq]
-
-        settled, problem = self._log.states[watch.settled_index].chat, ""
-        if message.message_id <= watch.position:
-            problem = "twice or out of order"
-        elif not self._advance(watch, is_next):
-            due = due or next(iter(watch.expected), None)
-            problem = "although it is not a member, or the message is not committed"
-            if due is not None and due.message.message_id < message.message_id:
-                problem = f"without {_describe(due)}"
-            elif not watch.has_access(self._log.states[watch.index]):
-                problem = "which was posted after its session had ended"
-        elif watch.expected.popleft() != event and not any(map(is_in, self._log.states.since(watch.first_index))):
-            problem = f"with the text {message.text[:30]!r}, which was erased before it subscribed or never posted"
-        elif message.message_id <= settled.last_id and not affected_members(message):
-            visible = spec.visible(chat_of(settled, event.chat_id), watch.user_id)
-            if message.seq not in (one.seq for one in visible):
-                problem = "although the node had applied its departure from that chat before"
-        if not problem and watch.subscription.credits < 0:
-            problem = "in a frame with more messages than it had credits for"
+        problem = self._advance_to_message(watch, event)
+        if not problem:
+            expected = watch.expected.popleft()
+            problem = self._delivery_problem(watch, event, expected)
         if problem:
             self._fail(watch, "wrong-delivery", f"{received} {problem}")
-        watch.position = message.message_id
+
+        watch.position = event.message.message_id
         watch.evidence.append(self._note(watch, received))
         source = f"/v1/{watch.subscription.transport}" if watch.machine else "the client library"
         self._journal.coverage[f"message delivered by {source}"] += 1
 
+    def _advance_to_message(self, watch: _Watch, event: spec.Event) -> str:
+        """Move to the earliest state in which this message is the next one. Return why there is none, or ""."""
+        message_id = event.message.message_id
+        if message_id <= watch.position:
+            return "twice or out of order"
+
+        def is_next(following: spec.Event | None, _: State) -> bool:
+            return following is not None and following.message.message_id == message_id
+
+        due_before = watch.next_expected
+        if self._advance(watch, is_next):
+            return ""
+
+        due = due_before or watch.next_expected
+        if due is not None and due.message.message_id < message_id:
+            return f"without {_describe(due)}"
+        if not watch.has_access(self._log.states[watch.index]):
+            return "which was posted after its session had ended"
+        return "although it is not a member, or the message is not committed"
+
+    def _delivery_problem(self, watch: _Watch, event: spec.Event, expected: spec.Event) -> str:
+        """Return what is wrong with a message that arrives in the right order, or ""."""
+        message = event.message
+
+        def is_in(state: State) -> bool:
+            return message in chat_of(state.chat, event.chat_id).messages[message.seq - 1 : message.seq]
+
+        # An erasure changes a message, so any version since the request is right.
+        if event != expected and not any(map(is_in, self._log.states.since(watch.first_index))):
+            return f"with the text {message.text[:30]!r}, which was erased before it subscribed or never posted"
+
+        settled = self._log.states[watch.settled_index].chat
+        if message.message_id <= settled.last_id and not affected_members(message):
+            visible = spec.visible(chat_of(settled, event.chat_id), watch.user_id)
+            if all(other.seq != message.seq for other in visible):
+                return "although the node had applied its departure from that chat before"
+
+        if watch.subscription.credits < 0:
+            return "in a frame with more messages than it had credits for"
+        return ""
+
     def _check_presence(self, watch: _Watch, update: ChatPresence) -> None:
-        subscription, named = watch.subscription, {*update.here, *update.typing}
+        """Check that an update was requested and names only members. An empty one means that the user has left."""
+        subscription = watch.subscription
+        named = {*update.here, *update.typing}
         states = [state for state in self._log.states.since(watch.first_index) if watch.has_access(state)]
         memberships = [chat_of(state.chat, update.chat_id).members for state in states]
         if named:
             is_true = watch.user_id in update.here and any(named <= members for members in memberships)
         else:
             is_true = any(watch.user_id not in members for members in memberships)
-        if not is_true or not subscription.wants_presence or subscription.only_chat not in (0, update.chat_id):
+
+        is_requested = subscription.wants_presence and subscription.only_chat in (0, update.chat_id)
+        if not is_true or not is_requested:
             self._fail(watch, "wrong-presence", f"receives {shortened(update)}, which contradicts the members")
 
-    def _check_end(self, watch: _Watch, reason: str) -> None:
+    def _check_end(self, watch: _Watch, end: End) -> None:
+        reason = end.reason
         self._journal.coverage[f"subscription ended: {reason}"] += 1
-        states = self._log.states.since(watch.first_index)
-        chat_id = watch.subscription.only_chat
-        if reason in ("session-ended", "session-needed", "unknown-user"):
-            is_true = not watch.has_access(states[-1]) or not user_exists(states[-1].chat, watch.user_id)
-        elif reason == "not-a-member":
-            is_true = chat_id > 0 and any(watch.user_id not in chat_of(one.chat, chat_id).members for one in states)
-        elif reason == "no-leader" and watch.process and watch.has_begun and not watch.subscription.client.token:
-            # A read that needs the leader can fail with this reason, too: the first one, or one in a session.
-            is_true = self._leaderless[watch.process].was_due_since(watch.requested_s)
-        elif reason == "stopping" and watch.process is not None:
-            is_true = watch.process.signals.has_delivered
-        else:
-            is_true = not reason.startswith("status 4") or reason == "status 429"
-        if not is_true:
+        is_needless_refusal = 400 <= end.status < 500 and end.status != 429
+        if is_needless_refusal or not self._is_true_reason(watch, reason):
             self._fail(watch, "wrong-refusal", f"loses its subscription with the reason {reason!r}, which is false")
-        elif watch.was_joining and not watch.has_begun and reason in JOINING_REASONS:
+            return
+        if watch.was_joining and not watch.has_begun and reason in JOINING_REASONS:
             return  # the leader lists a new node before the node knows it
-        elif self._is_calm and reason not in REJECTIONS and not reason.startswith("status") and self._stays(watch):
+
+        is_refusal = reason in REJECTIONS or end.status != 0
+        if self._is_calm and not is_refusal and self._stays(watch):
             self._fail(watch, "calm-request-failed", f"loses its stream on a healthy member: {reason}")
+
+    def _is_true_reason(self, watch: _Watch, reason: str) -> bool:
+        """Return whether the reason for which a subscription ended may have held since its request."""
+        states = self._log.states.since(watch.first_index)
+        if reason in ("session-ended", "session-needed", "unknown-user"):
+            return not watch.has_access(states[-1]) or not user_exists(states[-1].chat, watch.user_id)
+        if reason == "not-a-member":
+            chat_id = watch.subscription.only_chat
+            return chat_id > 0 and any(watch.user_id not in chat_of(state.chat, chat_id).members for state in states)
+
+        # A read that needs the leader can fail with "no-leader" at any time: the first one, or one in a session.
+        may_need_leader = not watch.has_begun or watch.subscription.client.token
+        if reason == "no-leader" and watch.process is not None and not may_need_leader:
+            return self._leaderless[watch.process].was_due_since(watch.requested_s)
+        if reason == "stopping" and watch.process is not None:
+            return watch.process.signals.has_delivered
+        return True
 
     def _stays(self, watch: _Watch) -> bool:
         """Return whether a subscription's node is a member that has not been told to stop."""
-        process, leader = watch.process, self._cluster.nodes.get(self._cluster.leader_id())
+        process = watch.process
+        leader = self._cluster.leader()
         if process is None or leader is None or process.has_ended or process.signals.has_delivered:
             return False
         member = leader.raft.driver.core.configuration.member(process.node_id)
@@ -325,43 +410,63 @@ class SubscriptionChecks:
 
     def _tick(self, watch: _Watch) -> None:
         """Check a subscription while it is open. All tasks are waiting, so the node has dispatched its changes."""
-        if watch.subscription in self._watches and (process := watch.process) is not None and not process.has_ended:
-            self._cluster.clock.call_later(TICK_S, self._tick, watch)
-            if process.server is not None:
-                self._check_timeliness(watch, process)
+        process = watch.process
+        if watch.subscription not in self._watches or process is None or process.has_ended:
+            return
+
+        self._cluster.clock.call_later(TICK_S, self._tick, watch)
+        if process.server is not None:
+            self._sample_node(watch, process)
+            self._check_timeliness(watch, process)
+
+    def _sample_node(self, watch: _Watch, process: NodeProcess) -> None:
+        """Update what the watch knows about its node."""
+        raft = process.node.raft
+        if process.is_paused or raft.driver.core.leader_id or not watch.has_begun:
+            watch.led_at_s = self._cluster.clock.now
+        if watch.subscription.credits == 0 and not process.is_paused:
+            watch.settled_index = self._applied[process]  # without credit, the next message cannot be on its way
+
+        restores = raft.applier.statistics().restored
+        if restores > watch.restores and watch.has_begun:
+            watch.restores = restores
+            self._journal.coverage["subscriber served across a snapshot"] += 1
 
     def _check_timeliness(self, watch: _Watch, process: NodeProcess) -> None:
-        subscription, raft, network = watch.subscription, process.node.raft, self._cluster.network
-        now, route, applier = self._cluster.clock.now, (process.host, client_host(0)), raft.applier.statistics()
-        if process.is_paused or raft.driver.core.leader_id or not watch.has_begun:
-            watch.led_at_s = now
-        if subscription.credits == 0 and not process.is_paused:
-            watch.settled_index = self._applied[process]
-        if applier.restored > watch.restores and watch.has_begun:
-            watch.restores = applier.restored
-            self._journal.coverage["subscriber served across a snapshot"] += 1
-        is_excused = (
-            process.is_paused
-            or network.is_cut(route)
-            or network.is_cut(route[::-1])
-            or now <= self._slow_until_s
-            or subscription.reading_since > now
-            or raft.applier._futures  # also the queries that are running, perhaps on a hung disk
-            or self._is_paced(watch, process)
-            or (not watch.has_begun and self._may_not_have_begun(process))
-        )
-        if is_excused or not (owed := self._owed(watch, process)):
+        owed = "" if self._is_excused(watch, process) else self._owed(watch, process)
+        if not owed:
             watch.owed_since_s = None
-        elif watch.owed_since_s is None or watch.owed_since_s < subscription.reading_since:
+            return
+
+        now = self._cluster.clock.now
+        _, max_latency_s = self._cluster.network.conditions.latency_s
+        if watch.owed_since_s is None or watch.owed_since_s < watch.subscription.reading_since:
             watch.owed_since_s = now
-        elif now - watch.owed_since_s > PATIENCE_S + 4 * network.conditions.latency_s[1]:
+        elif now - watch.owed_since_s > PATIENCE_S + 4 * max_latency_s:
             self._fail(watch, "late-delivery", f"is still waiting for {owed}")
+
+    def _is_excused(self, watch: _Watch, process: NodeProcess) -> bool:
+        """Return whether the network, the client or the node's other work may delay a correct delivery now."""
+        network = self._cluster.network
+        now = self._cluster.clock.now
+        client = client_host(0)
+        if network.is_cut((process.host, client)) or network.is_cut((client, process.host)):
+            return True
+        if now <= self._slow_until_s or watch.subscription.reading_since > now:
+            return True
+
+        if process.is_paused or self._is_paced(watch, process):
+            return True
+        if process.node.raft.applier.statistics().open_requests:  # also running queries, perhaps on a hung disk
+            return True
+        return not watch.has_begun and self._may_not_have_begun(process)
 
     def _is_paced(self, watch: _Watch, process: NodeProcess) -> bool:
         """Return whether a read of the subscriber's user waits for its turn or for the rate limit."""
         assert process.server is not None
         quota = process.server.quotas.reads
-        return any(key in quota._waiting or quota.paced[key] for key in (watch.user_id, -watch.user_id))
+        keys = (quota_key(watch.user_id, has_token=True), quota_key(watch.user_id, has_token=False))
+        return any(map(quota.is_waiting, keys))
 
     def _may_not_have_begun(self, process: NodeProcess) -> bool:
         """Return whether a request to subscribe may still be waiting, for the leader or for a connection slot."""
@@ -372,9 +477,13 @@ class SubscriptionChecks:
 
     def _owed(self, watch: _Watch, process: NodeProcess) -> str:
         """Describe what the node should send now, or return an empty string."""
-        subscription, dispatcher, now = watch.subscription, process.node.subscriptions, self._cluster.clock.now
-        index, node = self._applied[process], f"node {process.node_id}"
+        subscription = watch.subscription
+        dispatcher = process.node.subscriptions
+        now = self._cluster.clock.now
+        index = self._applied[process]
+        node = f"node {process.node_id}"
         state = self._log.states[index]
+
         if index > watch.first_index and not watch.has_access(state):
             return f"the end of its stream, although {node} has applied the end of its session"
         if dispatcher.close_reason and watch.has_begun:
@@ -383,10 +492,12 @@ class SubscriptionChecks:
             return f"the end of its stream, although {node} has had no leader for {now - watch.led_at_s:.1f} s"
         if watch.has_begun and now - subscription.reading_since > dispatcher.limits.stream_keep_alive_s + IDLE_CHECK_S:
             return f"a keep-alive from {node}"
+
         may_receive = subscription.credits > 0 and (watch.has_position or watch.position)
         if may_receive and index >= watch.first_index and state.chat.last_id > watch.position:
-            for event in watch.events_after(state, watch.position)[:1]:
-                return f"{_describe(event)}, which {node} has applied"
+            undelivered = watch.events_after(state, watch.position)
+            if undelivered:
+                return f"{_describe(undelivered[0])}, which {node} has applied"
         return ""
 
     # --- after the faults --------------------------------------------------------------------------------------------
@@ -402,12 +513,16 @@ class SubscriptionChecks:
 
     async def _check_eventual_presence(self, users: ChatUsers) -> None:
         """Let one user watch another come online and type and, in some runs, stop typing and go offline."""
-        service, rng, people = users.service, substream(self._cluster.seed, "presence"), users.workload.people[:2]
-        chat_id, tokens = int(people[0].homes[0]), users.accounts.tokens if users.accounts else {}
+        service = users.service
+        rng = substream(self._cluster.seed, "presence")
+        people = users.workload.people[:2]
+        chat_id = int(people[0].homes[0])
+        tokens = users.accounts.tokens if users.accounts else {}
         ids = [int(person.user_id) for person in people]
         if len(chat_of(self._log.states[-1].chat, chat_id).members & {*ids}) < 2:
             return
-        clients = [service.client(0).in_session(tokens.get(user_id, ""), user_id) for user_id in ids]
+
+        watcher, typist = (service.client(0).in_session(tokens.get(user_id, ""), user_id) for user_id in ids)
         seen: list[ChatPresence] = [ChatPresence(chat_id, (), ())]
 
         def observe(subscription: Subscription, notice: Notice) -> None:
@@ -415,10 +530,13 @@ class SubscriptionChecks:
             if isinstance(notice, ChatPresence):
                 seen.append(notice)
 
-        async def stay_online(number: int) -> None:
+        async def stay_online(client: Client) -> None:
             while True:
-                url, transport = rng.choice([*service.urls.values()]), rng.choice(("events", "socket"))
-                subscription = Subscription(clients[number], transport, url, None, rng, observe, chat_id, not number)
+                url = rng.choice([*service.urls.values()])
+                transport = rng.choice(("events", "socket"))
+                subscription = Subscription(
+                    client, transport, url, None, rng, observe, only_chat=chat_id, wants_presence=client is watcher
+                )
                 with suppress(*CONNECTION_ERRORS):
                     async with await connect_to(url, service.tls) as stream:
                         await subscription.run(stream)
@@ -427,20 +545,22 @@ class SubscriptionChecks:
         async def keep_typing() -> None:
             while True:
                 with suppress(*CLIENT_ERRORS):
-                    await clients[1].say_typing(chat_id)
+                    await typist.say_typing(chat_id)
                 await trio.sleep(presence.TYPING_S / 2)
 
-        async def expect(what: str, is_active: bool, timeout_s: float) -> None:
+        async def expect(description: str, is_active: bool, timeout_s: float) -> None:
             def is_shown() -> bool:
-                return (ids[1] in seen[-1].here) == (ids[1] in seen[-1].typing) == is_active
+                is_online = typist.user_id in seen[-1].here
+                is_typing = typist.user_id in seen[-1].typing
+                return is_online == is_active and is_typing == is_active
 
             if await wait_out(lambda: not is_shown(), timeout_s):
-                self._journal.fail("wrong-presence", f"after {timeout_s:g} s, a member is not shown as {what}")
+                self._journal.fail("wrong-presence", f"after {timeout_s:g} s, a member is not shown as {description}")
 
         async with trio.open_nursery() as watching:
-            watching.start_soon(stay_online, 0)
+            watching.start_soon(stay_online, watcher)
             async with trio.open_nursery() as active:
-                active.start_soon(stay_online, 1)
+                active.start_soon(stay_online, typist)
                 active.start_soon(keep_typing)
                 await expect("online and typing", True, 2 * presence.REPEAT_S + 5 * presence.ROUND_S)
                 active.cancel_scope.cancel()

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 import trio
 
 from harness.chat.replay.specified_log import CommittedWrite
@@ -51,11 +49,13 @@ class Timestamps:
         driver = process.node.raft.driver
 
         def note_voters(*_: object) -> None:
-            self._had_sole_voter |= len(driver.core.configuration.voters) == 1
+            if len(driver.core.configuration.voters) == 1:
+                self._had_sole_voter = True
 
         driver.on_step.append(note_voters)
 
     def _error_ms(self, write: CommittedWrite) -> int:
+        """Return by how much a write is dated after the true time of its proposal."""
         state = self._log.states[write.log_index].chat
         dated_ms = EPOCH_MS + state.stamp_ms - chat.id_ahead_ms(state, write.command.proposed_id)
         return dated_ms - START_MS - int(write.proposed_s * 1000)
@@ -67,8 +67,11 @@ class Timestamps:
             if not wrong_clocks:
                 self._journal.fail("wrong-timestamp", f"{write} is committed, although no clock was wrong")
 
-        tolerated = 0 if self._had_sole_voter else 1
-        if wrong_clocks <= tolerated and (error_ms := self._error_ms(write)) > MAX_ERROR_MS:
+        tolerated = 0 if self._had_sole_voter else 1  # a sole voter has no other clock to compare with
+        if wrong_clocks > tolerated:
+            return
+        error_ms = self._error_ms(write)
+        if error_ms > MAX_ERROR_MS:
             self._journal.fail("wrong-timestamp", f"{write} is dated {error_ms // 1000} s ahead of the other clocks")
 
     def correct_clocks(self) -> None:
@@ -95,8 +98,12 @@ class Timestamps:
             if member.node_id in nodes and "clock-skew" in nodes[member.node_id].raft.alarms.details():
                 return f"node {member.node_id} reports clock skew"
 
-        with suppress(NotDone, OutcomeUnknown):
+        try:
             await leader.execute(UseSession(NEVER_AN_ID), timeout_s=RECOVERY_S)
-            error_ms = self._error_ms(self._log.writes[-1])
-            return f"a write is dated {error_ms // 1000:+} s off" if abs(error_ms) > MAX_ERROR_MS else ""
-        return "a write fails"
+        except (NotDone, OutcomeUnknown):
+            return "a write fails"
+
+        error_ms = self._error_ms(self._log.writes[-1])
+        if abs(error_ms) > MAX_ERROR_MS:
+            return f"a write is dated {error_ms // 1000:+} s off"
+        return ""

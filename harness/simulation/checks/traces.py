@@ -14,45 +14,65 @@ from model_checks.conformance.traces.reader import TraceFile
 END_MARKER_BYTES = 200
 """More than the size of the line that ends a trace, which each process may write past the limit."""
 
-COVERAGE = ("trace checked",)
+CHECKED = "trace checked"
+COVERAGE = (CHECKED,)
 
 
 class Traces:
     """Notes the time of each step of the processes that record a trace."""
 
     def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
-        self._cluster, self._journal = cluster, journal
+        self._cluster = cluster
+        self._journal = journal
         self._steps_s: dict[tuple[Machine, int], dict[str, list[float]]] = defaultdict(dict)  # by disk, then by run id
         cluster.on_start.append(self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
-        raft, machine = process.node.raft, process.machine
-        if raft.config.trace_file and not process.has_ended:
-            steps_s = self._steps_s[machine, machine.incarnation][raft.run_id] = []
-            raft.driver.on_step.append(lambda *_: None if process.has_ended else steps_s.append(process.clock.now))
+        raft = process.node.raft
+        machine = process.machine
+        if not raft.config.trace_file or process.has_ended:
+            return
+        steps_s: list[float] = []
+
+        def note_step(*_: object) -> None:
+            if not process.has_ended:
+                steps_s.append(process.clock.now)
+
+        self._steps_s[machine, machine.incarnation][raft.run_id] = steps_s
+        raft.driver.on_step.append(note_step)
 
     def check(self) -> None:
         """Check the trace on each machine's current disk."""
         for (machine, incarnation), runs in self._steps_s.items():
-            if incarnation == machine.incarnation and (problem := self._problem(machine, runs)):
+            if incarnation != machine.incarnation:
+                continue
+            if problem := self._problem(machine, runs):
                 self._journal.fail("wrong-trace", f"the trace of node {machine.node_id} {problem}")
 
     def _problem(self, machine: Machine, runs: dict[str, list[float]]) -> str:
+        """Return what is wrong with a machine's trace, or "". ``runs`` has the times of each process's steps."""
         config = machine.config()
         assert config.trace_file is not None
-        file, size_bytes = TraceFile(config.trace_file), config.trace_file.stat().st_size
+        file = TraceFile(config.trace_file)
+        size_bytes = config.trace_file.stat().st_size
         lines_of = {life: [*lines] for life, lines in groupby(file, lambda line: line.life)}
         if file.torn_lines or size_bytes > config.trace_limit_bytes + END_MARKER_BYTES * len(runs):
             return f"has {size_bytes} bytes and {file.torn_lines} torn lines"
+
         for life, steps_s in runs.items():
-            self._journal.coverage[COVERAGE[0]] += 1
+            self._journal.coverage[CHECKED] += 1
             lines = lines_of.get(life, [])
             numbers = [line.seq for line in lines if not isinstance(line.body, RecordedEnd)]
-            is_full = len(numbers) < len(lines) and size_bytes > config.trace_limit_bytes / 8
-            is_fenced = any(isinstance(line.body, RecordedEnd) and line.body.why == ENDED_BY_FENCE for line in lines)
-            least = (
-                0 if is_full or is_fenced else 1 + sum(at_s < steps_s[-1] for at_s in steps_s)
-            )  # the last may be buffered
-            if numbers != [*range(len(numbers))] or not least <= len(numbers) <= 1 + len(steps_s):
+            end_reasons = [line.body.why for line in lines if isinstance(line.body, RecordedEnd)]
+
+            # The first record is the initial state. The steps of the last instant may still be buffered.
+            most = 1 + len(steps_s)
+            least = 1 + sum(at_s < steps_s[-1] for at_s in steps_s)
+            is_full = bool(end_reasons) and size_bytes > config.trace_limit_bytes / 8
+            if is_full or ENDED_BY_FENCE in end_reasons:
+                least = 0
+
+            is_in_order = numbers == list(range(len(numbers)))
+            if not is_in_order or not least <= len(numbers) <= most:
                 return f"has {len(numbers)} records of a process that took {len(steps_s)} steps, or not in order"
         return ""

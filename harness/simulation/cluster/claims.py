@@ -20,18 +20,26 @@ def _has_file(machine: Machine, name: str) -> bool:
 
 
 def _secret_on(machine: Machine) -> str:
-    return machine.disk.read_file(DATA_DIR / CLAIM_FILE).decode().strip() if _has_file(machine, CLAIM_FILE) else ""
+    if not _has_file(machine, CLAIM_FILE):
+        return ""
+    return machine.disk.read_file(DATA_DIR / CLAIM_FILE).decode().strip()
 
 
 async def first_claim(machines: list[Machine], log: CommittedLog, journal: Journal) -> str:
     """Return a secret for claiming a new cluster. If it has other nodes, the first leader's disk counts as lost."""
 
     def without_secret() -> list[int]:
-        return [one.node_id for one in machines if digest_of(_secret_on(one)) not in log.states[-1].claims]
+        claims = log.states[-1].claims
+        return [machine.node_id for machine in machines if digest_of(_secret_on(machine)) not in claims]
 
     if node_ids := await wait_out(without_secret, TIMEOUT_S):
         journal.fail(LOST_ADMINISTRATION, f"the cluster is unclaimed, but the nodes {node_ids} have no claim secret")
-    return min(map(_secret_on, machines), key=lambda secret: digest_of(secret) == log.states[-1].claim)
+
+    for secret in map(_secret_on, machines):
+        is_of_first_leader = digest_of(secret) == log.states[-1].claim
+        if not is_of_first_leader:
+            return secret
+    return _secret_on(machines[0])
 
 
 def request_claim(machine: Machine) -> None:
@@ -43,7 +51,7 @@ async def recover_administrator(members: list[Machine], client: Client, log: Com
     """On a healthy cluster, check that a new claim secret resets an administrator's password."""
 
     def with_request() -> list[int]:
-        return [one.node_id for one in members if _has_file(one, CLAIM_REQUEST_FILE)]
+        return [machine.node_id for machine in members if _has_file(machine, CLAIM_REQUEST_FILE)]
 
     # An earlier request would revoke the new secret.
     if not await wait_out(with_request, TIMEOUT_S):

@@ -9,7 +9,7 @@ from harness.chat.workloads.api_calls import CALLS, REVOKED, UNRECORDABLE
 from harness.chat.workloads.chat import MIX
 from impl.api.openapi import OPERATIONS, template
 
-ACTIONS: Final = (50, 24, 16, 16, 12, 12, 8, 8)
+ACTIONS: Final[tuple[int, ...]] = (50, 24, 16, 16, 12, 12, 8, 8)
 """Choices for the number of recorded actions in a run. Requests are most of what a seed costs."""
 
 KEY_VALUE_ACTIONS: Final = (40, 60, 90)
@@ -27,33 +27,65 @@ CALL_SHARE: Final = 0.4
 
 def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
     """Return a coverage event for each route that the chat's clients, or those of a user's state machine, must use."""
-    return tuple(
-        f"route: {operation.method} {template(operation.path)}"
-        for operation in OPERATIONS
-        if operation.path.startswith("/v1/cluster")
-        or operation.path.startswith("/v1/state-machine") == has_state_machine
-    )
+    events = []
+    for operation in OPERATIONS:
+        is_for_operators = operation.path.startswith("/v1/cluster")
+        is_for_state_machine = operation.path.startswith("/v1/state-machine")
+        if is_for_operators or is_for_state_machine == has_state_machine:
+            events.append(f"route: {operation.method} {template(operation.path)}")
+    return tuple(events)
+
+
+def _draw_mix(random: Random) -> dict[str, int]:
+    """Return the weights of some of the recorded clients' actions. Sending is always among them."""
+    mix = {}
+    for name, weight in MIX.items():
+        if random.random() < 0.6:
+            mix[name] = weight * random.choice((1, 1, 4))
+
+    mix["send"] = random.choice((10, 36))
+    mix["send_batch"] = random.choice((1, 6, 20))
+    mix["burst"] = random.choice((1, 6))
+    return mix
+
+
+def _draw_calls(random: Random) -> dict[str, int]:
+    """Return the weights of some of the visitors' calls."""
+    # The calls that end the checked history are enabled together, so that most histories are complete.
+    ends_history = random.random() < CALL_SHARE
+    weights = {}
+    for name, call in CALLS.items():
+        if name in UNRECORDABLE:
+            if ends_history:
+                weights[name] = 1
+        elif random.random() < CALL_SHARE:
+            weights[name] = 8 if call.shown_by == REVOKED else 1
+    return weights
 
 
 def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False, is_light: bool = False) -> dict[str, Any]:
     """Return the fields of a plan that describe its clients. In a calm plan, no timeout is short enough to expire.
     A light load is for a cluster in which each request is expensive."""
-    clients, visits = random.choice((2, 2, 3, 3, 4)), random.choice(VISITS)
-    mix = {name: weight * random.choice((1, 1, 4)) for name, weight in MIX.items() if random.random() < 0.6}
-    mix |= {"send": random.choice((10, 36)), "send_batch": random.choice((1, 6, 20)), "burst": random.choice((1, 6))}
-    ends_history = random.random() < CALL_SHARE  # these calls are enabled together, so that most histories are complete
-    calls = {
-        name: 8 if call.shown_by == REVOKED and name not in UNRECORDABLE else 1
-        for name, call in CALLS.items()
-        if (ends_history if name in UNRECORDABLE else random.random() < CALL_SHARE)
-    }
+    if is_light:
+        header_weight = 7
+        actions = ACTIONS[2:]
+        visitor_share = 0.1
+    else:
+        header_weight = 3
+        actions = ACTIONS
+        visitor_share = 0.6
+
+    clients = random.choice((2, 2, 3, 3, 4))
+    visits = random.choice(VISITS)
+    mix = _draw_mix(random)
+    calls = _draw_calls(random)
     attempt_timeout_s, operation_timeout_s = TIMEOUTS_S[-1] if is_calm else random.choice(TIMEOUTS_S)
     return {
-        "auth": random.choice((*["header"] * (7 if is_light else 3), "sessions", "required", "required")),
+        "auth": random.choice(["header"] * header_weight + ["sessions", "required", "required"]),
         "clients": clients,
-        "rate_per_client": round(random.choice(ACTIONS[2:] if is_light else ACTIONS) / clients / duration_s, 2),
+        "rate_per_client": round(random.choice(actions) / clients / duration_s, 2),
         "mix": mix,
-        "visits": calls if random.random() < (0.1 if is_light else 0.6) else {},
+        "visits": calls if random.random() < visitor_share else {},
         "visit_rate": round(visits / duration_s, 2),
         "probes": 12,
         "audit_rate": random.choice((0.0, 0.03, 0.06)),

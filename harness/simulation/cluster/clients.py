@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from functools import partial
 from io import BytesIO
 from pathlib import Path
+from typing import NamedTuple
 
 import trio
 
@@ -34,7 +35,15 @@ from linearizability.formats import jsonl
 from linearizability.history import Operation
 from linearizability.report.history_view import HistoryView
 
-HEALTHY_TIMEOUTS_S = (5.0, 10.0)
+
+class Timeouts(NamedTuple):
+    """A client's time limits for one attempt, and for an operation with all its retries."""
+
+    attempt_s: float
+    operation_s: float
+
+
+HEALTHY_TIMEOUTS_S = Timeouts(attempt_s=5.0, operation_s=10.0)
 """The attempt and operation timeouts before and after the faults, because a plan's may be too short to succeed."""
 
 
@@ -47,7 +56,9 @@ class Clients:
     workload: ChatWorkload | KeyedWorkload
 
     def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
-        self._plan, self._cluster, self._journal = plan, cluster, journal
+        self._plan = plan
+        self._cluster = cluster
+        self._journal = journal
         clock = cluster.clock
         self.history = BytesIO()
         self.recorder = Recorder(
@@ -62,7 +73,7 @@ class Clients:
             clients=plan.clients,
             chats=2,
             rate_per_client=plan.rate_per_client,
-            operation_timeout_s=HEALTHY_TIMEOUTS_S[1],
+            operation_timeout_s=HEALTHY_TIMEOUTS_S.operation_s,
             sessions=plan.auth != "header",
             secured=plan.auth == "required",
         )
@@ -70,7 +81,9 @@ class Clients:
         self._history_bytes: int | None = None
 
     def _new_service(self, credentials: Credentials = user_header) -> Service:
-        plan, cluster, clock = self._plan, self._cluster, self._cluster.clock
+        plan = self._plan
+        cluster = self._cluster
+        clock = self._cluster.clock
         return Service(
             {node_id: cluster.machines[node_id].url for node_id in cluster.initial_members},
             plan.clients,
@@ -85,11 +98,16 @@ class Clients:
             ],
         )
 
-    def _connect(self, nodes: Iterable[int], timeouts_s: tuple[float, float]) -> None:
-        """Make the clients call these nodes, with these timeouts for an attempt and for an operation."""
+    def _connect(self, nodes: Iterable[int], timeouts_s: Timeouts) -> None:
+        """Make the clients call these nodes, with these timeouts."""
+        urls = {node_id: self._cluster.machines[node_id].url for node_id in sorted(nodes)}
         self._timeouts_s = timeouts_s
-        self.service.connect({node_id: self._cluster.machines[node_id].url for node_id in sorted(nodes)}, *timeouts_s)
-        self.workload.nodes, self.workload.timeout_s = [*self.service.urls], timeouts_s[1]
+        self.service.connect(urls, timeouts_s.attempt_s, timeouts_s.operation_s)
+        self.workload.nodes = list(urls)
+        self.workload.timeout_s = timeouts_s.operation_s
+
+    def _use_planned_timeouts(self) -> None:
+        self._connect(self.service.urls, Timeouts(self._plan.attempt_timeout_s, self._plan.operation_timeout_s))
 
     def _add_node(self, process: NodeProcess) -> None:
         if process.node_id not in self.service.urls:
@@ -100,11 +118,12 @@ class Clients:
         cores = [node.raft.driver.core for node in self._cluster.nodes.values()]
         if not cores:
             return [*self.service.urls]
-        return [member.node_id for member in max(cores, key=lambda core: core.commit_index).configuration.members]
+        latest = max(cores, key=lambda core: core.commit_index)
+        return [member.node_id for member in latest.configuration.members]
 
     async def _wait_for_leader(self) -> None:
         """Wait for the first election, before which requests would only cost CPU time."""
-        await wait_out(lambda: not self._cluster.leader_id(), HEALTHY_TIMEOUTS_S[1])
+        await wait_out(lambda: not self._cluster.leader_id(), HEALTHY_TIMEOUTS_S.operation_s)
 
     def _follow_nodes(self) -> None:
         """Make the clients call the running nodes, and every node that starts later."""
@@ -121,11 +140,14 @@ class Clients:
         """Write the history to ``file`` and check it for linearizability."""
         file.write_bytes(self.history.getvalue()[: self._history_bytes])
         result = check_history(file, 60.0, self.model)
-        if result.verdict != "valid":
-            view = HistoryView(jsonl.read(file))
-            core = [one for one in view.operations if one.index in result.core]
-            remark, shown = self._with_context(core, view.operations)
-            self._journal.fail("linearizability", result.reason + remark, tuple(_event_of(one, view) for one in shown))
+        if result.verdict == "valid":
+            return
+
+        view = HistoryView(jsonl.read(file))
+        core = [operation for operation in view.operations if operation.index in result.core]
+        remark, shown = self._with_context(core, view.operations)
+        evidence = tuple(_event_of(operation, view) for operation in shown)
+        self._journal.fail("linearizability", result.reason + remark, evidence)
 
     def _with_context(self, core: list[Operation], _all: list[Operation]) -> tuple[str, list[Operation]]:
         """Return a remark on the operations that contradict each other, and the operations to show."""
@@ -135,7 +157,8 @@ class Clients:
 def _event_of(operation: Operation, view: HistoryView) -> Event:
     """Describe an operation of the history as evidence of a failure."""
     text = f"#{operation.index} {shortened(view.request_text(operation))} -> {shortened(view.response_text(operation))}"
-    return Event(operation.call / 1e9, "client", text, (), f"process {operation.process}", (operation.ret or 0) / 1e9)
+    end_s = (operation.ret or 0) / 1e9
+    return Event(operation.call / 1e9, "client", text, client=f"process {operation.process}", end_s=end_s)
 
 
 class ChatClients(Clients):
@@ -158,12 +181,17 @@ class ChatClients(Clients):
         """Create the users and chats, and start the subscribers."""
         await self._wait_for_leader()
         initial = [self._cluster.machines[node_id] for node_id in self._cluster.initial_members]
-        claims = [await first_claim(initial, self._log, self._journal)] if self._plan.options.get("proxies") else []
+        claims: list[str] = []
+        if self._plan.options.get("proxies"):  # such a cluster requires a login from its start
+            claims.append(await first_claim(initial, self._log, self._journal))
         await self.users.set_up(self.service, claims=lambda: claims)
-        self.users.workload.mix = self._plan.mix or self.users.workload.mix
+
+        if self._plan.mix:
+            self.users.workload.mix = self._plan.mix
         if self._plan.visits:
             await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self._end_history)
         self.workload = self.users.workload
+
         self._follow_nodes()
         self.users.subscribe(self._cluster.nursery, self._plan.subscribers, self._subscriptions.observe)
         if self._plan.auth == "required":
@@ -171,7 +199,7 @@ class ChatClients(Clients):
 
     async def run(self) -> None:
         """Make requests until ``stop`` is called."""
-        self._connect(self.service.urls, (self._plan.attempt_timeout_s, self._plan.operation_timeout_s))
+        self._use_planned_timeouts()
         async with trio.open_nursery() as nursery:
             if self.users.visitors is not None and self._plan.tour_rounds:
                 nursery.start_soon(self.users.visitors.tour, self._plan.tour_rounds)
@@ -191,19 +219,28 @@ class ChatClients(Clients):
         self._connect(self._members(), HEALTHY_TIMEOUTS_S)
         missing = await self.users.check_recovery(self.service.urls)
         if self._plan.auth != "header" and not missing:
-            machines, nodes = self._cluster.machines, self.service.urls
-            followers = [machines[node].process for node in nodes if node != self._cluster.leader_id()]
-            await self.users.close_accounts(1, [one for one in followers if one] if len(nodes) > 2 else [])
+            await self.users.close_accounts(1, self._dispensable_followers())
+
+        # Only the first failure is kept, and a wrong result says more than a lack of progress.
         self._report_violations()
         if missing:
             self._journal.fail("liveness", missing)
         if self._plan.mode == "calm" and self.users.visitors and self.users.visitors.not_done:
             self._journal.fail("calm-request-failed", self.users.visitors.not_done)
+
         await self._subscriptions.check_recovery(self.users)
         await send_probes(self._plan, self.service, self._log.states[-1], self._journal)
         if self._plan.auth == "required" and not missing:
             members = [self._cluster.machines[node_id] for node_id in self.service.urls]
             await recover_administrator(members, self.service.client(0), self._log, self._journal)
+
+    def _dispensable_followers(self) -> list[NodeProcess]:
+        """Return the running followers, if the cluster is large enough to go on without one."""
+        if len(self.service.urls) <= 2:
+            return []
+        leader_id = self._cluster.leader_id()
+        followers = [self._cluster.machines[node_id] for node_id in self.service.urls if node_id != leader_id]
+        return [machine.process for machine in followers if machine.process]
 
     def _report_violations(self) -> None:
         for name, violation in self.users.violations().items():

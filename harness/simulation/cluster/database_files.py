@@ -11,13 +11,15 @@ import struct
 from pathlib import Path
 from random import Random
 
-WAL_HEADER_BYTES, FRAME_HEADER_BYTES = 32, 24
+WAL_HEADER_BYTES = 32
+FRAME_HEADER_BYTES = 24
 
 
 def lose_unsynced_commits(folder: Path, random: Random) -> None:
     """Cut a random part of the unsynced tail off each -wal file in a folder."""
     for file in sorted(folder.glob("*-wal")):
-        wal, database = file.read_bytes(), file.with_name(file.name.removesuffix("-wal")).read_bytes()
+        wal = file.read_bytes()
+        database = file.with_name(file.name.removesuffix("-wal")).read_bytes()
         synced = _synced_bytes(wal, database)
         os.truncate(file, random.choice((synced, random.randint(synced, len(wal)), len(wal))))
 
@@ -26,10 +28,15 @@ def _synced_bytes(wal: bytes, database: bytes) -> int:
     """Return the offset at which the last transaction ends of which the database has a page."""
     page_bytes = int.from_bytes(wal[8:12])
     frame_bytes = FRAME_HEADER_BYTES + page_bytes
-    synced, is_copied = 0, False
+
+    synced = 0
+    is_copied = False
     for end in range(WAL_HEADER_BYTES + frame_bytes, len(wal) + 1, frame_bytes):
         page, is_commit = struct.unpack_from(">II", wal, end - frame_bytes)
-        is_copied |= database.startswith(wal[end - page_bytes : end], (page - 1) * page_bytes)
+        content = wal[end - page_bytes : end]
+        if database.startswith(content, (page - 1) * page_bytes):
+            is_copied = True
         if is_copied and is_commit:
-            synced, is_copied = end, False
+            synced = end
+            is_copied = False
     return synced

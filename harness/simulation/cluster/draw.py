@@ -2,6 +2,8 @@
 
 Each seed enables only a subset of the fault kinds (swarm testing): with all kinds at once, some would mask the others.
 Requests, nodes and heartbeats cost CPU time, so most plans are short and small, with few operations and many faults.
+
+Reordering the draws from one generator changes the plan of every seed.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from harness.randomness import substream
 from harness.simulation.cluster.client_mix import draw_clients, draw_key_value_clients
 from harness.simulation.cluster.faults import CLOCK_ERRORS_MS, FAULT_KINDS
 from harness.simulation.cluster.moments import MOMENTS
-from harness.simulation.cluster.operators import OPERATOR_ACTIONS
+from harness.simulation.cluster.operators import MAX_MACHINES, OPERATOR_ACTIONS
 from harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
 from harness.simulation.cluster.small_limits import draw_limits
 
@@ -28,9 +30,11 @@ VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 8, 4, 4, 5, 5, 7)
 STALL_S = 1.2
 """About the longest time for which a leader waits for its disk before it steps down."""
 
+FREQUENT_SNAPSHOTS: dict[str, Any] = {"snapshot_entries": 5, "keep_entries": 0}
+
 SNAPSHOT_OPTIONS: tuple[dict[str, Any], ...] = (
     {},
-    {"snapshot_entries": 5, "keep_entries": 0},
+    FREQUENT_SNAPSHOTS,
     {"snapshot_entries": 9, "keep_entries": 0},
     {"snapshot_entries": 20, "keep_entries": 3},
     {"snapshot_bytes": 2000, "keep_entries": 5},
@@ -83,6 +87,9 @@ SLOW_ACTING = (
 )
 """The faults that matter only if they outlast a timeout."""
 
+LONG_FAULTS_S = (0.2, 0.5, 0.5, 0.8, 0.8, 2.0)
+SHORT_FAULTS_S = (0.005, 0.005, 0.02, 0.05, 0.05, 0.2, 0.2, 0.8)
+
 AT_WRITE: dict[str, Any] = {"at_s": 0.0, "trigger": "write", "load": 12}
 ON_FOLLOWER: dict[str, Any] = {"hits_peer": True, "load": 12}
 
@@ -119,7 +126,10 @@ EPISODE_LIMITS: tuple[dict[str, float], ...] = (
 NOT_IN_EPISODES = ("leaderless_s", "connections_max", "address_connections_max", "queue_events", "recent_bytes")
 """The limits that would keep subscribers from staying, or from having a queue."""
 
-EPISODE_PERIOD, EPISODES_PER_SEED = 3, 4
+EPISODE_PERIOD = 3
+"""One seed in this many has episodes."""
+
+EPISODES_PER_SEED = 4
 """Each seed with episodes continues the cycle of the previous one."""
 
 CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind not in ("concurrent-changes", "restart"))
@@ -130,7 +140,8 @@ CALM_S = 12.0
 TOUR_FAULTS = ("reset", "reset", "hung-disk", "pause", "kill")
 """The faults of a tour. They leave outcomes unknown, and cost little."""
 
-STORM_S, STORM_FAULTS = 12.0, 160
+STORM_S = 12.0
+STORM_FAULTS = 160
 STORM_MOMENTS = (
     "vote",
     "new-leader",
@@ -164,103 +175,156 @@ BEHIND_PROXY = {"proxies": ["127.0.3.1"]}
 
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     """Return the plan of a seed."""
-    plan = _draw_without_features(seed, bug, state_machine)
-    if plan.tour_rounds and plan.auth == "required":
-        plan = replace(plan, options=plan.options | BEHIND_PROXY)
-    return plan if state_machine else replace(plan, **FEATURES.get(seed % len(THEMES), {}))
+    remainder = seed % len(THEMES)
+    theme = THEMES[remainder]
+    if state_machine:  # the other themes and the features need the chat
+        return replace(_draw_general(seed, state_machine, is_calm=theme == "calm"), bug=bug)
+
+    if theme == "tour":
+        plan = _draw_tour(seed)
+    elif theme == "storm":
+        plan = _draw_storm(seed)
+    elif theme == "episodes":
+        plan = _draw_episodes(seed)
+    else:
+        plan = _draw_general(seed, is_calm=theme == "calm")
+    return replace(plan, bug=bug, **FEATURES.get(remainder, {}))
 
 
-def _draw_without_features(seed: int, bug: str, state_machine: str) -> Plan:
-    theme = THEMES[seed % len(THEMES)]
-    if not state_machine and (
-        draw := {"tour": _draw_tour, "storm": _draw_storm, "episodes": _draw_episodes}.get(theme)
-    ):
-        return replace(draw(seed), bug=bug)
+def _draw_cluster(seed: int, random: Random, *, is_calm: bool) -> Plan:
+    """Return a plan with only a cluster and a duration. Expensive clusters get short runs."""
+    if is_calm:
+        voters = random.choice((3,))  # even this draw advances the generator
+        return Plan(seed=seed, duration_s=CALM_S, voters=voters)
+    if random.random() < 1 / 6:
+        return Plan(seed=seed, duration_s=2.0, voters=random.choice((2, 3)), tls=True)
+
+    voters = random.choice(VOTERS)
+    learners = min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), MAX_MACHINES - voters)
+    duration_s = 3.0 if voters + learners > 3 else random.choice(DURATIONS_S)
+    return Plan(seed=seed, duration_s=duration_s, voters=voters, learners=learners)
+
+
+def _draw_general(seed: int, state_machine: str = "", *, is_calm: bool) -> Plan:
+    """Return a mixed or a calm plan, whose cluster, load and faults are drawn independently of each other."""
     random = substream(seed, "plan")
-    is_calm, tls = theme == "calm", theme != "calm" and random.random() < 1 / 6
-    voters = random.choice((3,) if is_calm else (2, 3) if tls else VOTERS)
-    learners = 0 if tls or is_calm else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
-    is_light = tls or voters + learners > 3
-    duration_s = CALM_S if is_calm else 2.0 if tls else 3.0 if is_light else random.choice(DURATIONS_S)
-    draw_faults = _draw_calm_actions if is_calm else _draw_faults
-    limits = draw_limits(substream(seed, "limits"), is_calm=is_calm)
-    limits = substream(seed, "delivery").choice(DELIVERY_LIMITS) | limits
-    plan = Plan(
-        seed=seed,
-        duration_s=duration_s,
-        mode="majority" if random.random() < 0.55 else "faults",
-        voters=voters,
-        learners=learners,
-        options=_draw_options(random),
-        limits=limits | SLOW_RETRIES if random.random() < 0.9 else limits,
+    plan = _draw_cluster(seed, random, is_calm=is_calm)
+    plan = _with_conditions(plan, random, is_calm=is_calm)
+    nodes = plan.voters + plan.learners
+
+    is_light = plan.tls or nodes > 3
+    max_subscribers = 1 if is_light or is_calm else random.choice((2, 2, 4))
+    clients = draw_clients(substream(seed, "client mix"), plan.duration_s, is_calm=is_calm, is_light=is_light)
+    clients["subscribers"] = draw_behaviors(substream(seed, "subscribers"))[:max_subscribers]
+    if state_machine:
+        clients |= draw_key_value_clients(substream(seed, "key-value clients"), plan.duration_s)
+    plan = replace(plan, state_machine=state_machine, **clients)
+
+    if not is_calm:
+        return _with_faults(plan, random)
+    actions = _draw_calm_actions(substream(seed, "faults"), nodes)
+    options = plan.options | {"user_writes_per_s": 0}
+    return replace(plan, mode="calm", faults=actions, options=options, operation_timeout_s=10.0)
+
+
+def _with_conditions(plan: Plan, random: Random, *, is_calm: bool) -> Plan:
+    """Add the mode, the nodes' options and limits, and the properties of networks and disks."""
+    mode = "majority" if random.random() < 0.55 else "faults"
+    options = _draw_options(random)
+
+    delivery_limits = substream(plan.seed, "delivery").choice(DELIVERY_LIMITS)
+    limits = delivery_limits | draw_limits(substream(plan.seed, "limits"), is_calm=is_calm)
+    if random.random() < 0.9:
+        limits |= SLOW_RETRIES
+
+    return replace(
+        plan,
+        mode=mode,
+        options=options,
+        limits=limits,
         latency_s=random.choice(((0.0002, 0.001), (0.0002, 0.001), (0.0005, 0.005), (0.001, 0.02))),
         window_bytes=random.choice((256 * 1024, 256 * 1024, 4096)),
         split_rate=random.choice((0.0, 0.0, 0.2)),
         disk_latency_s=random.choice((0.001, 0.001, 0.005, 0.02)),
-        subscribers=draw_behaviors(substream(seed, "subscribers"))[
-            : 1 if is_light or is_calm else random.choice((2, 2, 4))
-        ],
-        faults=draw_faults(substream(seed, "faults"), voters + learners, duration_s),
-        tls=tls,
-        bug=bug,
-        state_machine=state_machine,
-        **draw_clients(substream(seed, "client mix"), duration_s, is_calm=is_calm, is_light=is_light),
     )
-    if any(fault.trigger == "snapshot-install" for fault in plan.faults):
-        plan = replace(plan, options=plan.options | SNAPSHOT_OPTIONS[1])  # or no node would fall far enough behind
-    if state_machine:
-        plan = replace(plan, **draw_key_value_clients(substream(seed, "key-value clients"), duration_s))
-    if not is_calm and random.random() < 0.25:
+
+
+def _with_faults(plan: Plan, random: Random) -> Plan:
+    """Add random faults, and the settings that let them show."""
+    faults = _draw_faults(substream(plan.seed, "faults"), plan.voters + plan.learners, plan.duration_s)
+    plan = replace(plan, faults=faults)
+    if any(fault.trigger == "snapshot-install" for fault in faults):
+        plan = replace(plan, options=plan.options | FREQUENT_SNAPSHOTS)  # or no node would fall far enough behind
+
+    if random.random() < 0.25:
         plan = replace(plan, limits=plan.limits | NO_RETRIES)
-    if not is_calm and random.random() < 0.2:
-        plan = replace(plan, clock_errors_ms=tuple(random.choices(CLOCK_ERRORS_MS, k=voters)))
-    if not is_calm:
-        return _with_late_writes(plan, substream(seed, "late writes"))
-    options = plan.options | {"user_writes_per_s": 0}
-    return replace(plan, mode="calm", options=options, operation_timeout_s=10.0)
+    if random.random() < 0.2:
+        plan = replace(plan, clock_errors_ms=tuple(random.choices(CLOCK_ERRORS_MS, k=plan.voters)))
+    return _with_late_writes(plan, substream(plan.seed, "late writes"))
 
 
 def _draw_tour(seed: int) -> Plan:
     """Return a plan with a small cluster, a few short faults, hundreds of visitors' calls and many probes."""
     random = substream(seed, "tour")
-    voters, needs_login = random.choice((1, 1, 1, 3)), seed % len(THEMES) == THEMES.index("tour")
-    faults = (_draw_fault(random, random.choice(TOUR_FAULTS), 0.1 * step, voters) for step in range(1, 6))
-    return Plan(
+    voters = random.choice((1, 1, 1, 3))
+    needs_login = seed % len(THEMES) == THEMES.index("tour")
+    plan = Plan(
         seed=seed,
         duration_s=1.0,
         voters=voters,
         options=_draw_options(random) | {"user_writes_per_s": 0, "snapshot_entries": 60, "snapshot_bytes": 2**20},
         limits=draw_limits(random, is_calm=True) | SLOW_RETRIES,
-        auth="required" if needs_login else "header",
         subscribers=(replace(draw_behavior(random), visitor=True),),
         rate_per_client=1.0,
         visits={"delete_chat": 1},
         visit_rate=0.1,
         tour_rounds=16 if voters == 1 else 8,
-        probes=40 if needs_login else 240 // voters,  # they have no token
+        probes=240 // voters,
         attempt_timeout_s=0.15,
-        faults=tuple(replace(fault, duration_s=min(fault.duration_s, 0.2), trigger="write") for fault in faults),
+        faults=tuple(_draw_tour_faults(random, voters)),
     )
+
+    if needs_login:  # probes have no token, so few of them are useful
+        return replace(plan, auth="required", options=plan.options | BEHIND_PROXY, probes=40)
+    return plan
+
+
+def _draw_tour_faults(random: Random, voters: int) -> Iterator[Fault]:
+    for step in range(1, 6):
+        fault = _draw_fault(random, random.choice(TOUR_FAULTS), 0.1 * step, voters)
+        yield replace(fault, duration_s=min(fault.duration_s, 0.2), trigger="write")
+
+
+def _half_for_storm(seed: int, names: list[str]) -> list[str]:
+    """Return a random half of the names. The other storm of a consecutive pair gets the other half."""
+    storm_number = seed * 2 // len(THEMES)
+    pair, half = divmod(storm_number, 2)
+    shuffled = substream(pair, "storm kinds").sample(names, len(names))
+    return shuffled[half::2]
 
 
 def _draw_storm(seed: int) -> Plan:
     """Return a plan with little load, a long run of faults, and then operator actions with a fault aimed at each.
     Two consecutive storms have all kinds of faults and actions between them."""
-    random, (pair, half) = substream(seed, "storm"), divmod(seed * 2 // len(THEMES), 2)
-    kinds, actions = (
-        substream(pair, "storm kinds").sample(list(table), len(table))[half::2]
-        for table in (FAULT_KINDS, OPERATOR_ACTIONS)
-    )
-    voters, faults = random.choice((3, 3, 3, 3, 5)), list[Fault]()
+    random = substream(seed, "storm")
+    kinds = _half_for_storm(seed, list(FAULT_KINDS))
+    actions = _half_for_storm(seed, list(OPERATOR_ACTIONS))
+    voters = random.choice((3, 3, 3, 3, 5))
+
+    faults = []
     for at_s in sorted(random.uniform(0, STORM_S) for _ in range(STORM_FAULTS)):
         fault = _draw_fault(random, random.choice(kinds), at_s, voters)
         if random.random() < 0.4:
             fault = replace(fault, trigger=random.choice(STORM_MOMENTS), node=0, hits_peer=random.random() < 0.3)
         faults.append(fault)
+
     for number, action in enumerate(actions, 1):
-        at_s, moment = STORM_S + number * ACTION_S, "transfer" if action == "transfer" else "membership-change"
-        faults.append(replace(_draw_fault(random, random.choice(kinds), at_s, voters), trigger=moment, node=0))
+        at_s = STORM_S + number * ACTION_S
+        moment = "transfer" if action == "transfer" else "membership-change"
+        fault = _draw_fault(random, random.choice(kinds), at_s, voters)
+        faults.append(replace(fault, trigger=moment, node=0))
         faults.append(_draw_fault(random, action, at_s, voters))
+
     return Plan(
         seed=seed,
         duration_s=round(STORM_S + (len(actions) + 1) * ACTION_S, 3),
@@ -289,16 +353,23 @@ def _with_late_writes(plan: Plan, random: Random) -> Plan:
 def _draw_episodes(seed: int) -> Plan:
     """Return a plan that begins with episodes: single faults under a burst of calls, with a subscriber on each node.
     Faults and load that are drawn independently seldom meet, and amid many faults no subscription lasts."""
-    random, turn, duration_s = substream(seed, "episodes"), seed // EPISODE_PERIOD, 1.5
+    random = substream(seed, "episodes")
+    turn = seed // EPISODE_PERIOD
+    duration_s = 1.5
+
     drawn = draw_limits(random, is_calm=random.random() < 0.5)
     limits = {name: value for name, value in drawn.items() if name not in NOT_IN_EPISODES}
-    options = _draw_options(random) | SNAPSHOT_OPTIONS[1] | TIMING_OPTIONS[-1] | {"user_writes_per_s": 0}
-    options.pop("lease_ms", None)
+    limits |= EPISODE_LIMITS[turn % len(EPISODE_LIMITS)]
+    limits |= SLOW_RETRIES if turn % 2 else NO_RETRIES
+
+    options = _draw_options(random) | FREQUENT_SNAPSHOTS | TIMING_OPTIONS[-1] | {"user_writes_per_s": 0}
+    options.pop("lease_ms", None)  # it was drawn for the timing that has just been replaced
+
     plan = Plan(
         seed=seed,
         duration_s=duration_s,
         options=options,
-        limits=limits | EPISODE_LIMITS[turn % len(EPISODE_LIMITS)] | (SLOW_RETRIES if turn % 2 else NO_RETRIES),
+        limits=limits,
         auth=random.choice(("header", "header", "header", "required")),
         disk_latency_s=0.02,  # so that the writes of a volley are in progress together
         subscribers=tuple(_draw_residents(random)),
@@ -309,14 +380,21 @@ def _draw_episodes(seed: int) -> Plan:
         operation_timeout_s=1.0,
         faults=_draw_faults(substream(seed, "faults"), 3, duration_s, FAULT_RATES[1:3]),
     )
+
     for number in range(turn * EPISODES_PER_SEED, (turn + 1) * EPISODES_PER_SEED):
-        (length_s, faults), choices = EPISODES[number % len(EPISODES)], random.getrandbits(16)
-        delay_s = random.choice((0.004, 0.008, 0.012))
-        faults = [
-            replace(one, at_s=one.at_s + BURST_MARGIN_S, delay_s=one.delay_s or delay_s, seed=choices) for one in faults
-        ]
-        plan = _preceded_by(plan, faults, length_s)
+        length_s, faults = EPISODES[number % len(EPISODES)]
+        plan = _preceded_by(plan, _vary_episode(random, faults), length_s)
     return plan
+
+
+def _vary_episode(random: Random, faults: Iterable[Fault]) -> list[Fault]:
+    """Give an episode's faults a delay, room for their bursts, and one seed, with which they choose the same peer."""
+    seed = random.getrandbits(16)
+    delay_s = random.choice((0.004, 0.008, 0.012))
+    return [
+        replace(fault, at_s=fault.at_s + BURST_MARGIN_S, delay_s=fault.delay_s or delay_s, seed=seed)
+        for fault in faults
+    ]
 
 
 def _draw_residents(random: Random) -> Iterator[Behavior]:
@@ -327,9 +405,8 @@ def _draw_residents(random: Random) -> Iterator[Behavior]:
         {"lane": 1, "transport": random.choice(TRANSPORTS), "stall_s": 0.0, "uses_library": True},
     )
     for node, kind in enumerate(random.sample(kinds, len(kinds)), 1):
-        yield replace(
-            draw_behavior(random), node=node, visitor=True, connection_s=30.0, **{"uses_library": False} | kind
-        )
+        resident = replace(draw_behavior(random), node=node, visitor=True, connection_s=30.0, uses_library=False)
+        yield replace(resident, **kind)
 
 
 def _preceded_by(plan: Plan, faults: Iterable[Fault], duration_s: float) -> Plan:
@@ -340,42 +417,60 @@ def _preceded_by(plan: Plan, faults: Iterable[Fault], duration_s: float) -> Plan
 
 def _draw_options(random: Random) -> dict[str, Any]:
     options = random.choice(SNAPSHOT_OPTIONS) | random.choice(TIMING_OPTIONS)
-    return options | {name: random.choice(values) for name, values in RARE_OPTIONS.items() if random.random() < 0.2}
+    for name, values in RARE_OPTIONS.items():
+        if random.random() < 0.2:
+            options[name] = random.choice(values)
+    return options
+
+
+def _draw_subset(random: Random, names: Iterable[str], share: float) -> list[str]:
+    return [name for name in names if random.random() < share]
 
 
 def _draw_faults(
     random: Random, nodes: int, duration_s: float, rates: Sequence[tuple[int, float]] = FAULT_RATES
 ) -> tuple[Fault, ...]:
     """Return faults of a random subset of the kinds. About half are aimed, mostly with a cause of their moment."""
-    kinds = [kind for kind in FAULT_KINDS if random.random() < 0.3] or ["kill"]
-    actions = [kind for kind in OPERATOR_ACTIONS if random.random() < 0.55]
-    moments = [moment for moment in MOMENTS if random.random() < 0.4] or ["write"]
-    faults: list[Fault] = []
+    kinds = _draw_subset(random, FAULT_KINDS, 0.3) or ["kill"]
+    actions = _draw_subset(random, OPERATOR_ACTIONS, 0.55)
+    moments = _draw_subset(random, MOMENTS, 0.4) or ["write"]
     rate, action_share = random.choice(rates)
+
+    faults: list[Fault] = []
     for _ in range(int(rate * min(duration_s, 4.0))):
-        is_action = bool(actions) and random.random() < action_share
-        at_s = random.uniform(0, duration_s * (0.6 if is_action else 0.85))  # the plan's end interrupts an action
-        fault = _draw_fault(random, random.choice(actions if is_action else kinds), at_s, nodes)
-        if random.random() < (0.2 if is_action else 0.65):
-            moment, delay_s = random.choice(moments), random.choice((0.0, 0.0, 0.001, 0.003, 0.01))
+        if actions and random.random() < action_share:
+            at_s = random.uniform(0, duration_s * 0.6)  # early, because the plan's end interrupts an action
+            kind = random.choice(actions)
+            aimed_share = 0.2
+        else:
+            at_s = random.uniform(0, duration_s * 0.85)
+            kind = random.choice(kinds)
+            aimed_share = 0.65
+        fault = _draw_fault(random, kind, at_s, nodes)
+
+        if random.random() < aimed_share:
+            moment = random.choice(moments)
+            delay_s = random.choice((0.0, 0.0, 0.001, 0.003, 0.01))
             fault = replace(fault, trigger=moment, node=0, hits_peer=random.random() < 0.3, delay_s=delay_s)
             if moment in CAUSES and random.random() < 0.6:
                 faults.append(_draw_fault(random, random.choice(CAUSES[moment]), at_s + 0.001, nodes))
         faults.append(fault)
-        if fault.kind == "crash-in-rare-operation" or (fault.kind.startswith("failed") and random.random() < 0.3):
-            faults.append(replace(_draw_fault(random, "backup", at_s + 0.001, nodes), node=fault.node))
+
+        # A backup causes the rare disk operations that these faults wait for.
+        is_disk_error = kind in ("failed-write", "failed-sync")
+        if kind == "crash-in-rare-operation" or (is_disk_error and random.random() < 0.3):
+            backup = _draw_fault(random, "backup", at_s + 0.001, nodes)
+            faults.append(replace(backup, node=fault.node))
     return tuple(sorted(faults, key=lambda fault: fault.at_s))
 
 
-def _draw_calm_actions(random: Random, nodes: int, _duration_s: float) -> tuple[Fault, ...]:
+def _draw_calm_actions(random: Random, nodes: int) -> tuple[Fault, ...]:
     """Return every planned action once. Each begins when the cluster has absorbed the previous one."""
     actions = (_draw_fault(random, kind, 0.0, nodes) for kind in random.sample(CALM_ACTIONS, len(CALM_ACTIONS)))
     return tuple(replace(action, duration_s=min(action.duration_s, 0.2)) for action in actions)
 
 
 def _draw_fault(random: Random, kind: str, at_s: float, nodes: int) -> Fault:
-    durations_s = (
-        (0.2, 0.5, 0.5, 0.8, 0.8, 2.0) if kind in SLOW_ACTING else (0.005, 0.005, 0.02, 0.05, 0.05, 0.2, 0.2, 0.8)
-    )
+    durations_s = LONG_FAULTS_S if kind in SLOW_ACTING else SHORT_FAULTS_S
     node = random.choice((0, random.randint(1, nodes), random.randint(1, nodes)))
     return Fault(kind, round(at_s, 3), random.choice(durations_s), node, seed=random.getrandbits(16))

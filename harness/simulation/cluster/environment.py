@@ -84,7 +84,8 @@ class SimulatedSignals:
 
     def send(self, number: int) -> bool:
         """Deliver a signal. Return False if the process has no handler for it."""
-        if number in self._receivers:
-            self._receivers[number].send_nowait(number)
-            self.has_delivered = True
-        return number in self._receivers
+        if number not in self._receivers:
+            return False
+        self._receivers[number].send_nowait(number)
+        self.has_delivered = True
+        return True

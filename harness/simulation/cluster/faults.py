@@ -26,9 +26,11 @@ from harness.simulation.cluster.second_bootstrap import bootstrap_again
 from harness.simulation.cluster.state_damage import damage_running_state, damage_stopped_state
 from harness.simulation.cluster.storage_outages import move_directory
 from harness.simulation.cluster.supervisor import Supervisor
+from harness.simulation.runtime.network import Route
 from impl.chat.node.data_directory import DATABASE
 
-WRITES, SYNCS = ("write",), ("sync", "sync_directory")
+WRITES = ("write",)
+SYNCS = ("sync", "sync_directory")
 RARE_OPERATIONS = ("create", "allocate", "rename", "remove", "truncate", "sync_directory")
 
 HOUR_MS = 3_600_000
@@ -61,9 +63,12 @@ class Injection:
 
     def count(self) -> None:
         """Count the fault or action as having taken effect."""
-        if (kind := self.fault.kind) in FAULT_KINDS:
+        kind = self.fault.kind
+        if kind in FAULT_KINDS:
             self.journal.faults[kind] += 1
-        self.journal.coverage[f"{'fault' if kind in FAULT_KINDS else 'operator'}: {kind}"] += 1
+            self.journal.coverage[f"fault: {kind}"] += 1
+        else:
+            self.journal.coverage[f"operator: {kind}"] += 1
         if self.fault.trigger:
             self.journal.coverage[f"aimed: {self.fault.trigger}"] += 1
 
@@ -80,13 +85,18 @@ class Injection:
 
     async def at_disk_operation(self, names: Iterable[str], action: Callable[[NodeProcess, str], None]) -> str:
         """Call ``action`` inside one of the target's next few disk operations of these names, and describe that."""
-        left, struck, described = self.random.choice((1, 1, 2, 3, 5)), trio.Event(), list[str]()
+        remaining = self.random.choice((1, 1, 2, 3, 5))
+        struck = trio.Event()
+        description = ""
 
         def observe(process: NodeProcess, operation: str, path: Path) -> None:
-            nonlocal left
-            left -= process.machine is self.target and operation in names
-            if not left and not struck.is_set():
-                described.append(f"{operation.replace('sync_directory', 'directory sync')} ({path.name.split('-')[0]})")
+            nonlocal remaining, description
+            if process.machine is not self.target or operation not in names:
+                return
+            remaining -= 1
+            if remaining == 0:
+                file_kind = path.name.split("-")[0]
+                description = f"{operation.replace('sync_directory', 'directory sync')} ({file_kind})"
                 struck.set()
                 action(process, operation)
 
@@ -95,7 +105,7 @@ class Injection:
             await struck.wait()
         finally:
             self.supervisor.on_disk_operation.remove(observe)
-        return described[0]
+        return description
 
 
 # --- networks --------------------------------------------------------------------------------------------------------
@@ -111,12 +121,19 @@ def _ids(machines: Iterable[Machine]) -> str:
 
 async def _cut(it: Injection, near: list[str], far: list[str], text: str, *, out: bool, back: bool) -> None:
     """Cut the routes from the ``near`` hosts to the ``far`` ones if ``out``, and the opposite ones if ``back``."""
-    if routes := [*product(near, far if out else ()), *product(far if back else (), near)]:
-        it.cluster.network.cut(routes)
-        try:
-            await it.last(text, f"the cut at {it.name} heals")
-        finally:
-            it.cluster.network.heal(routes)
+    routes: list[Route] = []
+    if out:
+        routes += product(near, far)
+    if back:
+        routes += product(far, near)
+    if not routes:
+        return
+
+    it.cluster.network.cut(routes)
+    try:
+        await it.last(text, f"the cut at {it.name} heals")
+    finally:
+        it.cluster.network.heal(routes)
 
 
 async def _isolate(it: Injection) -> None:
@@ -136,42 +153,55 @@ async def _split(it: Injection, *, bridges: int) -> None:
     """Cut the cluster in halves, apart from ``bridges`` nodes that still reach both."""
     others = it.others()
     machines = [it.target, *others[bridges:]]
-    near, far = machines[: len(machines) // 2], machines[len(machines) // 2 :]
+    near = machines[: len(machines) // 2]
+    far = machines[len(machines) // 2 :]
+
     text = f"the network splits between nodes {_ids(near)} and {_ids(far)}"
-    text += f", and only node {_ids(others[:bridges])} reaches both" if bridges else ""
+    if bridges:
+        text += f", and only node {_ids(others[:bridges])} reaches both"
     await _cut(it, _hosts(near), _hosts(far), text, out=True, back=True)
 
 
 async def _cut_one_way(it: Injection, *, peers: int | None, outward_share: float = 0.5) -> None:
-    far, out = it.others()[:peers], it.random.random() < outward_share
+    far = it.others()[:peers]
+    out = it.random.random() < outward_share
     text = f"{it.name} cannot {'send to' if out else 'hear'} node {_ids(far)}"
     await _cut(it, [it.target.host], _hosts(far), text, out=out, back=not out)
 
 
 async def _cut_clients(it: Injection) -> None:
     connected = {sock.route[1] for sock in it.cluster.network.connections_of(it.target.host)}
-    far, out = sorted(connected - {*_hosts(it.cluster.machines.values())}), it.random.random() < 0.6
+    far = sorted(connected - {*_hosts(it.cluster.machines.values())})
+    out = it.random.random() < 0.6
     text = f"{it.name} cannot {'send to' if out else 'hear'} its clients"
     await _cut(it, [it.target.host], far, text, out=out, back=not out)
 
 
 async def _reset(it: Injection) -> None:
     share = it.random.choice((0.4, 1.0))
-    if chosen := [sock for sock in it.cluster.network.connections_of(it.target.host) if it.random.random() < share]:
-        for sock in chosen:
-            sock.reset()
-        await it.last(f"{len(chosen)} connections of {it.name} are reset")
+    connections = it.cluster.network.connections_of(it.target.host)
+    chosen = [sock for sock in connections if it.random.random() < share]
+    if not chosen:
+        return
+
+    for sock in chosen:
+        sock.reset()
+    await it.last(f"{len(chosen)} connections of {it.name} are reset")
 
 
 async def _slow_link(it: Injection) -> None:
-    latencies_s, host = it.cluster.network.extra_latency_s, it.target.host
-    if host not in latencies_s:
-        latencies_s[host] = extra_s = it.random.choice((0.02, 0.1, 0.25))
-        try:
-            await it.last(f"the links of {it.name} take {extra_s:g} s longer", f"the links of {it.name} are fast again")
-        finally:
-            del latencies_s[host]
-            it.supervisor.allow_delay(it.target, 2 * extra_s)
+    latencies_s = it.cluster.network.extra_latency_s
+    host = it.target.host
+    if host in latencies_s:
+        return
+
+    extra_s = it.random.choice((0.02, 0.1, 0.25))
+    latencies_s[host] = extra_s
+    try:
+        await it.last(f"the links of {it.name} take {extra_s:g} s longer", f"the links of {it.name} are fast again")
+    finally:
+        del latencies_s[host]
+        it.supervisor.allow_delay(it.target, 2 * extra_s)  # slow segments are still in transit
 
 
 # --- processes -------------------------------------------------------------------------------------------------------
@@ -201,18 +231,22 @@ async def _crash_in_operation(it: Injection, names: tuple[str, ...] = (*WRITES, 
             held.enter_context(it.supervisor.holding(it.target))
             crash(it.target)
 
-        await it.last(f"{it.name} {text} in its {await it.at_disk_operation(names, strike)}")
+        operation = await it.at_disk_operation(names, strike)
+        await it.last(f"{it.name} {text} in its {operation}")
 
 
 async def _crash_twice(it: Injection) -> None:
     """Crash a node, and again in one of the first disk operations of its recovery. Only that counts as this kind."""
-    await _crash_in_operation(replace(it, fault=msgspec.structs.replace(it.fault, kind="crash-in-write")))
+    first_crash = msgspec.structs.replace(it.fault, kind="crash-in-write")
+    await _crash_in_operation(replace(it, fault=first_crash))
+
     it.occasion = " as it recovers"
     await _crash_in_operation(it)
 
 
 async def _terminate(it: Injection) -> None:
-    if (process := it.target.process) is not None:
+    process = it.target.process
+    if process is not None:
         with it.supervisor.holding(it.target):
             it.supervisor.terminate(process)
             await it.last(f"{it.name} gets SIGTERM")
@@ -220,13 +254,16 @@ async def _terminate(it: Injection) -> None:
 
 
 async def _pause(it: Injection) -> None:
-    if (process := it.target.process) is not None and not process.is_paused:
-        process.pause()
-        it.supervisor.allow_delay(it.target, it.fault.duration_s)
-        try:
-            await it.last(f"{it.name} is paused", f"{it.name} resumes")
-        finally:
-            process.resume()
+    process = it.target.process
+    if process is None or process.is_paused:
+        return
+
+    process.pause()
+    it.supervisor.allow_delay(it.target, it.fault.duration_s)
+    try:
+        await it.last(f"{it.name} is paused", f"{it.name} resumes")
+    finally:
+        process.resume()
 
 
 async def _wrong_clock(it: Injection) -> None:
@@ -257,18 +294,22 @@ async def _clock_step(it: Injection) -> None:
 
 async def _slow_disk(it: Injection) -> None:
     machine = it.target
-    if machine.process is not None and not machine.extra_disk_latency_s:
-        machine.extra_disk_latency_s = extra_s = it.random.choice((0.03, 0.15, 0.4))
-        it.supervisor.allow_delay(machine, it.fault.duration_s + extra_s)
-        try:
-            await it.last(f"the disk of {it.name} takes up to {extra_s:g} s", f"the disk of {it.name} is fast again")
-        finally:
-            machine.extra_disk_latency_s = 0.0
+    if machine.process is None or machine.extra_disk_latency_s:
+        return
+
+    extra_s = it.random.choice((0.03, 0.15, 0.4))
+    machine.extra_disk_latency_s = extra_s
+    it.supervisor.allow_delay(machine, it.fault.duration_s + extra_s)
+    try:
+        await it.last(f"the disk of {it.name} takes up to {extra_s:g} s", f"the disk of {it.name} is fast again")
+    finally:
+        machine.extra_disk_latency_s = 0.0
 
 
 async def _hung_disk(it: Injection) -> None:
     """Make the disk hang for the whole duration, even if the fault is canceled."""
-    machine, now_s = it.target, trio.current_time()
+    machine = it.target
+    now_s = trio.current_time()
     if machine.process is not None and machine.disk_hangs_until_s <= now_s:
         machine.disk_hangs_until_s = now_s + it.fault.duration_s
         it.supervisor.allow_delay(machine, it.fault.duration_s)
@@ -276,19 +317,29 @@ async def _hung_disk(it: Injection) -> None:
 
 
 async def _full_disk(it: Injection, choices: tuple[str, ...] = ("log", "database", "log and database")) -> None:
-    machine, disk, process = it.target, it.target.disk, it.target.process
-    if process is None or process.server is None or disk.capacity_bytes is not None or machine.is_database_full:
+    machine = it.target
+    disk = it.target.disk
+    process = it.target.process
+    is_full_already = disk.capacity_bytes is not None or machine.is_database_full
+    if process is None or process.server is None or is_full_already:
         return
+
+    def has_effect() -> bool:
+        return disk.failures > 0 or process.node.raft.applier.is_blocked_by_full_disk
+
     files = it.random.choice(choices)
     machine.is_database_full = "database" in files
     if "log" in files:  # without copy-on-write, the log first fills its preallocated segment
         disk.capacity_bytes = disk.used_bytes + it.random.choice((0, 300))
         disk.copies_on_write = it.random.random() < 0.8
+
     try:
-        texts = f"{it.name} has no space for its {files}", f"{it.name} has space again"
-        await it.last(*texts, has_effect=lambda: disk.failures or process.node.raft.applier.is_blocked_by_full_disk)
+        await it.last(f"{it.name} has no space for its {files}", f"{it.name} has space again", has_effect)
     finally:
-        machine.is_database_full, machine.disk.capacity_bytes, machine.disk.copies_on_write = False, None, False
+        # A crash may have replaced ``disk`` meanwhile, so this goes through the machine.
+        machine.is_database_full = False
+        machine.disk.capacity_bytes = None
+        machine.disk.copies_on_write = False
 
 
 async def _disk_error(it: Injection, names: tuple[str, ...]) -> None:
@@ -298,9 +349,13 @@ async def _disk_error(it: Injection, names: tuple[str, ...]) -> None:
         it.supervisor.expect_disk_error(process, operation)
         if operation == "sync_directory" and it.random.random() < 0.5:
             raise OSError(errno.ENOSPC, "No space left on device")
-        (disk.fail_nth_write if operation in WRITES else disk.fail_nth_sync)(1)
+        if operation in WRITES:
+            disk.fail_nth_write(1)
+        else:
+            disk.fail_nth_sync(1)
 
-    await it.last(f"{it.name} fails its {await it.at_disk_operation(names, fail)}")
+    failed_operation = await it.at_disk_operation(names, fail)
+    await it.last(f"{it.name} fails its {failed_operation}")
 
 
 async def _lose_database(it: Injection) -> None:
@@ -308,8 +363,7 @@ async def _lose_database(it: Injection) -> None:
 
     def stop(machine: Machine) -> None:
         machine.kill()
-        for file in sorted(machine.database_dir.glob(f"{DATABASE}*")):
-            file.unlink()
+        machine.remove_database()
         if content is not None:
             (machine.database_dir / DATABASE).write_bytes(content)
 

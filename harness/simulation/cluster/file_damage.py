@@ -21,6 +21,7 @@ from harness.simulation.disk import SimulatedDisk
 from harness.simulation.runtime.scheduler import wait_out
 from impl.node.log_guard import FENCED, LOG_DIVERGED, LOG_END_LOST
 from impl.node.snapshots import SNAPSHOT_LOST
+from impl.runtime import log_events
 from impl.storage.codec import FRAME_MAGIC, first_sequence_of
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.log_replacement import FOLDER_PREFIX
@@ -36,14 +37,17 @@ def segments_of(disk: SimulatedDisk) -> list[Path]:
 
 def snapshots_of(disk: SimulatedDisk) -> list[Path]:
     folder = DATA_DIR / SNAPSHOTS_FOLDER
-    names = disk.list_directory(folder) if folder.name in disk.list_directory(DATA_DIR) else []
-    return [folder / name for name in names if "." not in name]
+    if folder.name not in disk.list_directory(DATA_DIR):
+        return []
+    return [folder / name for name in disk.list_directory(folder) if "." not in name]  # unfinished ones have a suffix
 
 
 def damage_file(disk: SimulatedDisk, path: Path, random: Random, *, may_remove: bool) -> str:
     """Durably flip a bit of a file, truncate it or remove it, and describe that."""
     size_bytes = max(len(disk.read_file(path).rstrip(b"\0")), 1)
-    offset = random.randrange(random.choice((size_bytes, size_bytes, min(size_bytes, 32))))
+    header_bytes = min(size_bytes, 32)  # a uniform offset would seldom hit the header
+    offset = random.randrange(random.choice((size_bytes, size_bytes, header_bytes)))
+
     draw = random.random()
     if draw < 0.3 and may_remove:
         disk.remove(path)
@@ -75,7 +79,7 @@ def erase_log_end(disk: SimulatedDisk, random: Random) -> str:
 
     path = segments_of(disk)[-1]
     data = disk.read_file(path).rstrip(b"\0")
-    frame_offsets = [found.start() for found in re.finditer(re.escape(FRAME_MAGIC), data)]
+    frame_offsets = [frame.start() for frame in re.finditer(re.escape(FRAME_MAGIC), data)]
     if not frame_offsets or random.random() < 0.3:
         disk.remove(path)
         disk.sync_directory(path.parent)
@@ -117,7 +121,7 @@ def explains(process: NodeProcess, message: str, fields: Mapping[str, Any]) -> b
         return machine.may_have_forgotten or was_repaired
     if fields.get("alarm") == LOG_DIVERGED.name:
         return machine.may_diverge
-    is_snapshot_lost = fields.get("alarm") == SNAPSHOT_LOST.name or message.startswith("the newest snapshot is lost")
+    is_snapshot_lost = fields.get("alarm") == SNAPSHOT_LOST.name or message == log_events.SNAPSHOT_LOST
     return is_snapshot_lost and machine.may_have_forgotten
 
 
@@ -136,6 +140,7 @@ async def damage_log(it: Injection) -> None:
         crash(it.target)
         it.target.may_have_forgotten = True
         disk = it.target.disk
+
         # A power loss or a full disk can leave the sync marker behind. An erased end is then an unnoticed rollback.
         is_marker_current = crash is Machine.kill and not was_disk_full
         if is_marker_current and it.random.random() < 0.5:

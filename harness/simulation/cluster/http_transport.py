@@ -63,8 +63,10 @@ def new_transport(
 
 def uses_socket(request: httpx2.Request) -> bool:
     """Return whether a request is a batch that is sent on a WebSocket."""
-    is_batch = (request.method, request.url.path) == ("POST", "/v1/messages") and "is_invalid" not in request.extensions
-    return is_batch and zlib.crc32(request.content) % SOCKET_PERIOD == 0
+    is_batch = request.method == "POST" and request.url.path == "/v1/messages"
+    if not is_batch or "is_invalid" in request.extensions:
+        return False
+    return zlib.crc32(request.content) % SOCKET_PERIOD == 0
 
 
 class _ObservedTransport(httpx2.AsyncBaseTransport):
@@ -73,22 +75,32 @@ class _ObservedTransport(httpx2.AsyncBaseTransport):
     def __init__(
         self, inner: httpx2.AsyncBaseTransport, journal: Journal, process: Process | None, tls: ssl.SSLContext | None
     ) -> None:
-        self._inner, self._journal, self._process, self._tls = inner, journal, process, tls
+        self._inner = inner
+        self._journal = journal
+        self._process = process
+        self._tls = tls
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         send = self._send_on_socket if uses_socket(request) else self._inner.handle_async_request
         intercept = INTERCEPTOR.get()
         operation, path = find_operation(request.method, request.url.path)
+
         with self._process.entered() if self._process else nullcontext():
-            response = await (intercept(request, operation, path, send) if operation and intercept else send(request))
+            if operation and intercept:
+                response = await intercept(request, operation, path, send)
+            else:
+                response = await send(request)
+
         if operation is not None and not response.is_error:
             self._journal.coverage[f"route: {operation.method} {template(operation.path)}"] += 1
         return response
 
     async def _send_on_socket(self, request: httpx2.Request) -> httpx2.Response:
         """Send a batch as one frame per message on a new WebSocket, and join the responses into one."""
-        connection, messages = _Connection([]), json.loads(request.content)["messages"]
+        connection = _Connection([])
+        messages = json.loads(request.content)["messages"]
         token = request.headers.get("Authorization", "").removeprefix("Bearer ")
+
         with connection.socket:
             with _translated(request.extensions["timeout"]["connect"], httpx2.ConnectTimeout, httpx2.ConnectError):
                 await connection.connect(request.url, self._tls)
@@ -102,6 +114,7 @@ class _ObservedTransport(httpx2.AsyncBaseTransport):
             except SocketClosed as closed:
                 if not socket.status:
                     raise httpx2.ReadError(str(closed)) from closed
+
         if socket.status:  # the handshake was refused
             return await self._inner.handle_async_request(request)
         self._journal.coverage["messages sent on a WebSocket"] += 1
@@ -149,18 +162,35 @@ class _Connection(httpx2.AsyncByteStream):
         # A server may respond and close before it has read the whole request.
         with suppress(httpx2.WriteError), _translated(timeouts.get("write"), httpx2.WriteTimeout, httpx2.WriteError):
             await self.stream.send_all(b"\r\n".join(lines))
+
         data = b""
         while b"\r\n\r\n" not in data:
             data += await self._receive(may_end=False)
         head, _, self._unparsed = data.partition(b"\r\n\r\n")
-        first, *lines = head.split(b"\r\n")
-        if not first.startswith(b"HTTP/1.1 "):
-            raise httpx2.RemoteProtocolError(f"illegal status line: {first[:80]!r}")
-        headers = [(name.lower(), value.strip()) for name, _, value in (line.partition(b":") for line in lines)]
-        status, named = int(first[9:12]), dict(headers)
-        length = b"0" if request.method == "HEAD" or status in (204, 304) else named.get(b"content-length")
-        self._body = Body(int(length)) if length else ChunkedBody() if b"transfer-encoding" in named else None
-        self._keeps_alive = named.get(b"connection") != b"close"
+        return self._begin_response(request, head)
+
+    def _begin_response(self, request: httpx2.Request, head: bytes) -> httpx2.Response:
+        """Parse the status line and the headers, and prepare for the body that they announce."""
+        status_line, *lines = head.split(b"\r\n")
+        if not status_line.startswith(b"HTTP/1.1 "):
+            raise httpx2.RemoteProtocolError(f"illegal status line: {status_line[:80]!r}")
+        status = int(status_line.split()[1])
+
+        headers = []
+        for line in lines:
+            name, _, value = line.partition(b":")
+            headers.append((name.lower(), value.strip()))
+        by_name = dict(headers)
+
+        if request.method == "HEAD" or status in (204, 304):
+            self._body = Body(0)
+        elif by_name.get(b"content-length"):
+            self._body = Body(int(by_name[b"content-length"]))
+        elif b"transfer-encoding" in by_name:
+            self._body = ChunkedBody()
+        else:
+            self._body = None
+        self._keeps_alive = by_name.get(b"connection") != b"close"
         return httpx2.Response(status, headers=headers, stream=self)
 
     async def _receive(self, *, may_end: bool) -> bytes:
@@ -171,11 +201,14 @@ class _Connection(httpx2.AsyncByteStream):
         return data
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        body, data = self._body, self._unparsed
-        while body is None:
+        body = self._body
+        data = self._unparsed
+        if body is None:  # it ends with the connection
             yield data
-            if not (data := await self._receive(may_end=True)):
-                return
+            while data := await self._receive(may_end=True):
+                yield data
+            return
+
         while True:
             try:
                 excess = body.add(data)
@@ -190,10 +223,20 @@ class _Connection(httpx2.AsyncByteStream):
     async def aclose(self) -> None:
         """End the current response, and keep the connection if that was read completely."""
         if self._is_reusable:
-            self._is_reusable, self.idle_since_s = False, trio.current_time()
+            self._is_reusable = False
+            self.idle_since_s = trio.current_time()
             self._pool.append(self)
         else:
             self.socket.close()
+
+
+def _close_stale(pool: list[_Connection]) -> None:
+    """Drop the idle connections that have expired, or that are readable because the server has closed them."""
+    oldest_s = trio.current_time() - (LIMITS.keepalive_expiry or math.inf)
+    for connection in list(pool):
+        if connection.idle_since_s < oldest_s or connection.socket.is_readable():
+            pool.remove(connection)
+            connection.socket.close()
 
 
 class SmallTransport(httpx2.AsyncBaseTransport):
@@ -206,10 +249,8 @@ class SmallTransport(httpx2.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         timeouts = request.extensions.get("timeout", {})
         pool = self._idle.setdefault((request.url.scheme, request.url.netloc), [])
-        oldest_s = trio.current_time() - (LIMITS.keepalive_expiry or math.inf)
-        for stale in [one for one in pool if one.idle_since_s < oldest_s or one.socket.is_readable()]:
-            pool.remove(stale)
-            stale.socket.close()
+        _close_stale(pool)
+
         is_new = not pool
         connection = _Connection(pool) if is_new else pool.pop()
         try:

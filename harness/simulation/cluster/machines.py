@@ -13,7 +13,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -30,6 +30,7 @@ from harness.simulation.cluster.tls import TLS_OPTIONS, client_context, use_fixe
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.runtime.network import LinkConditions, Network
 from harness.simulation.runtime.scheduler import Process, VirtualClock
+from impl.chat.node.data_directory import DATABASE
 from impl.chat.node.node import ChatNode
 from impl.chat.state_machine import ChatStateMachine
 from impl.cli.node_process import NodeServer
@@ -43,7 +44,8 @@ from impl.storage.initialization import format_directory
 
 CLUSTER_NAME = "simulated"
 DATA_DIR = Path("/data")
-HTTP_PORT, PEER_PORT = 8101, 9101
+HTTP_PORT = 8101
+PEER_PORT = 9101
 
 START_MS = 1_800_000_000_000
 """The Unix time at which every simulation starts."""
@@ -127,14 +129,21 @@ class Machine:
         self.rollbacks = 0
         self.may_diverge = False
         """Whether the other nodes have lost entries that this one has committed."""
-        self.incarnation = FIRST_INCARNATION + 1 + self._random.getrandbits(62) if joins else FIRST_INCARNATION
+
+        if joins:
+            self.incarnation = FIRST_INCARNATION + 1 + self._random.getrandbits(62)
+            base = Base()
+        else:
+            self.incarnation = FIRST_INCARNATION
+            base = Base(configuration=initial_configuration(self.cluster.initial_members))
+
         self.disk = SimulatedDisk(self._random.getrandbits(32))
         self.database_dir = self._new_folder()
         format_directory(
             self.disk,
             DATA_DIR,
             Identity(CLUSTER_NAME, self.node_id, incarnation=self.incarnation),
-            Base() if joins else Base(configuration=initial_configuration(self.cluster.initial_members)),
+            base,
             segment_bytes=self.cluster.limits.segment_bytes,
             directory_id=f"{self._random.getrandbits(128):032x}",
             has_accounts=not joins,
@@ -143,7 +152,13 @@ class Machine:
     def set_clock(self, error_ms: int) -> None:
         """Make the wall clock wrong by this much, also for a running process."""
         self.clock_offset_ms = error_ms
-        self.had_wrong_clock |= error_ms != 0
+        if error_ms:
+            self.had_wrong_clock = True
+
+    def remove_database(self) -> None:
+        """Delete the stopped node's database, with the files that belong to it."""
+        for file in sorted(self.database_dir.glob(f"{DATABASE}*")):
+            file.unlink()
 
     def _new_folder(self) -> Path:
         self._folders += 1
@@ -216,36 +231,47 @@ class Machine:
         try:
             with process.entered(), process.cancel_scope:
                 await trio.lowlevel.checkpoint()
-                process.server = server = NodeServer(self.config(), self._environment(process))
+                server = NodeServer(self.config(), self._environment(process))
+                process.server = server
                 if server.https is not None:
                     use_fixed_size_tickets(server.https)
                 for observe in self.cluster.on_start:
                     observe(process)
+
                 async with trio.open_nursery() as nursery:
                     await nursery.start(server.run)
                     await server.build_application()
                     process.has_application = True
         except* Exception as error:  # at the end of a run, the group also holds ``Cancelled``
             failure = error
+
         if not process.has_ended and not self.cluster.is_stopping:
             self.kill()
             self.cluster.on_exit(process, failure)
 
     def terminate(self) -> None:
         """Send SIGTERM, on which a node shuts down gracefully. A process that has no handler for it dies."""
-        if self.process is not None and not self.process.signals.send(signal.SIGTERM):
+        if self.process is None:
+            return
+        is_handled = self.process.signals.send(signal.SIGTERM)
+        if not is_handled:
             self.kill()
 
     def kill(self) -> None:
         """End the process at once. Everything that it has written stays."""
-        if (process := self.process) is None:
+        process = self.process
+        if process is None:
             return
         self.process = None
         self.cluster.network.close_all(process)
         self.disk = self.disk.hand_over()
-        files, self.database_dir = sorted(self.database_dir.iterdir()), self._new_folder()
+
+        # The dead process still has SQLite's files open and closes them as it unwinds, so its successor gets copies.
+        files = sorted(self.database_dir.iterdir())
+        self.database_dir = self._new_folder()
         for file in files:
             shutil.copyfile(file, self.database_dir / file.name)
+
         process.end()
         process.ended.set()
 
@@ -284,19 +310,22 @@ class SimulatedCluster:
         """``folder`` receives SQLite's files, and ``options`` go into the configuration of every node."""
         self.clock = clock
         self.folder = folder
-        self.seed, self.timing_seed = seed, timing_seed
+        self.seed = seed
+        self.timing_seed = timing_seed
         self.options = (TLS_OPTIONS if tls else {}) | (options or {})
         self.tls = client_context() if tls else None
         """The context for clients, if the nodes use TLS."""
         self.limits = limits
         self.disk_latency_s = disk_latency_s
         self.network = Network(clock, substream(seed, "network", timing_seed).getrandbits(64), conditions)
+
         self.on_start: list[Callable[[NodeProcess], None]] = []
         """Observers of each process that has recovered its data directory and is about to run."""
         self.on_exit: Callable[[NodeProcess, Exception | None], None] = _raise_failure
         """Called when a process ends without being killed, with the error that stopped it, if any."""
         self.kills_companion: Callable[[NodeProcess], bool] = lambda _: False
         """Decides whether a separate state-machine process dies before it responds to a request that changes it."""
+
         self.is_stopping = False
         self.had_sole_voter = voters == 1
         """Whether any log has held a configuration in which one node commits alone."""
@@ -304,6 +333,7 @@ class SimulatedCluster:
         """Whether the state of a running node has been damaged."""
         self.fewest_voters = voters
         """A lower bound on the number of voters, given the operator actions that have begun."""
+
         self.initial_members = tuple(range(1, voters + 1))
         self.machines = {node_id: Machine(self, node_id) for node_id in self.initial_members}
 
@@ -316,13 +346,31 @@ class SimulatedCluster:
     @property
     def nodes(self) -> dict[int, ChatNode]:
         """The nodes that are running, including paused ones."""
-        processes = (machine.process for machine in self.machines.values())
-        return {one.node_id: one.node for one in processes if one is not None and one.server is not None}
+        return {process.node_id: process.node for process in self.processes()}
+
+    def processes(self) -> Iterator[NodeProcess]:
+        """Yield the running processes that have recovered their data directories."""
+        for machine in self.machines.values():
+            if machine.process is not None and machine.process.server is not None:
+                yield machine.process
 
     def leader_id(self) -> int:
         """Return the id of the running node that leads in the highest term, or 0."""
-        cores = {node_id: node.raft.driver.core for node_id, node in self.nodes.items()}
-        return max((node for node in cores if cores[node].role == "leader"), key=lambda n: cores[n].term, default=0)
+        cores = [process.node.raft.driver.core for process in self.processes()]
+        leaders = [core for core in cores if core.role == "leader"]
+        if not leaders:
+            return 0
+        return max(leaders, key=lambda core: core.term).node_id
+
+    def leader(self) -> ChatNode | None:
+        return self.nodes.get(self.leader_id())
+
+    def member_ids(self) -> list[int]:
+        """Return the members in the leader's configuration, or none if there is no leader."""
+        leader = self.leader()
+        if leader is None:
+            return []
+        return [member.node_id for member in leader.raft.driver.core.configuration.members]
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

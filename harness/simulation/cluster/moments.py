@@ -14,7 +14,7 @@ from harness.simulation.cluster.supervisor import Supervisor
 from harness.simulation.runtime.network import Socket
 from impl.raft import Core
 from impl.raft.events import ChunkStored, Effects, Event, Read
-from impl.raft.messages import RequestVoteResponse
+from impl.raft.messages import Message, RequestVoteResponse
 from impl.storage.snapshots import DRAFT_SUFFIX
 
 MOMENTS = {
@@ -35,28 +35,45 @@ MOMENTS = {
 
 def _has_full_backlog(process: NodeProcess, core: Core, effects: Effects) -> bool:
     driver = process.node.raft.driver
-    return (
-        driver.is_full
-        or driver.write_queue.wait_s(process.clock.now) > 0
-        or any(refused.reason == "overloaded" for refused in effects.refused)
-        or any(progress.replicating and not progress.may_send for progress in core.progress.values())
-    )
+    if driver.is_full or driver.write_queue.wait_s(process.clock.now) > 0:
+        return True
+    if any(refused.reason == "overloaded" for refused in effects.refused):
+        return True
+    return any(progress.replicating and not progress.may_send for progress in core.progress.values())
 
 
-_AFTER_STEP: dict[str, Callable[[NodeProcess, Core, Event, Effects], object]] = {
-    "snapshot-install": lambda _, core, event, effects: effects.store or effects.restore or type(event) is ChunkStored,
-    "membership-change": lambda _, core, *__: core.configuration_index > core.commit_index,
-    "transfer": lambda _, core, *__: core.leader and core.leader.transferring_to,
-    "backlog": lambda process, core, _, effects: _has_full_backlog(process, core, effects),
-    "transaction": lambda process, *_: process.node.raft.machine.uncommitted,
-    "vote": lambda _, core, event, effects: any(
-        type(sent) is RequestVoteResponse and sent.granted and not sent.pre_vote for sent in effects.send
-    ),
-    "new-leader": lambda _, core, *__: core.leader and core.log.term_at(core.commit_index) != core.term,
-    "write": lambda _, core, event, effects: effects.accepted,
-    "read": lambda _, core, event, effects: type(event) is Read and not effects.reads and not effects.refused,
-}
-"""The moments that show after a step of a node's core, each with its condition."""
+def _is_vote(message: Message) -> bool:
+    return type(message) is RequestVoteResponse and message.granted and not message.pre_vote
+
+
+def _shows_in_step(moment: str, event: Event, effects: Effects) -> bool:
+    """Return whether a step of a node's core is the moment."""
+    match moment:
+        case "snapshot-install":
+            return bool(effects.store or effects.restore) or type(event) is ChunkStored
+        case "vote":
+            return any(map(_is_vote, effects.send))
+        case "write":
+            return bool(effects.accepted)
+        case "read":
+            return type(event) is Read and not effects.reads and not effects.refused
+    return False
+
+
+def _shows_in_state(moment: str, process: NodeProcess, core: Core, effects: Effects) -> bool:
+    """Return whether a node is in the moment after a step of its core."""
+    match moment:
+        case "membership-change":
+            return core.configuration_index > core.commit_index
+        case "transfer":
+            return core.leader is not None and bool(core.leader.transferring_to)
+        case "backlog":
+            return _has_full_backlog(process, core, effects)
+        case "transaction":
+            return bool(process.node.raft.machine.uncommitted)
+        case "new-leader":
+            return core.leader is not None and core.log.term_at(core.commit_index) != core.term
+    return False
 
 
 class Moments:
@@ -76,23 +93,35 @@ class Moments:
         return await receive.receive()
 
     def _report(self, process: NodeProcess, occurs: Callable[[str], object]) -> None:
-        if not process.has_ended and (waiter := next((one for one in self._waiting if occurs(one[0])), None)):
-            self._waiting.remove(waiter)
-            waiter[1].send_nowait(process)
+        """Wake the fault that has waited longest among those whose moment ``occurs``."""
+        if process.has_ended:
+            return
+        for moment, channel in self._waiting:
+            if occurs(moment):
+                self._waiting.remove((moment, channel))
+                channel.send_nowait(process)
+                return
 
     def _step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
-        if self._waiting:
-            self._report(process, lambda name: name in _AFTER_STEP and _AFTER_STEP[name](process, core, event, effects))
+        if not self._waiting:
+            return
+
+        def occurs(moment: str) -> bool:
+            return _shows_in_step(moment, event, effects) or _shows_in_state(moment, process, core, effects)
+
+        self._report(process, occurs)
 
     def _disk_operation(self, process: NodeProcess, operation: str, path: Path) -> None:
         if operation == "create" and path.name.startswith("snapshot") and path.suffix == DRAFT_SUFFIX:
             self._report(process, lambda name: name == "snapshot-write")
 
     def _send(self, sock: Socket, _: bytes) -> None:
-        if self._waiting and isinstance(process := sock.process, NodeProcess) and process.server is not None:
+        process = sock.process
+        if self._waiting and isinstance(process, NodeProcess) and process.server is not None:
             self._report(process, lambda name: name == "forward" and self._has_forwarded(process))
 
     def _has_forwarded(self, process: NodeProcess) -> bool:
         requests = process.node.raft.requests.statistics()
-        before, self._forwarded[process] = self._forwarded[process], requests.forwarded
+        before = self._forwarded[process]
+        self._forwarded[process] = requests.forwarded
         return requests.open > 0 and requests.forwarded > before

@@ -47,7 +47,9 @@ class Nemesis:
     """Create it before the cluster runs. Call ``set_up``, ``run`` while the clients work, and then ``recover``."""
 
     def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
-        self._plan, self._cluster, self._journal = plan, cluster, journal
+        self._plan = plan
+        self._cluster = cluster
+        self._journal = journal
         for _ in range(plan.learners):
             cluster.add_machine()
         self.supervisor = Supervisor(cluster, journal)
@@ -68,25 +70,34 @@ class Nemesis:
     async def run(self, clients: Clients) -> None:
         """Inject each fault at its time. At the plan's end, heal them all and stop the clients."""
         if self._plan.auth == "required":
-            transport = new_transport(self._plan, self._journal, self._cluster.tls)
-            urls, random = [self._cluster.machines[1].url], substream(self._plan.seed, "operator")
-            async with Client(urls, transport=transport, rng=random) as client:
-                session = await client.log_in(ADMINISTRATOR, PASSWORD)
-            self._operator.http.headers["Authorization"] = f"Bearer {session.token}"
+            await self._log_in()
+
         if self._calm is not None:
             await self._run_calmly(self._calm)
         else:
-            with trio.move_on_after(self._plan.duration_s):
-                async with trio.open_nursery() as nursery:
-                    for fault in self._plan.faults:
-                        nursery.start_soon(self._inject, fault, trio.current_time())
-                        if fault.load:
-                            nursery.start_soon(self._load, fault, clients)
-                    await trio.sleep_forever()
+            await self._run_faults(clients)
         clients.stop()
+
         await self._state_damage.wait_for_repair()
         if self._plan.mode == "majority":
             await self._check_majority()
+
+    async def _log_in(self) -> None:
+        """Give the operator an administrator's session."""
+        transport = new_transport(self._plan, self._journal, self._cluster.tls)
+        random = substream(self._plan.seed, "operator")
+        async with Client([self._cluster.machines[1].url], transport=transport, rng=random) as client:
+            session = await client.log_in(ADMINISTRATOR, PASSWORD)
+        self._operator.http.headers["Authorization"] = f"Bearer {session.token}"
+
+    async def _run_faults(self, clients: Clients) -> None:
+        with trio.move_on_after(self._plan.duration_s):  # a canceled fault heals itself
+            async with trio.open_nursery() as nursery:
+                for fault in self._plan.faults:
+                    nursery.start_soon(self._inject, fault, trio.current_time())
+                    if fault.load:
+                        nursery.start_soon(self._load, fault, clients)
+                await trio.sleep_forever()
 
     async def _load(self, fault: Fault, clients: Clients) -> None:
         await trio.sleep(max(fault.at_s - BURST_MARGIN_S, 0.0))
@@ -95,40 +106,50 @@ class Nemesis:
     def _target_of(self, fault: Fault, random: Random) -> int:
         """Return the node that a fault hits now, unless it has a trigger."""
         node_id = fault.node or self._cluster.leader_id() or 1
-        return self._peer_of(node_id, random) if fault.hits_peer and not fault.trigger else node_id
+        if fault.hits_peer and not fault.trigger:
+            return self._peer_of(node_id, random)
+        return node_id
 
     async def _inject(self, fault: Fault, started_s: float) -> None:
+        """Wait for a fault's time and moment, choose its target, and execute it."""
         await trio.sleep_until(started_s + fault.at_s)
-        cluster, random, occasion = self._cluster, Random(fault.seed), ""
+        random = Random(fault.seed)
         node_id = self._target_of(fault, random)
+
+        occasion = ""
         if fault.trigger:
             process = await self._moments.wait_for(fault.trigger)
             node_id = self._peer_of(process.node_id, random) if fault.hits_peer else process.node_id
             occasion = f" as node {process.node_id} {MOMENTS[fault.trigger]}"
         if fault.trigger or fault.delay_s:
             await trio.sleep(fault.delay_s)
-        if node_id not in cluster.machines:
-            return
-        it = Injection(fault, cluster, self.supervisor, self._journal, cluster.machines[node_id], random, occasion)
+
+        target = self._cluster.machines.get(node_id)
+        if target is None:
+            return  # it has not joined yet
+        it = Injection(fault, self._cluster, self.supervisor, self._journal, target, random, occasion=occasion)
         try:
-            await (FAULT_KINDS[fault.kind](it) if fault.kind in FAULT_KINDS else self._act(it))
+            if fault.kind in FAULT_KINDS:
+                await FAULT_KINDS[fault.kind](it)
+            elif self._state_damage.permits(fault.kind):
+                await OPERATOR_ACTIONS[fault.kind](it, self._operator)
         except OperatorError as error:
             if self._calm is not None:
                 self._journal.fail("calm-request-failed", f"the operator's {fault.kind} fails without a fault: {error}")
-
-    async def _act(self, it: Injection) -> None:
-        if self._state_damage.permits(it.fault.kind):
-            await OPERATOR_ACTIONS[it.fault.kind](it, self._operator)
 
     def _peer_of(self, node_id: int, random: Random) -> int:
         """Return the node that a node depends on: its leader, the candidate that it voted for, or else any other."""
         node = self._cluster.nodes.get(node_id)
         if node is not None:
             core = node.raft.driver.core
-            peer = core.leader.transferring_to if core.leader else core.leader_id or core.voted_for
+            peer = core.leader_id or core.voted_for
+            if core.leader:
+                peer = core.leader.transferring_to
             if peer not in (0, node_id):
                 return peer
-        return random.choice([other for other in self._cluster.machines if other != node_id] or [node_id])
+
+        others = [other for other in self._cluster.machines if other != node_id]
+        return random.choice(others or [node_id])
 
     async def _run_calmly(self, calm: CalmChecks) -> None:
         """Execute one action at a time, each once the cluster has absorbed the previous one."""
@@ -137,8 +158,11 @@ class Nemesis:
             await self._liveness.wait_until_settled(self._members)
             await trio.sleep(RECONNECT_MAX_S)  # until the followers are connected with each other, too
 
-        self._operator.is_calm, self._operator.settle, calm.has_begun = True, settle, True
+        self._operator.is_calm = True
+        self._operator.settle = settle
+        calm.has_begun = True
         self._journal.coverage["calm run"] += 1
+
         started_s = trio.current_time()
         for fault in self._plan.faults:
             if trio.current_time() < started_s + self._plan.duration_s:
@@ -147,24 +171,40 @@ class Nemesis:
                 await settle()
         await trio.sleep_until(started_s + self._plan.duration_s)
 
+    def _draw_minority(self, random: Random, configurations: list[tuple[int, ...]]) -> set[int]:
+        """Return as many nodes as each of these sets of voters can lose. Half of the time, try the leader first."""
+        candidates = random.sample(list(self._cluster.machines), len(self._cluster.machines))
+        leader_id = self._cluster.leader_id()
+        prefers_leader = random.randrange(2) == 0
+        if prefers_leader and leader_id:
+            candidates.insert(0, leader_id)
+
+        minority: set[int] = set()
+        for node_id in candidates:
+            larger = minority | {node_id}
+            if all(2 * len(set(voters) - larger) > len(voters) for voters in configurations):
+                minority = larger
+        return minority
+
     async def _check_majority(self) -> None:
         """Break as many nodes as every possible configuration tolerates, and require that the others serve."""
-        random, machines = substream(self._plan.seed, "minority"), [*self._cluster.machines]
-        configurations, broken = self._operator.responses.possible_voters(), set[int]()
-        for node_id in (self._cluster.leader_id(), *random.sample(machines, len(machines)))[random.randrange(2) :]:
-            if node_id and all(2 * len({*voters} - broken - {node_id}) > len(voters) for voters in configurations):
-                broken.add(node_id)
-        healthy = [node_id for node_id in machines if node_id not in broken]
+        random = substream(self._plan.seed, "minority")
+        configurations = self._operator.responses.possible_voters()
+        broken = self._draw_minority(random, configurations)
+        healthy = [node_id for node_id in self._cluster.machines if node_id not in broken]
         await self.supervisor.wait_until_undisturbed(healthy)
         await self._liveness.wait_for_repairs(self._members)
+
         async with trio.open_nursery() as nursery:
             for node_id in sorted(broken):
-                kind, seed = random.choice(LASTING_FAULTS), random.getrandbits(16)
+                kind = random.choice(LASTING_FAULTS)
+                seed = random.getrandbits(16)
                 fault = Fault(kind, 0.0, self._liveness.limit_s, node_id, seed=seed)
                 nursery.start_soon(self._inject, fault, trio.current_time())
-            voters = [node_id for node_id in healthy if all(node_id in voters for voters in configurations)]
-            await self._liveness.check_serving(voters, "majority-liveness")
-            self._journal.coverage["majority served alone"] += bool(broken and voters)
+
+            certain_voters = sorted(set(healthy).intersection(*configurations))
+            await self._liveness.check_serving(certain_voters, "majority-liveness")
+            self._journal.cover_if("majority served alone", bool(broken and certain_voters))
             nursery.cancel_scope.cancel()
 
     async def recover(self, history: bytes) -> None:
@@ -173,21 +213,23 @@ class Nemesis:
             self._calm.check_history(history)
         await self.supervisor.wait_until_undisturbed([*self._cluster.machines])
         await self._liveness.wait_until_settled(self._members)
-        await wait_out(self._abandoned_change, CHANGE_TIMEOUT_S)
+        await wait_out(self._has_abandoned_change, CHANGE_TIMEOUT_S)
         await self._enroll_all()
 
-    def _abandoned_change(self) -> str:
-        """Return a description if a node may still be retrying a change that the operator gave up on, or else ""."""
+    def _has_abandoned_change(self) -> bool:
+        """Return whether a node may still be retrying a change that the operator gave up on."""
         is_busy = any(node.raft.requests.statistics().open for node in self._cluster.nodes.values())
-        return "a change may be pending" if is_busy and self._operator.responses.pending_changes() else ""
+        return is_busy and bool(self._operator.responses.pending_changes())
 
     async def _enroll_all(self) -> None:
+        """Make every machine a member, or fail the run."""
         problem = ""
         for _ in range(REPAIR_ATTEMPTS):
             await self._liveness.wait_until_settled(self._members)
             outside = [machine for machine in self._cluster.machines.values() if not self._operator.is_member(machine)]
             if not outside:
                 return
+
             for machine in outside:
                 self._journal.note("operator", f"the operator adds node {machine.node_id}", machine.node_id)
                 try:

@@ -74,6 +74,12 @@ class Journal:
         if self.failure is None:
             self.events.append(Event(self._clock.now, kind, text, nodes))
 
+    def cover_if(self, event: str, has_occurred: bool) -> None:
+        """Count a coverage event if it has occurred. Otherwise only list it, so that reports show it with 0."""
+        self.coverage.setdefault(event, 0)
+        if has_occurred:
+            self.coverage[event] += 1
+
     def fail(self, name: str, detail: str, evidence: tuple[Event, ...] = (), traceback: str = "") -> None:
         """Record a violation of the property ``name`` and end the run. Does not raise, so observers may call it."""
         if self.failure is None:

@@ -45,11 +45,10 @@ MIX = Mix({"get": 10, "put": 30, "cas": 60}, string_values=True, keys=2, mismatc
 HEALTHY_ACTIONS = 20
 """The number of actions after the faults, which may have prevented every earlier one."""
 
-KILLED, COMPARE_SUCCEEDED, COMPARE_FAILED = COVERAGE = (
-    "state machine process killed",
-    "compare-and-set succeeded",
-    "compare-and-set found another value",
-)
+KILLED = "state machine process killed"
+COMPARE_SUCCEEDED = "compare-and-set succeeded"
+COMPARE_FAILED = "compare-and-set found another value"
+COVERAGE = (KILLED, COMPARE_SUCCEEDED, COMPARE_FAILED)
 
 PROBES = (
     ("apply", {"put": "k", "value": "a"}),
@@ -65,7 +64,9 @@ def program_problem(program: Path) -> str:
         try:
             for kind, request in PROBES:
                 line = msgspec.json.encode({kind: request, "index": 1, "time_ms": 0, "user": None})
-                if error := plugin.ask(line, Rows(machine.database.conn, may_change=kind == "apply")).error:
+                rows = Rows(machine.database.conn, may_change=kind == "apply")
+                error = plugin.ask(line, rows).error
+                if error:
                     refusal = f"the state machine {program} refuses {msgspec.json.encode(request).decode()}: {error}"
                     return f"{refusal}. It must accept put, compare and get, as docs/examples/kv.py does"
         except ProcessFailed as failure:
@@ -73,9 +74,15 @@ def program_problem(program: Path) -> str:
     return ""
 
 
+def _key_of(operation: Operation) -> object:
+    _, request = operation.input
+    return request["key"]
+
+
 def _has_written(operation: Operation, time_ns: int) -> bool:
+    function, _ = operation.input
     has_returned = operation.ret is not None and operation.ret <= time_ns
-    return has_returned and operation.input[0] != "get" and operation.output is True
+    return has_returned and function != "get" and operation.output is True
 
 
 class CountingCaller(KeyValueCaller):
@@ -116,9 +123,13 @@ class PluginClients(Clients):
         process.node.raft.on_applied.insert(0, lambda entries, _: self._compare(process, machine, entries))
 
     def _compare(self, process: NodeProcess, machine: ChatStateMachine, entries: Iterable[Entry]) -> None:
+        """Compare the effects of a node's applied entries with those on the other nodes."""
+        if process.has_ended:
+            return
+
         select = "SELECT digest, command FROM custom_digests WHERE place = ? AND log_index = ?"
         cursor = machine.database.conn.cursor()  # a full disk fails only the statements of the connection itself
-        for entry in () if process.has_ended else entries:
+        for entry in entries:
             for row in cursor.execute(select, (entry.index % DIGESTS_KEPT, entry.index)).fetchall():
                 self._digests.add(process.node_id, {entry.index: row})
         self._report(self._digests)
@@ -131,12 +142,13 @@ class PluginClients(Clients):
         """Add the key's last write to a single impossible operation, which does not show what the key held."""
         if len(core) != 1:
             return "", core
-        first, key = core[0], core[0].input[1]["key"]
-        others = (one for one in operations if one is not first and one.input[1]["key"] == key)
-        writes = [one for one in others if _has_written(one, first.call)]
+
+        (first,) = core
+        same_key = [other for other in operations if other is not first and _key_of(other) == _key_of(first)]
+        writes = [other for other in same_key if _has_written(other, first.call)]
         if not writes:
             return f". No write of the key had completed before operation {first.index}", core
-        last = max(writes, key=lambda one: one.ret or 0)
+        last = max(writes, key=lambda write: write.ret or 0)
         return f". The key's last completed write before that is operation {last.index}", [last, *core]
 
     async def set_up(self) -> None:
@@ -145,7 +157,7 @@ class PluginClients(Clients):
 
     async def run(self) -> None:
         """Make requests until ``stop`` is called."""
-        self._connect(self.service.urls, (self._plan.attempt_timeout_s, self._plan.operation_timeout_s))
+        self._use_planned_timeouts()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._kill_programs)
             await self.workload.run()
@@ -155,20 +167,29 @@ class PluginClients(Clients):
         random = substream(self._plan.seed, "programs")
         while True:
             await trio.sleep(random.uniform(*BETWEEN_KILLS_S))
-            if running := [(one.node_id, pid) for one, plugin in self._plugins.items() if (pid := plugin.pid)]:
-                node_id, pid = random.choice(running)
-                os.kill(pid, signal.SIGKILL)
-                self._journal.coverage[KILLED] += 1
-                self._journal.note("fault", f"the state machine's process on node {node_id} is killed", node_id)
+            running = [(process.node_id, plugin.pid) for process, plugin in self._plugins.items() if plugin.pid]
+            if not running:
+                continue
+
+            node_id, pid = random.choice(running)
+            os.kill(pid, signal.SIGKILL)
+            self._journal.coverage[KILLED] += 1
+            self._journal.note("fault", f"the state machine's process on node {node_id} is killed", node_id)
 
     async def check_recovery(self) -> None:
         """After all faults have healed, check that every member serves every key and lists the same digests."""
         self._connect(self._members(), HEALTHY_TIMEOUTS_S)
         await self.workload.run_one_client(HEALTHY_ACTIONS)
         self._connect(self._members(), HEALTHY_TIMEOUTS_S)  # an operator's abandoned request may have removed one
-        if missing := await self.workload.wait_for_progress() or await self.workload.read_everything():
-            return self._journal.fail("liveness", missing)
+
+        missing = await self.workload.wait_for_progress()
+        if not missing:
+            missing = await self.workload.read_everything()
+        if missing:
+            self._journal.fail("liveness", missing)
+            return
+
         listed = Digests(self.service.urls)
         for node_id, url in self.service.urls.items():
             await listed.read(node_id, NodeApi(url, self.service.http))
-        return self._report(listed)
+        self._report(listed)

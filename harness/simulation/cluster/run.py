@@ -54,8 +54,9 @@ COMPANION_KILL_RATE = 0.1
 
 def scratch_folder(parent: Path | None = None) -> tempfile.TemporaryDirectory[str]:
     """Create a temporary folder in ``parent``; by default in memory, if possible."""
-    default = MEMORY_FILE_SYSTEM if MEMORY_FILE_SYSTEM.is_dir() else None
-    return tempfile.TemporaryDirectory(prefix="telegraft-", dir=parent or default)
+    if parent is None and MEMORY_FILE_SYSTEM.is_dir():
+        parent = MEMORY_FILE_SYSTEM
+    return tempfile.TemporaryDirectory(prefix="telegraft-", dir=parent)
 
 
 def run_plan(plan: Plan, out: Path | None = None, *, scratch: Path | None = None) -> Outcome:
@@ -67,6 +68,7 @@ def run_plan(plan: Plan, out: Path | None = None, *, scratch: Path | None = None
     ):
         simulation = Simulation(plan, Path(folder))
         simulation.run(out or Path(folder))
+
     journal = simulation.journal
     return Outcome(
         seed=plan.seed,
@@ -81,6 +83,31 @@ def run_plan(plan: Plan, out: Path | None = None, *, scratch: Path | None = None
     )
 
 
+def _new_cluster(plan: Plan, clock: VirtualClock, folder: Path) -> SimulatedCluster:
+    options = dict(plan.options)
+    if plan.out_of_process and not plan.state_machine:
+        options["chat_process"] = "separate"
+
+    cluster = SimulatedCluster(
+        clock,
+        folder,
+        plan.voters,
+        seed=plan.seed,
+        timing_seed=plan.timing_seed,
+        options=options,
+        conditions=LinkConditions(plan.latency_s, plan.window_bytes, plan.split_rate),
+        disk_latency_s=plan.disk_latency_s,
+        limits=limits_of(plan.limits),
+        tls=plan.tls,
+    )
+
+    for machine, error_ms in zip(cluster.machines.values(), plan.clock_errors_ms, strict=False):
+        machine.set_clock(error_ms)
+    for machine, size_bytes in zip(cluster.machines.values(), plan.trace_bytes, strict=False):
+        machine.trace_bytes = size_bytes
+    return cluster
+
+
 class Simulation:
     """The cluster, clients, faults and checks of one plan."""
 
@@ -88,25 +115,12 @@ class Simulation:
         self.plan = plan
         self.clock = VirtualClock()
         self.journal = Journal(self.clock)
-        is_separate = plan.out_of_process and not plan.state_machine
-        self.cluster = cluster = SimulatedCluster(
-            self.clock,
-            folder,
-            plan.voters,
-            seed=plan.seed,
-            timing_seed=plan.timing_seed,
-            options=plan.options | ({"chat_process": "separate"} if is_separate else {}),
-            conditions=LinkConditions(plan.latency_s, plan.window_bytes, plan.split_rate),
-            disk_latency_s=plan.disk_latency_s,
-            limits=limits_of(plan.limits),
-            tls=plan.tls,
-        )
-        for machine, error_ms in zip(cluster.machines.values(), plan.clock_errors_ms, strict=False):
-            machine.set_clock(error_ms)
-        for machine, size_bytes in zip(cluster.machines.values(), plan.trace_bytes, strict=False):
-            machine.trace_bytes = size_bytes
-        cluster.network.on_send.append(self._digest_segment)
         self._kills = substream(plan.seed, "state machine kills")
+        cluster = _new_cluster(plan, self.clock, folder)
+        cluster.network.on_send.append(self._digest_segment)
+        self.cluster = cluster
+
+        # Each check registers its observers, which run in this order. The log must come before those that read it.
         self.nemesis = Nemesis(plan, cluster, self.journal)
         self._raft = RaftInvariants(cluster, self.journal)
         self.log = CommittedLog(cluster, self.journal, is_specified=not plan.state_machine)
@@ -118,11 +132,12 @@ class Simulation:
         self._traces = Traces(cluster, self.journal)
         self._trials = RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
         self._logs = NodeLogs(cluster, self.journal)
-        self.clients: ChatClients | PluginClients = (
-            PluginClients(plan, cluster, self.journal)
-            if plan.state_machine
-            else ChatClients(plan, cluster, self.journal, self.log)
-        )
+
+        self.clients: ChatClients | PluginClients
+        if plan.state_machine:
+            self.clients = PluginClients(plan, cluster, self.journal)
+        else:
+            self.clients = ChatClients(plan, cluster, self.journal, self.log)
 
     def run(self, out: Path) -> None:
         """Run the simulation, leaving its results in ``journal``."""
@@ -131,6 +146,7 @@ class Simulation:
                 run_deterministically(self._main, self.clock, self.plan.seed + (self.plan.timing_seed << 32))
         except Exception as error:
             self._fail_with(error, "exception", "a client or the simulation raised")
+
         (out / "nodes.log").write_text("".join(self._logs.lines), encoding="utf-8", errors="backslashreplace")
         (out / "history.jsonl").write_bytes(self.clients.history.getvalue())
         self.journal.digest.update(self.clients.history.getvalue())
@@ -144,25 +160,39 @@ class Simulation:
             async with self.cluster.running():
                 await self.nemesis.set_up()
                 await self.clients.set_up()
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self.clients.run)
-                    self.cluster.kills_companion = self._kills_companion
-                    await self.nemesis.run(self.clients)
-                    self.cluster.kills_companion = lambda _: False
-                self._timestamps.correct_clocks()
-                await self.nemesis.recover(self.clients.history.getvalue())
-                await self.clients.check_recovery()
-                await self._timestamps.check_recovery()
-                await self._raft.check_final_states()
-                await self.log.check_final_states()
-                self.attempts.count_unknown_outcomes()
-                await check_latency(self.cluster, self.journal)
-                await self._idle.check(self.log.entries)
-                self._traces.check()
-                if self.log.is_specified:
-                    await self._trials.check_verification(self.log.entries)
-                if self.plan.seed % 2 and any(fault.kind == "rollback" for fault in self.plan.faults):
-                    await check_lost_history(self.cluster, self.journal, substream(self.plan.seed, "lost history"))
+                await self._run_under_faults()
+                await self._check_recovery()
+                await self._check_at_rest()
+
+    async def _run_under_faults(self) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.clients.run)
+            self.cluster.kills_companion = self._kills_companion
+            await self.nemesis.run(self.clients)
+            self.cluster.kills_companion = lambda _: False
+
+    async def _check_recovery(self) -> None:
+        self._timestamps.correct_clocks()
+        await self.nemesis.recover(self.clients.history.getvalue())
+        await self.clients.check_recovery()
+        await self._timestamps.check_recovery()
+
+    async def _check_at_rest(self) -> None:
+        """Run the checks that need a healthy cluster without clients."""
+        await self._raft.check_final_states()
+        await self.log.check_final_states()
+        self.attempts.count_unknown_outcomes()
+
+        await check_latency(self.cluster, self.journal)
+        await self._idle.check(self.log.entries)
+        self._traces.check()
+        if self.log.is_specified:
+            await self._trials.check_verification(self.log.entries)
+
+        # This comes last, because the cluster cannot recover from it.
+        has_rollback = any(fault.kind == "rollback" for fault in self.plan.faults)
+        if has_rollback and self.plan.seed % 2 == 1:
+            await check_lost_history(self.cluster, self.journal, substream(self.plan.seed, "lost history"))
 
     def _kills_companion(self, process: NodeProcess) -> bool:
         if self.plan.mode == "calm" or process.has_ended or self._kills.random() >= COMPANION_KILL_RATE:

@@ -17,6 +17,7 @@ from harness.simulation.cluster.machines import HTTP_PORT, Machine, NodeProcess,
 from harness.simulation.cluster.outcome import Journal
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Receive
+from impl.runtime import log_events
 from impl.runtime.config import NodeConfig
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ def explains(journal: Journal, process: NodeProcess, line: Mapping[str, Any]) ->
     """Return whether a log line comes from a stray node, or is the expected complaint about one."""
     if isinstance(process.machine, StrayMachine):
         return not line.get("exc_info")
-    is_complaint = line["event"].startswith("a peer is refused") or line.get("alarm") == "foreign-peer"
+    is_complaint = line["event"].startswith(log_events.PEER_REFUSED) or line.get("alarm") == "foreign-peer"
     return is_complaint and journal.coverage[STARTED] > 0
 
 

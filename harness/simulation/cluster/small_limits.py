@@ -109,8 +109,13 @@ SMALL_VALUES = HARMLESS | REFUSING
 
 def draw_limits(random: Random, *, is_calm: bool) -> dict[str, float]:
     """Return small values for none, a quarter or half of the limits. Those of a calm plan make no request fail."""
-    share, table = random.choice((0.0, 0.25, 0.5)), HARMLESS if is_calm else SMALL_VALUES
-    return {name: random.choice(values) for name, values in table.items() if random.random() < share}
+    share = random.choice((0.0, 0.25, 0.5))
+    table = HARMLESS if is_calm else SMALL_VALUES
+    limits = {}
+    for name, values in table.items():
+        if random.random() < share:
+            limits[name] = random.choice(values)
+    return limits
 
 
 def limits_of(changed: Mapping[str, float]) -> Limits:
@@ -119,5 +124,9 @@ def limits_of(changed: Mapping[str, float]) -> Limits:
         raise ValueError(
             f"the plan sets unknown limits: {', '.join(unknown)}. Use fields of {Limits.__module__}.Limits"
         )
-    values: dict[str, Any] = {name: type(getattr(SIMULATED_LIMITS, name))(value) for name, value in changed.items()}
+
+    values: dict[str, Any] = {}
+    for name, value in changed.items():
+        number_type = type(getattr(SIMULATED_LIMITS, name))  # a plan's file may have 1 for 1.0, or the reverse
+        values[name] = number_type(value)
     return replace(SIMULATED_LIMITS, **values)

@@ -22,7 +22,7 @@ from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedC
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import POLL_S, wait_out
 from impl.chat.node.data_directory import DATABASE
-from impl.node.state_marker import UNVERIFIED
+from impl.node.rebuild import UNVERIFIED_DETAIL
 from impl.runtime.limits import DEFAULT_LIMITS
 from impl.storage.errors import SnapshotDamaged
 from impl.storage.snapshot_file import verify_snapshot
@@ -100,8 +100,12 @@ async def damage_running_state(it: Injection) -> None:
 
 
 def _database_of(process: NodeProcess | None) -> sqlite3.Connection | None:
-    if process is None or process.server is None or (process.companion and not process.companion.server.machine):
+    """Return the connection to a process's database, or None if it is not open."""
+    if process is None or process.server is None:
         return None
+    if process.companion and not process.companion.server.machine:
+        return None
+
     connection = process.state_machine.database.conn
     try:
         connection.cursor().close()
@@ -133,7 +137,7 @@ def explains_alarm(process: NodeProcess, alarm: str, detail: str) -> bool:
     cluster = process.machine.cluster
     if alarm == "state-diverged" and process.node_id != damaged_node(cluster):
         return False
-    return alarm in ALARMS and (cluster.has_wrong_row or detail.startswith(UNVERIFIED))
+    return alarm in ALARMS and (cluster.has_wrong_row or detail == UNVERIFIED_DETAIL)
 
 
 class StateDamage:
@@ -160,28 +164,35 @@ class StateDamage:
 
     async def wait_for_repair(self) -> None:
         """Once all faults have healed, wait until no member has a wrong row or an alarm about its state."""
-        if damaged_node(self._cluster) and (problem := await wait_out(self._step_of_repair, REPAIR_S)):
+        if not damaged_node(self._cluster):
+            return
+        if problem := await wait_out(self._step_of_repair, REPAIR_S):
             self._journal.fail("damage-remains", f"{REPAIR_S:g} s after the last fault, {problem}")
+
+    def _remove_disputed_database(self, machine: Machine) -> None:
+        self._journal.note("operator", f"the operator removes the disputed {DATABASE}", machine.node_id)
+        machine.kill()
+        machine.remove_database()
+        machine.start()
 
     def _step_of_repair(self) -> str:
         """Describe what remains to be repaired. If two voters report a dispute, act as their operator."""
         cluster = self._cluster
-        leader = cluster.nodes.get(cluster.leader_id())
+        leader = cluster.leader()
         if leader is None:
             return "there is no leader"
-        configuration = leader.raft.driver.core.configuration
-        members = [cluster.machines[member.node_id] for member in configuration.members]
-        for machine in sorted(members, key=lambda machine: machine.node_id != damaged_node(cluster)):
+
+        voters = leader.raft.driver.core.configuration.voters
+        damaged_first = sorted(cluster.member_ids(), key=lambda node_id: node_id != damaged_node(cluster))
+        for node_id in damaged_first:
+            machine = cluster.machines[node_id]
             if _database_of(machine.process) is None:
                 return f"node {machine.node_id} is down"
+
             alarms = [name for name in cluster.nodes[machine.node_id].raft.alarms.details() if name in ALARMS]
             if _has_wrong_row(machine.process):
-                if alarms and len(configuration.voters) == 2 and machine.node_id in configuration.voters:
-                    self._journal.note("operator", f"the operator removes the disputed {DATABASE}", machine.node_id)
-                    machine.kill()
-                    for file in sorted(machine.database_dir.glob(f"{DATABASE}*")):
-                        file.unlink()
-                    machine.start()
+                if alarms and len(voters) == 2 and node_id in voters:
+                    self._remove_disputed_database(machine)
                 return f"node {machine.node_id} still has {WRONG_ROW}"
             if alarms:
                 return f"node {machine.node_id} still has the alarm {alarms[0]}"

@@ -36,14 +36,16 @@ class _End:
     def recv(self, size: int) -> bytes:
         while not (self._received or self.is_closed or self.peer.is_closed):
             self._wait()
-        data, self._received = self._received[:size], self._received[size:]
-        return bytes(data)
+        data = bytes(self._received[:size])
+        del self._received[:size]
+        return data
 
     def shutdown(self, how: int) -> None:
         self.close()
 
     def close(self) -> None:
         self.is_closed = True
+        # If this is the node's end, run the server until it has noticed.
         while not self.peer.is_closed and self._wait is not _deadlock:
             self._wait()
 
@@ -79,6 +81,7 @@ class SimulatedProcess(Process):
 
     def connect_if_running(self) -> socket.socket:
         def step() -> None:
+            """Let the server handle one request. If that changed its state, it may die with the response unsent."""
             machine = self.server.machine
             uncommitted = machine and machine.uncommitted
             next(steps, None)
@@ -87,8 +90,10 @@ class SimulatedProcess(Process):
                 for end in self._ends:
                     end.close()
 
-        ours, theirs = _End(step), _End(_deadlock)
-        ours.peer, theirs.peer = theirs, ours
+        ours = _End(step)
+        theirs = _End(_deadlock)
+        ours.peer = theirs
+        theirs.peer = ours
         steps = self.server.serve_in_steps(cast("socket.socket", theirs))
         self._ends = [ours, *(end for end in self._ends if not end.is_closed)]
         return cast("socket.socket", ours)

@@ -13,6 +13,7 @@ from harness.simulation.cluster.machines import NodeProcess
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Persisted
+from impl.runtime import log_events
 from impl.storage.errors import SnapshotMissing
 
 if TYPE_CHECKING:
@@ -49,12 +50,11 @@ def explains(process: NodeProcess, message: str, fields: Mapping[str, Any]) -> b
         return process.machine.disk_hangs_until_s > 0
     if fields.get("alarm") in ("files-missing", "snapshot-lost"):
         return process in _lost_directory
-    return message.startswith("the newest snapshot is lost") and process in _lost_directory
+    return message == log_events.SNAPSHOT_LOST and process in _lost_directory
 
 
 def explains_exit(process: NodeProcess, error: BaseException) -> bool:
     """Return whether a node stopped because it needed a file while its directory was away."""
-    is_missing = isinstance(error, FileNotFoundError | SnapshotMissing) or isinstance(
-        error.__cause__, FileNotFoundError
-    )
-    return is_missing and process in _lost_directory
+    if process not in _lost_directory:
+        return False
+    return isinstance(error, FileNotFoundError | SnapshotMissing) or isinstance(error.__cause__, FileNotFoundError)

@@ -33,7 +33,8 @@ class Supervisor:
     """Keeps every machine running unless a fault holds it down. Faults must start nodes only through it."""
 
     def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
-        self._cluster, self._journal = cluster, journal
+        self._cluster = cluster
+        self._journal = journal
         self.on_disk_operation: list[Callable[[NodeProcess, str, Path], None]] = []
         """Observers of each change to a node's disk, also during recovery. They are called just before it."""
         self._holds: Counter[int] = Counter()
@@ -98,7 +99,8 @@ class Supervisor:
         def check() -> None:
             if process.has_ended:
                 return
-            if (due_s := self._delayed_until_s.get(process.node_id, 0.0) + limit_s) > clock.now:
+            due_s = self._delayed_until_s.get(process.node_id, 0.0) + limit_s
+            if due_s > clock.now:
                 clock.call_at(due_s, check)
             else:
                 self._journal.fail(name, f"node {process.node_id} still runs {limit_s:g} s after {cause}")
@@ -106,15 +108,20 @@ class Supervisor:
         clock.call_later(limit_s, check)
 
     def _on_exit(self, process: NodeProcess, error: Exception | None) -> None:
-        machine, name = process.machine, f"node {process.node_id}"
-        self._journal.note("node", f"{name} exits", process.node_id)
-        if error is None and process not in self._terminated:
-            self._journal.fail("unexpected-exit", f"{name} exits without an error or a signal")
-        for cause in () if error is None else leaf_exceptions(error):
-            if storage_outages.explains_exit(process, cause):
-                continue
-            has_no_room_to_start = process.server is None and _is_disk_full(cause)
-            if not has_no_room_to_start and not (isinstance(cause, StorageFailed) and process in self._failed):
-                trace = "".join(traceback.format_exception(cause))
-                self._journal.fail("unexpected-exit", f"{name} stops with {type(cause).__name__}: {cause}", (), trace)
-        self._cluster.clock.call_later(RESTART_DELAY_S, self.start, machine)
+        self._journal.note("node", f"node {process.node_id} exits", process.node_id)
+        if error is not None:
+            for cause in leaf_exceptions(error):
+                self._check_cause_of_exit(process, cause)
+        elif process not in self._terminated:
+            self._journal.fail("unexpected-exit", f"node {process.node_id} exits without an error or a signal")
+
+        self._cluster.clock.call_later(RESTART_DELAY_S, self.start, process.machine)
+
+    def _check_cause_of_exit(self, process: NodeProcess, cause: BaseException) -> None:
+        has_no_room_to_start = process.server is None and _is_disk_full(cause)
+        is_injected_error = isinstance(cause, StorageFailed) and process in self._failed
+        if has_no_room_to_start or is_injected_error or storage_outages.explains_exit(process, cause):
+            return
+
+        detail = f"node {process.node_id} stops with {type(cause).__name__}: {cause}"
+        self._journal.fail("unexpected-exit", detail, traceback="".join(traceback.format_exception(cause)))

@@ -44,6 +44,16 @@ def check_plan(plan: Plan) -> None:
     _check_names("action", plan.mix, MIX)
     _check_names("option", plan.options, [name for name in NodeConfig.model_fields if name not in FIXED_OPTIONS])
     NodeConfig.model_validate(FIXED_OPTIONS | plan.options, context={})  # as in a run, without the environment
+
+    _check_ranges(plan)
+    _check_faults(plan)
+
+    # This starts a process, so it comes last.
+    if plan.state_machine and (problem := program_problem(Path(plan.state_machine))):
+        raise ValueError(problem)
+
+
+def _check_ranges(plan: Plan) -> None:
     fault_times_s = [time_s for fault in plan.faults for time_s in (fault.at_s, fault.duration_s, fault.delay_s)]
     ranges: tuple[tuple[str, Iterable[float], float, float], ...] = (
         ("seed and timing_seed", (plan.seed, plan.timing_seed), 0, 2**32),
@@ -57,10 +67,16 @@ def check_plan(plan: Plan) -> None:
         ("trace_bytes", plan.trace_bytes, 4096, 2**30),
         ("window_bytes", (plan.window_bytes,), 1024, 2**30),
     )
+
     for name, values, least, most in ranges:
-        if wrong := [value for value in values if not least <= value <= most]:
-            raise ValueError(f"{name} must be from {least:g} to {most:g}, not {wrong[0]}")
-    nodes = plan.voters + plan.learners + sum(fault.kind in ("join", "replace-node") for fault in plan.faults)
+        for value in values:
+            if not least <= value <= most:
+                raise ValueError(f"{name} must be from {least:g} to {most:g}, not {value}")
+
+
+def _check_faults(plan: Plan) -> None:
+    additions = [fault for fault in plan.faults if fault.kind in ("join", "replace-node")]
+    nodes = plan.voters + plan.learners + len(additions)
     for fault in plan.faults:
         if not 0 <= fault.node <= nodes:
             raise ValueError(f"the fault {fault.kind} is for node {fault.node}, but the plan has {nodes} nodes")
@@ -71,10 +87,9 @@ def check_plan(plan: Plan) -> None:
                 f"the fault {fault.kind} at {fault.at_s:g} s would never happen, because duration_s is "
                 f"{plan.duration_s:g}; both count from the end of the setup"
             )
-    if plan.state_machine and (problem := program_problem(Path(plan.state_machine))):
-        raise ValueError(problem)
 
 
-def _check_names(what: str, names: Iterable[str], known: Collection[str]) -> None:
-    if unknown := [name for name in names if name not in known]:
-        raise ValueError(f"unknown {what} {unknown[0]!r}; expected one of {', '.join(known)}")
+def _check_names(category: str, names: Iterable[str], known: Collection[str]) -> None:
+    for name in names:
+        if name not in known:
+            raise ValueError(f"unknown {category} {name!r}; expected one of {', '.join(known)}")

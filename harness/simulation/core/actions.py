@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from itertools import product
 
 from harness.simulation.core.invariants import InvariantChecker, Violation
-from harness.simulation.core.member import Member, Partial, Snapshot, content_of, state_of
+from harness.simulation.core.member import Member, Partial, PendingRead, Snapshot, content_of, state_of
 from impl.raft import Core, Settings, invariants
 from impl.raft.configuration import initial_configuration
 from impl.raft.events import (
@@ -166,7 +166,8 @@ class Actions(InvariantChecker):
         tokens = self._new_tokens(count)
         self.journal.append(("read", node_id, tokens, lease))
         member = self.members[node_id]
-        member.reads.update(dict.fromkeys(tokens, (len(self.committed), self.clock + 1)))
+        for token in tokens:
+            member.reads[token] = PendingRead(committed=len(self.committed), step=self.clock + 1)
         if lease:
             member.lease_reads.update(tokens)
         self._step(member, Read(tuple(tokens), lease, int(member.clock_ms)))
@@ -179,6 +180,7 @@ class Actions(InvariantChecker):
     # --- Membership actions ---
 
     def _ask(self, node_id: NodeId) -> Token:
+        """Open a request for a membership change or a transfer at a node."""
         (token,) = self._new_tokens(1)
         self.members[node_id].asked.add(token)
         return token
@@ -192,10 +194,12 @@ class Actions(InvariantChecker):
     ) -> Token:
         """Ask a node to change the membership and return the request's token. Existing members keep the incarnation
         (disk identity) that the configuration lists; new ones get their current one."""
-        token, core = self._ask(node_id), self.core(node_id)
+        token = self._ask(node_id)
+        core = self.core(node_id)
         voters = sorted(voters)
         ids = sorted({*voters, *learners})
         members = tuple(core.configuration.member(i) or Named(i, self.members[i].incarnation) for i in ids)
+
         expected = core.configuration_index if expected_index is None else expected_index
         self.journal.append(("reconfigure", node_id, voters, sorted(learners), expected))
         expected_term = core.log.configuration_term if expected == core.configuration_index else ANY_COMMITTED
@@ -238,21 +242,28 @@ class Actions(InvariantChecker):
         self.journal.append(("wipe", node_id))
         member = self.members[node_id]
         self.lost_disks[node_id, member.incarnation] = member.disk_entries
-        self.votes = {vote: candidate for vote, candidate in self.votes.items() if vote[1] != node_id}
+        self.votes = {(term, voter): candidate for (term, voter), candidate in self.votes.items() if voter != node_id}
+
         self._next_incarnation += 1
         new = self._add(node_id, self._next_incarnation, Base())
-        new.clock_ms, new.ticked_ms, new.rate = member.clock_ms, member.ticked_ms, member.rate
+        new.clock_ms = member.clock_ms
+        new.ticked_ms = member.ticked_ms
+        new.rate = member.rate
         self.reached["wipe"] += 1
 
     def lost_members(self) -> set[NodeId]:
         """Return the nodes whose disk was wiped but which some configuration still lists under their old identity."""
-        configs = [self.configuration_at(len(self.committed)), *(m.core.configuration for m in self.members.values())]
-        return {
-            named.node_id
-            for config in configs
-            for named in config.members
-            if self.members[named.node_id].incarnation != named.incarnation
-        }
+        configs = [member.core.configuration for member in self.members.values()]
+        configs.append(self.configuration_at(len(self.committed)))
+
+        lost: set[NodeId] = set()
+        for config in configs:
+            lost.update(named.node_id for named in config.members if self.is_wiped(named))
+        return lost
+
+    def is_wiped(self, named: Named) -> bool:
+        """Return whether a configuration's member has lost the disk with which it was added."""
+        return self.members[named.node_id].incarnation != named.incarnation
 
     # --- Snapshot actions ---
 
@@ -262,12 +273,14 @@ class Actions(InvariantChecker):
         Does nothing if the log has no configuration yet, or if there is a snapshot at that index or after it.
         """
         member = self.members[node_id]
-        index = member.applied if index is None else index
+        if index is None:
+            index = member.applied
         if index <= max(member.snapshots, default=0):
             return  # also if a hung disk delays restoring a snapshot that has replaced the log
         base = member.core.base_at(index)
         if not base.configuration.voters:
             return
+
         self.journal.append(("compact", node_id, index, keep))
         self._check_base(member, base)
         member.snapshots[index] = Snapshot(base, content_of(base, self.states[index], self.snapshot_bytes))
@@ -287,9 +300,10 @@ class Actions(InvariantChecker):
             self._step(member, stored)
 
     def _store_chunk(self, member: Member, chunk: StoreChunk) -> ChunkStored:
-        there = member.snapshots.get(chunk.base.index)
-        if there is not None and there.base == chunk.base:
+        existing = member.snapshots.get(chunk.base.index)
+        if existing is not None and existing.base == chunk.base:
             return ChunkStored(chunk.base, chunk.total_bytes, complete=True)
+
         if member.partial is None or member.partial.base != chunk.base:
             member.partial = Partial(chunk.base)
         partial = member.partial
@@ -298,6 +312,7 @@ class Actions(InvariantChecker):
             partial.data += chunk.data
         if len(partial.data) < chunk.total_bytes:
             return ChunkStored(chunk.base, len(partial.data))
+
         member.partial = None
         if state_of(chunk.base, partial.data) is None:
             self.reached["damaged snapshot"] += 1
@@ -318,10 +333,19 @@ class Actions(InvariantChecker):
         if snapshot is None or snapshot.base != request.base:
             self._step(member, Unreachable(request.target))
             return
-        piece = snapshot.content[request.offset : request.offset + request.limit_bytes]
-        size = len(snapshot.content)
-        header = (0, member.node_id, request.target, request.term)
-        self._send(InstallSnapshot(*header, request.base, request.offset, piece, size, request.round))
+
+        chunk = InstallSnapshot(
+            group=0,
+            source=member.node_id,
+            target=request.target,
+            term=request.term,
+            base=request.base,
+            offset=request.offset,
+            data=snapshot.content[request.offset : request.offset + request.limit_bytes],
+            total_bytes=len(snapshot.content),
+            round=request.round,
+        )
+        self._send(chunk)
 
     # --- Disk actions ---
 
@@ -330,12 +354,16 @@ class Actions(InvariantChecker):
         member = self.members[node_id]
         if member.full or member.hung:
             return
-        count = len(member.pending) if batches is None else min(batches, len(member.pending))
+        count = len(member.pending)
+        if batches is not None:
+            count = min(count, batches)
         if not count:
             return
+
         self.journal.append(("flush", node_id, count))
-        sequences = [self._make_durable(member) for _ in range(count)]
-        self._report(member, sequences[-1], count)
+        for _ in range(count):
+            sequence = self._make_durable(member)
+        self._report(member, sequence, count)
 
     def _report(self, member: Member, sequence: int, count: int) -> None:
         """Tell Raft that write ``sequence`` is durable; if ``count`` > 1, report the previous write out of order."""
@@ -369,10 +397,13 @@ class Actions(InvariantChecker):
         self.journal.append(("crash", node_id, survive, applied))
         for _ in range(min(survive, len(member.pending))):
             self._make_durable(member)
-        self.reached["crash that lost a write"] += bool(member.pending)
+        if member.pending:
+            self.reached["crash that lost a write"] += 1
         member.pending.clear()
+
         member.up = False
-        member.applied = member.applied if applied is None else min(applied, member.applied)
+        if applied is not None:
+            member.applied = min(applied, member.applied)
         member.proposals.clear()  # their clients get no response
         member.reads.clear()
         member.lease_reads.clear()
@@ -386,16 +417,13 @@ class Actions(InvariantChecker):
         self.journal.append(("restart", node_id))
         member.run_id += 1
         base = member.disk_base
-        if member.applied < base.index:  # like the driver, restore the newest snapshot that matches the log
-            terms = {entry.index: entry.term for entry in member.disk_entries[base.index :]} | {base.index: base.term}
-            fitting = [i for i, snapshot in member.snapshots.items() if terms.get(i) == snapshot.base.term]
-            if not fitting:
-                raise Violation("snapshot_holds_the_prefix", f"node {node_id} starts at {base}, but has no snapshot")
-            member.applied = max(fitting)
-            snapshot = member.snapshots[member.applied]
+        if member.applied < base.index:
+            snapshot = _newest_matching_snapshot(member)
+            member.applied = snapshot.base.index
             member.state = state_of(snapshot.base, snapshot.content) or b""
         else:
             member.state = self.states[member.applied]
+
         newest = member.snapshots.get(max(member.snapshots, default=0))
         member.core = self.core_class(
             self._settings(node_id, member.incarnation, member.run_id, member.priority),
@@ -405,6 +433,7 @@ class Actions(InvariantChecker):
             base,
             newest.base if newest else None,
         )
+
         member.written_base = base
         member.written_hard_state = member.disk_hard_state
         member.written_entries = list(member.disk_entries)
@@ -468,8 +497,10 @@ class Actions(InvariantChecker):
     # --- Stepping ---
 
     def _step(self, member: Member, event: Event) -> None:
+        """Give a core one event, check all invariants, and execute the effects."""
         if not member.up:
             raise ValueError(f"node {member.node_id} is down; call restart() first")
+
         self.clock += 1
         before = member.view or view(member.core)
         self._before = member.core.configuration
@@ -479,10 +510,13 @@ class Actions(InvariantChecker):
             raise
         except Exception as error:
             raise Violation(type(error).__name__, f"{event!r} at node {member.node_id}: {error}") from error
+
         member.view = view(member.core)
         if broken := violations(before, member.view, member.core):
             rule = " ".join((getattr(invariants, broken[0]).__doc__ or "").split())
             raise Violation(broken[0], f"{rule} After {event!r}, node {member.node_id} violates {', '.join(broken)}")
+
+        # The checks also record the step, and later ones need what earlier ones record: writes first, then commits.
         self._check_persist(member, effects)
         self._check_role(member, before)
         self._check_sends(member, effects)
@@ -495,6 +529,7 @@ class Actions(InvariantChecker):
         if isinstance(event, Reconfigure):
             self._check_expected_configuration(member, before, event)
         self._check_no_loss_reported(member)
+
         if effects.restore is not None:
             self._restore(member, effects.restore)
         self._check_apply(member, effects)
@@ -529,6 +564,18 @@ class Actions(InvariantChecker):
                 f"{'full ' if member.full else ''}{'hung ' if member.hung else ''}{_format_config(member)}"
             )
         return "\n    " + "\n    ".join(lines)
+
+
+def _newest_matching_snapshot(member: Member) -> Snapshot:
+    """Return the snapshot that a driver would restore: the newest one that ends at an entry of the log on disk."""
+    base = member.disk_base
+    terms = {entry.index: entry.term for entry in member.disk_entries[base.index :]}
+    terms[base.index] = base.term
+
+    matching = [index for index, snapshot in member.snapshots.items() if terms.get(index) == snapshot.base.term]
+    if not matching:
+        raise Violation("snapshot_holds_the_prefix", f"node {member.node_id} starts at {base}, but has no snapshot")
+    return member.snapshots[max(matching)]
 
 
 def _format_config(member: Member) -> str:

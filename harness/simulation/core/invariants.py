@@ -49,12 +49,12 @@ acknowledgements.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from harness.simulation.core.member import INITIAL_STATE, Member, after_entry, state_of, token_of
 from impl.raft.configuration import configuration_of
-from impl.raft.events import ANY_COMMITTED, Effects, Event, Propose, Reconfigure, Token
+from impl.raft.events import ANY_COMMITTED, Effects, Event, Persist, Propose, Reconfigure, Token
 from impl.raft.invariants import View
 from impl.raft.messages import (
     CONFIGURATION,
@@ -96,6 +96,47 @@ def _holds(log: list[Entry], entry: Entry) -> bool:
     return log[entry.index - 1 : entry.index] == [entry]
 
 
+def _term_at(log: list[Entry], index: int) -> int | None:
+    """Return the term of an entry, or None if the log ends before it."""
+    if index > len(log):
+        return None
+    return log[index - 1].term
+
+
+def _latest_configuration(member: Member) -> tuple[Configuration, int]:
+    """Return the last configuration that a node has written, and its index."""
+    base = member.written_base
+    for entry in reversed(member.written_entries[base.index :]):
+        configuration = configuration_of(entry)
+        if configuration is not None:
+            return configuration, entry.index
+    return base.configuration, base.configuration_index
+
+
+def _kind_of_change(old: Configuration, new: Configuration) -> str:
+    """Classify a step between two configurations. Raises ``Violation`` if joint consensus does not allow it."""
+    if not old.joint and new.outgoing == old.voters:
+        return "joint"
+    if not new.joint and new.voters == old.voters:
+        return "final" if old.joint else "learners"
+    raise Violation("joint_consensus", f"from {old} to {new}")
+
+
+def _claims_of(message: Message) -> tuple[int, NodeId, int]:
+    """Return the term, the vote and the log length that a message claims for its sender. 0 claims nothing."""
+    if isinstance(message, AppendEntriesResponse) and message.success:
+        return message.term, 0, message.index
+    if isinstance(message, InstallSnapshotResponse) and message.done:
+        return message.term, 0, message.index
+    if isinstance(message, RequestVote):
+        if message.pre_vote:  # it names a term that the sender has not entered yet
+            return message.term - 1, 0, message.last_log_index
+        return message.term, message.source, message.last_log_index
+    if isinstance(message, RequestVoteResponse) and message.granted and not message.pre_vote:
+        return message.term, message.target, 0
+    return message.term, 0, 0
+
+
 @dataclass(slots=True)
 class InvariantChecker:
     """Checks Raft's invariants after each simulation step, using the votes, leaders and commits seen so far."""
@@ -127,7 +168,10 @@ class InvariantChecker:
 
     def configuration_at(self, index: int) -> Configuration:
         """The configuration in force after the committed entry ``index``."""
-        return next(found for at, found in reversed([(0, self.founding), *self.configurations]) if at <= index)
+        for changed_at, configuration in reversed(self.configurations):
+            if changed_at <= index:
+                return configuration
+        return self.founding
 
     def describe(self) -> str:
         raise NotImplementedError
@@ -141,31 +185,47 @@ class InvariantChecker:
 
     # --- Writes ---
 
+    def _submit(self, member: Member, batch: Persist) -> None:
+        """Add a batch to a node's pending writes, and to what its disk will hold once they are durable."""
+        member.sequence += 1
+        if batch.sequence != member.sequence:
+            raise Violation("all_is_written", f"batch {batch.sequence} follows batch {member.sequence - 1}")
+        member.pending.append(batch)
+
+        if batch.base is not None:
+            self._check_base(member, batch.base, of_log=True)
+            dropped = self._begin_history(member.written_entries, batch.base)
+            self._lose(dropped)
+            member.written_base = batch.base
+        if batch.hard_state is not None:
+            member.written_hard_state = batch.hard_state
+        if batch.entries:
+            self._write_entries(member, batch.entries)
+
+    def _write_entries(self, member: Member, entries: Sequence[Entry]) -> None:
+        """Replace the end of a node's log. An index and a term must always have the same payload and predecessor."""
+        log = member.written_entries
+        kept = entries[0].index - 1
+        replaced = log[kept:]
+        if replaced:
+            self.reached["truncation"] += 1
+            del log[kept:]
+
+        for entry in entries:
+            previous_term = log[-1].term if log else 0
+            content = (previous_term, entry.payload)
+            first_content = self.known.setdefault((entry.index, entry.term), content)
+            if content != first_content or entry.index != len(log) + 1:
+                raise Violation("log_matching", f"node {member.node_id} writes {entry} after term {previous_term}")
+            log.append(entry)
+        self._lose(replaced)
+
     def _check_persist(self, member: Member, effects: Effects) -> None:
-        core, batch = member.core, effects.persist
-        if batch is not None:
-            member.sequence += 1
-            if batch.sequence != member.sequence:
-                raise Violation("all_is_written", f"batch {batch.sequence} follows batch {member.sequence - 1}")
-            member.pending.append(batch)
-            if batch.base is not None:
-                self._check_base(member, batch.base, of_log=True)
-                self._lose(self._begin_history(member.written_entries, batch.base))
-                member.written_base = batch.base
-            if batch.hard_state is not None:
-                member.written_hard_state = batch.hard_state
-            if batch.entries:
-                cut = batch.entries[0].index - 1
-                replaced = member.written_entries[cut:]
-                self.reached["truncation"] += bool(replaced)
-                del member.written_entries[cut:]
-                for entry in batch.entries:
-                    before = member.written_entries[-1].term if member.written_entries else 0
-                    name = self.known.setdefault((entry.index, entry.term), (before, entry.payload))
-                    if name != (before, entry.payload) or entry.index != len(member.written_entries) + 1:
-                        raise Violation("log_matching", f"node {member.node_id} writes {entry} after term {before}")
-                    member.written_entries.append(entry)
-                self._lose(replaced)
+        """Check that a node has submitted its whole term, vote and log to its disk."""
+        if effects.persist is not None:
+            self._submit(member, effects.persist)
+
+        core = member.core
         written_term = member.written_entries[-1].term if member.written_entries else 0
         if (
             member.written_hard_state.term != core.term
@@ -209,8 +269,8 @@ class InvariantChecker:
             raise Violation("snapshot_holds_the_prefix", f"node {member.node_id}: {base} is not committed")
         if base.index and base.term != self.committed[base.index - 1].term:
             raise Violation("snapshot_holds_the_prefix", f"{base} for {self.committed[base.index - 1]}")
-        untold = of_log and base.configuration_index == 0 and not base.configuration.members
-        if base.configuration != self.configuration_at(base.index) and not untold:
+        is_newly_joined = of_log and base.configuration_index == 0 and not base.configuration.members
+        if base.configuration != self.configuration_at(base.index) and not is_newly_joined:
             raise Violation("snapshot_holds_the_prefix", f"{base}: not {self.configuration_at(base.index)}")
 
     def _check_configuration(self, member: Member, effects: Effects) -> None:
@@ -218,39 +278,37 @@ class InvariantChecker:
         core = member.core
         if effects.persist is None:
             return
-        expected, at = member.written_base.configuration, member.written_base.configuration_index
-        for entry in reversed(member.written_entries[member.written_base.index :]):
-            if (found := configuration_of(entry)) is not None:
-                expected, at = found, entry.index
-                break
-        if (core.configuration, core.configuration_index) != (expected, at):
+
+        expected, index = _latest_configuration(member)
+        if core.configuration != expected or core.configuration_index != index:
             raise Violation("configuration_in_force", f"node {member.node_id}: {core.configuration}, not {expected}")
         if member.written_base != core.log.base:
             raise Violation("all_is_written", f"node {member.node_id}: {core.log.base} was not submitted to the disk")
         if core.configuration != self._before and (effects.configuration != core.configuration):
             raise Violation("configuration_in_force", f"node {member.node_id} does not report the configuration change")
+
         if core.role != "leader":
             return
         current = self._before
         for entry in effects.persist.entries:
-            if entry.term != core.term or (new := configuration_of(entry)) is None:
-                continue
-            learners_only = not current.joint and not new.joint and new.voters == current.voters
-            enters = not current.joint and new.outgoing == current.voters
-            leaves = current.joint and not new.joint and new.voters == current.voters
-            if not (learners_only or enters or leaves):
-                raise Violation("joint_consensus", f"from {current} to {new}")
-            if enters:
-                self._check_caught_up(member, current, new)
-            current = new
-            self.reached["joint" if new.joint else "final" if leaves else "learners"] += 1
-            open_ones = [e.index for e in member.written_entries[len(self.committed) :] if e.kind == CONFIGURATION]
-            if len(open_ones) > 1:
-                raise Violation("one_change_at_a_time", f"node {member.node_id} has open changes at {open_ones}")
-            if core.log.term_at(core.commit_index) != core.term:
-                raise Violation(
-                    "one_change_at_a_time", f"node {member.node_id} changes membership before its own commit"
-                )
+            new = configuration_of(entry)
+            if new is not None and entry.term == core.term:
+                self._check_proposed_change(member, current, new)
+                current = new
+
+    def _check_proposed_change(self, leader: Member, old: Configuration, new: Configuration) -> None:
+        kind = _kind_of_change(old, new)
+        if kind == "joint":
+            self._check_caught_up(leader, old, new)
+        self.reached[kind] += 1
+
+        uncommitted = leader.written_entries[len(self.committed) :]
+        open_changes = [entry.index for entry in uncommitted if entry.kind == CONFIGURATION]
+        if len(open_changes) > 1:
+            raise Violation("one_change_at_a_time", f"node {leader.node_id} has open changes at {open_changes}")
+        core = leader.core
+        if core.log.term_at(core.commit_index) != core.term:
+            raise Violation("one_change_at_a_time", f"node {leader.node_id} changes membership before its own commit")
 
     def _check_caught_up(self, leader: Member, old: Configuration, new: Configuration) -> None:
         """Check that each new voter's disk lags the leader's log by at most one batch (4.2.1)."""
@@ -268,39 +326,57 @@ class InvariantChecker:
         core = member.core
         if core.role != "leader":
             return
-        if self.leaders.setdefault(core.term, member.node_id) != member.node_id:
-            raise Violation(
-                "election_safety", f"nodes {self.leaders[core.term]} and {member.node_id} lead term {core.term}"
-            )
+
+        first_leader = self.leaders.setdefault(core.term, member.node_id)
+        if first_leader != member.node_id:
+            raise Violation("election_safety", f"nodes {first_leader} and {member.node_id} lead term {core.term}")
         if before.role != "leader" or before.term != core.term:
             self.reached["leader"] += 1
-            config = self._before
-            voters = [
-                named.node_id
-                for named in config.members
-                if self.ballots.get((core.term, named.node_id, named.incarnation)) == member.node_id
-            ]
-            if not is_quorum(config, voters):
-                ever = [p for (t, p, _), who in self.ballots.items() if t == core.term and who == member.node_id]
-                raise Violation(
-                    "elected_by_a_majority" if not is_quorum(config, ever) else "no_vote_after_a_lost_disk",
-                    f"node {member.node_id} leads term {core.term}, elected by {voters}",
-                )
-            for entry, term in zip(reversed(self.committed), reversed(self.commit_terms), strict=True):
-                if term < core.term:
-                    self._check_complete(member, entry)
-                    break
+            self._check_votes(member)
+            self._check_earlier_commits(member)
+
         config = core.configuration
         if not config.joint and core.configuration_index <= core.commit_index and member.node_id not in config.voters:
             raise Violation("removed_do_not_lead", f"node {member.node_id} is the leader but not a voter")
-        for peer, progress in core.progress.items():
-            other = self.members.get(peer)
-            if other is None or other.incarnation != progress.incarnation or not progress.match:
+        self._check_match_indexes(member)
+
+    def _check_votes(self, leader: Member) -> None:
+        """Check that a new leader has the durable votes of a quorum, from the disks that its configuration lists."""
+        term = leader.core.term
+        config = self._before
+        voters = [
+            named.node_id
+            for named in config.members
+            if self.ballots.get((term, named.node_id, named.incarnation)) == leader.node_id
+        ]
+        if is_quorum(config, voters):
+            return
+
+        detail = f"node {leader.node_id} leads term {term}, elected by {voters}"
+        voters_with_any_disk = []
+        for (ballot_term, voter, _), candidate in self.ballots.items():
+            if ballot_term == term and candidate == leader.node_id:
+                voters_with_any_disk.append(voter)
+        if is_quorum(config, voters_with_any_disk):
+            raise Violation("no_vote_after_a_lost_disk", detail)
+        raise Violation("elected_by_a_majority", detail)
+
+    def _check_earlier_commits(self, leader: Member) -> None:
+        """Check that a new leader has the last entry committed in an earlier term. Log matching implies the others."""
+        for entry, term in zip(reversed(self.committed), reversed(self.commit_terms), strict=True):
+            if term < leader.core.term:
+                self._check_complete(leader, entry)
+                return
+
+    def _check_match_indexes(self, leader: Member) -> None:
+        for peer, progress in leader.core.progress.items():
+            follower = self.members.get(peer)
+            if follower is None or follower.incarnation != progress.incarnation or not progress.match:
                 continue
-            if other.up and other.core.term == core.term:
-                there = other.disk_entries[progress.match - 1].term if progress.match <= len(other.disk_entries) else -1
-                if there != member.written_entries[progress.match - 1].term:
-                    raise Violation("match_is_true", f"node {member.node_id} assumes that {peer} has {progress.match}")
+            if not follower.up or follower.core.term != leader.core.term:
+                continue  # a later leader may have replaced its entries
+            if _term_at(follower.disk_entries, progress.match) != leader.written_entries[progress.match - 1].term:
+                raise Violation("match_is_true", f"node {leader.node_id} assumes that {peer} has {progress.match}")
 
     def _check_complete(self, leader: Member, entry: Entry) -> None:
         if not _holds(leader.written_entries, entry):
@@ -309,18 +385,21 @@ class InvariantChecker:
     def _check_received(self, member: Member, before: View, message: Message) -> None:
         core = member.core
         if isinstance(message, RequestVote) and core.voted_for == message.source and not message.pre_vote:
-            given_now = before.voted_for != message.source or before.term != core.term
-            theirs = (message.last_log_term, message.last_log_index)
-            if given_now and theirs < (core.log.last_term, core.log.last_index):
+            has_just_voted = before.voted_for != message.source or before.term != core.term
+            candidate_log_end = (message.last_log_term, message.last_log_index)
+            if has_just_voted and candidate_log_end < (core.log.last_term, core.log.last_index):
                 raise Violation("votes_for_fresh_logs", f"node {member.node_id} votes for {message}: {self.describe()}")
-        if isinstance(message, TimeoutNow) and core.role == "pre-candidate" != before.role:
+
+        if isinstance(message, TimeoutNow) and core.role == "pre-candidate" and before.role != "pre-candidate":
             raise Violation("told_to_stand", f"node {member.node_id} starts a pre-vote after TimeoutNow")
+
+        # Record the newest round that has reached this member, for ``confirmed_reads``.
         from_leader = (core.term, core.leader_id) == (message.term, message.source)
         if isinstance(message, AppendEntries | InstallSnapshot) and from_leader:
-            began = self.rounds.get((message.source, message.term, message.round), 0)  # 0: a chunk came first
+            round_step = self.rounds.get((message.source, message.term, message.round), 0)  # 0: a chunk came first
             hearing = self.hearing.setdefault((message.source, message.term), {})
             name = (member.node_id, member.incarnation)
-            hearing[name] = max(began, hearing.get(name, 0))
+            hearing[name] = max(round_step, hearing.get(name, 0))
 
     # --- Messages ---
 
@@ -328,27 +407,16 @@ class InvariantChecker:
         """Check that the term, vote and log entries that each outgoing message relies on are on the sender's disk."""
         disk = member.disk_hard_state
         for message in effects.send:
-            claimed_term = message.term
             if isinstance(message, ReadIndex | ReadIndexResponse):
                 continue  # their term is irrelevant
-            votes_for = claimed_length = 0
-            if isinstance(message, RequestVote):
-                claimed_term -= message.pre_vote
-                votes_for = 0 if message.pre_vote else member.node_id
-                claimed_length = message.last_log_index
-            elif isinstance(message, RequestVoteResponse):
-                votes_for = message.target if message.granted and not message.pre_vote else 0
-            elif (isinstance(message, AppendEntriesResponse) and message.success) or (
-                isinstance(message, InstallSnapshotResponse) and message.done
-            ):
-                claimed_length = message.index
-            if disk.term < claimed_term or (votes_for and disk.term == claimed_term and disk.voted_for != votes_for):
+
+            claimed_term, claimed_vote, claimed_length = _claims_of(message)
+            lacks_vote = claimed_vote and disk.term == claimed_term and disk.voted_for != claimed_vote
+            if disk.term < claimed_term or lacks_vote:
                 raise Violation("durable_before_said", f"{message} while the disk has {disk}")
-            # A request delayed by the disk may be sent after the log was replaced; it is then merely stale.
-            log_end = (member.core.log.last_index, member.core.log.last_term)
-            outdated = isinstance(message, RequestVote) and (claimed_length, message.last_log_term) != log_end
-            if claimed_length and member.core.term == claimed_term and not outdated:
+            if claimed_length and member.core.term == claimed_term:
                 self._check_claimed_length(member, message, claimed_length)
+
             if isinstance(message, TimeoutNow) and member.core.role == "leader":
                 self._check_transfer_target(member, message)
             if isinstance(message, AppendEntries):
@@ -364,16 +432,21 @@ class InvariantChecker:
             raise Violation("handed_over_whole", f"{message}: {len(disk)} of {len(member.written_entries)} entries")
 
     def _check_claimed_length(self, member: Member, message: Message, length: int) -> None:
-        there = member.disk_entries[length - 1].term if length <= len(member.disk_entries) else -1
-        written = member.written_entries[length - 1].term if length <= len(member.written_entries) else -2
-        if there != written:
+        """Check that the entry at ``length`` is durable and, if the message acknowledges it, is the leader's."""
+        log = member.core.log
+        if isinstance(message, RequestVote) and (length, message.last_log_term) != (log.last_index, log.last_term):
+            return  # a request that the disk delayed until the log was replaced is merely stale
+
+        disk_term = _term_at(member.disk_entries, length)
+        if disk_term is None or disk_term != _term_at(member.written_entries, length):
             raise Violation("durable_before_said", f"{message} while the disk ends {member.disk_entries[-1:]}")
+
         if isinstance(message, AppendEntriesResponse | InstallSnapshotResponse):
             leader = self.members[message.target]
             if leader.leads and leader.core.term == message.term and length <= len(leader.written_entries):
                 term = leader.written_entries[length - 1].term
-                if term != there:
-                    raise Violation("acknowledged_matches", f"{message}: term {there} here, {term} at the leader")
+                if term != disk_term:
+                    raise Violation("acknowledged_matches", f"{message}: term {disk_term} here, {term} at the leader")
 
     # --- Commits ---
 
@@ -381,35 +454,46 @@ class InvariantChecker:
         core = member.core
         if core.commit_index == before.commit_index:
             return
-        news = core.commit_index > len(self.committed)
+
+        is_first_to_commit = core.commit_index > len(self.committed)
         for entry in core.log.slice(before.commit_index + 1, core.commit_index):
-            if entry.index <= len(self.committed):
-                if self.committed[entry.index - 1] != entry:
-                    raise Violation(
-                        "state_machine_safety",
-                        f"node {member.node_id} commits {entry}, but {self.committed[entry.index - 1]} was committed",
-                    )
-                continue
-            if token_of(entry) in self.never:
-                raise Violation("honest_outcomes", f"{entry} commits after it was reported as refused or lost")
-            self.committed.append(entry)
-            self.commit_terms.append(core.term)
-            self.states.append(after_entry(self.states[-1], entry))
-            if (found := configuration_of(entry)) is not None:
-                self.configurations.append((entry.index, found))
+            if entry.index > len(self.committed):
+                self._record_commit(entry, core.term)
+            elif entry != self.committed[entry.index - 1]:
+                detail = f"node {member.node_id} commits {entry}, but {self.committed[entry.index - 1]} was committed"
+                raise Violation("state_machine_safety", detail)
+
         if core.role == "leader" and core.log.term_at(core.commit_index) != core.term:
             raise Violation("commits_its_own_term", f"node {member.node_id} of term {core.term}: {core.commit_index}")
-        if not news:
-            return
-        self.reached["commit"] += 1
+        if is_first_to_commit:
+            self._check_new_commit(member)
+
+    def _record_commit(self, entry: Entry, term: int) -> None:
+        if token_of(entry) in self.never:
+            raise Violation("honest_outcomes", f"{entry} commits after it was reported as refused or lost")
+
+        self.committed.append(entry)
+        self.commit_terms.append(term)
+        self.states.append(after_entry(self.states[-1], entry))
+        configuration = configuration_of(entry)
+        if configuration is not None:
+            self.configurations.append((entry.index, configuration))
+
+    def _check_new_commit(self, member: Member) -> None:
+        """Check that the last committed entry is on the disks of a quorum, and in the log of every later leader."""
+        core = member.core
         last = self.committed[-1]
-        held = [
-            config for config in (self._before, core.configuration) if is_quorum(config, self._holders(last, config))
-        ]
-        if not held:
-            names = self._holders(last, core.configuration)
-            raise Violation("committed_is_durable", f"{last} is committed, but on the disks of {names} only")
-        self.deciding = held[-1]
+        self.reached["commit"] += 1
+
+        # The step may have changed the configuration, before or after it committed the entry.
+        holders = self._holders(last, core.configuration)
+        if is_quorum(core.configuration, holders):
+            self.deciding = core.configuration
+        elif is_quorum(self._before, self._holders(last, self._before)):
+            self.deciding = self._before
+        else:
+            raise Violation("committed_is_durable", f"{last} is committed, but on the disks of {holders} only")
+
         for other in self.members.values():
             if other.leads and other.core.term > core.term:
                 self.reached["commit by a deposed leader"] += 1
@@ -438,6 +522,7 @@ class InvariantChecker:
     # --- Client responses ---
 
     def _check_outcomes(self, member: Member, event: Event, effects: Effects) -> None:
+        """Check that a step accepts or refuses exactly the proposals that it was given, and check its reads."""
         answered: list[Token] = []
         if effects.accepted and member.full:
             raise Violation("honest_outcomes", f"node {member.node_id} accepts {effects.accepted} with a full disk")
@@ -447,20 +532,25 @@ class InvariantChecker:
             if len(entry) != 1 or entry[0].term != accepted.term or token_of(entry[0]) != accepted.token:
                 raise Violation("honest_outcomes", f"{accepted}, but the log has {entry}")
             member.proposals.setdefault(accepted.index, []).append((accepted.token, accepted.term))
+
         for refused in effects.refused:
             self.refused[refused.token] = refused.reason
             self.reached[f"refused: {refused.reason}"] += 1
             if refused.token in member.asked:
                 member.asked.remove(refused.token)
-            elif member.reads.pop(refused.token, None) is None:
+            elif refused.token in member.reads:
+                del member.reads[refused.token]
+            else:
                 answered.append(refused.token)
                 self.never.add(refused.token)
+
         if isinstance(event, Propose):
             proposed = [token for token, _ in event.proposals]
             if sorted(answered) != proposed:
                 raise Violation("honest_outcomes", f"proposed {proposed}, answered {sorted(answered)}")
         elif answered:
             raise Violation("honest_outcomes", f"responses without a request: {answered}")
+
         for ready in effects.reads:
             self._check_read(member, ready.token, ready.index)
 
@@ -468,26 +558,31 @@ class InvariantChecker:
         core = member.core
         if token not in member.reads:
             raise Violation("honest_outcomes", f"read {token} at {index} is not open")
-        floor, asked = member.reads.pop(token)
-        if index < floor or index > len(self.committed):
-            name = "leases_are_true" if token in member.lease_reads and core.role == "leader" else "linearizable_reads"
-            raise Violation(
-                name, f"node {member.node_id} reads {token} at {index}, but {floor} was committed when it was asked"
-            )
+
+        read = member.reads.pop(token)
+        if not read.committed <= index <= len(self.committed):
+            detail = f"node {member.node_id} reads {token} at {index}"
+            detail += f", but {read.committed} was committed when it was asked"
+            if token in member.lease_reads and core.role == "leader":
+                raise Violation("leases_are_true", detail)
+            raise Violation("linearizable_reads", detail)
         self.released[token] = index
         self.reached["read released"] += 1
+
         if member.node_id != self.leaders.get(core.term) or core.leader_id not in (member.node_id, 0):
             self.reached["follower read"] += 1
-            return
-        if core.leader is None:
-            return
+        elif core.leader is not None:
+            self._check_confirmed(member, token, read.step)
+
+    def _check_confirmed(self, member: Member, token: Token, request_step: int) -> None:
+        """Check that a quorum has heard of a round that the leader began after a read, unless that may use a lease."""
+        core = member.core
         hearing = self.hearing.get((member.node_id, core.term), {})
-        confirming = {member.node_id} | {
-            named.node_id
-            for config in (self._before, core.configuration)
-            for named in config.members
-            if hearing.get((named.node_id, named.incarnation), -1) >= asked
-        }
+        confirming = {member.node_id}
+        for named in (*self._before.members, *core.configuration.members):
+            if hearing.get((named.node_id, named.incarnation), -1) >= request_step:
+                confirming.add(named.node_id)
+
         if not is_quorum(self._before, confirming) and not is_quorum(core.configuration, confirming):
             if token not in member.lease_reads:
                 raise Violation("confirmed_reads", f"read {token} is confirmed by {sorted(confirming)} only")
@@ -499,9 +594,11 @@ class InvariantChecker:
                 raise Violation("honest_outcomes", f"{done} answers no open request")
             member.asked.remove(done.token)
             self.completed[done.token] = done.index
-            self.reached["change completed" if done.index else "transfer completed"] += 1
             if not done.index:
+                self.reached["transfer completed"] += 1
                 continue
+
+            self.reached["change completed"] += 1
             if done.index > len(self.committed) or self.committed[done.index - 1].kind != CONFIGURATION:
                 raise Violation("honest_outcomes", f"{done}, but that is not a committed configuration change")
             if self.configuration_at(done.index).joint:
@@ -531,6 +628,7 @@ class InvariantChecker:
             if not _holds(member.disk_entries, entry):
                 raise Violation("durable_before_applied", f"node {member.node_id} applies {entry}")
             member.state = after_entry(member.state, entry)
+
             for token, term in member.proposals.pop(entry.index, ()):
                 if term != entry.term:  # overwritten by another leader's entry, so certainly lost
                     self.reached["proposal lost"] += 1
@@ -540,6 +638,7 @@ class InvariantChecker:
                 else:
                     self.acknowledged[token] = entry.index
                     self.reached["proposal acknowledged"] += 1
+
         if member.applied != member.core.released_index:
             raise Violation("state_machine_safety", f"{member.core.released_index} released, {member.applied} applied")
         if effects.apply:
@@ -559,6 +658,7 @@ class InvariantChecker:
                 "durable_before_applied", f"node {member.node_id} restores {base} before its log reaches that index"
             )
         self._check_base(member, base)
+
         member.applied = base.index
         member.state = state_of(base, snapshot.content) or b""
         self._check_state(member)
@@ -575,6 +675,7 @@ class InvariantChecker:
     # --- Disks ---
 
     def _make_durable(self, member: Member) -> int:
+        """Move a node's oldest pending batch to its disk, and return its sequence number."""
         batch = member.pending.popleft()
         if batch.base is not None:
             self._begin_history(member.disk_entries, batch.base)
@@ -582,10 +683,14 @@ class InvariantChecker:
         if batch.hard_state is not None:
             member.disk_hard_state = batch.hard_state
             if batch.hard_state.voted_for:
-                vote = (batch.hard_state.term, member.node_id)
-                if self.votes.setdefault(vote, batch.hard_state.voted_for) != batch.hard_state.voted_for:
-                    raise Violation("one_vote_per_term", f"node {member.node_id}: {self.votes[vote]} and {batch}")
-                self.ballots[(*vote, member.incarnation)] = batch.hard_state.voted_for
+                self._record_vote(member, batch.hard_state.term, batch.hard_state.voted_for)
         if batch.entries:
             member.disk_entries[batch.entries[0].index - 1 :] = batch.entries
         return batch.sequence
+
+    def _record_vote(self, voter: Member, term: int, candidate: NodeId) -> None:
+        first = self.votes.setdefault((term, voter.node_id), candidate)
+        if first != candidate:
+            detail = f"node {voter.node_id} votes for {first} and {candidate} in term {term}"
+            raise Violation("one_vote_per_term", detail)
+        self.ballots[term, voter.node_id, voter.incarnation] = candidate

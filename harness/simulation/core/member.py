@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 from collections import deque
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from impl.raft import Core
 from impl.raft.events import Persist, StoreChunk, Token
@@ -16,6 +17,14 @@ from impl.raft.messages import CONFIGURATION, Base, Entry, HardState, NodeId
 
 STATE_BYTES = 16
 INITIAL_STATE = bytes(STATE_BYTES)
+CHECKSUM_BYTES = 8
+
+
+class PendingRead(NamedTuple):
+    """The moment at which a read was requested."""
+
+    committed: int  # the number of entries that were committed by then
+    step: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +60,7 @@ class Member:
     view: View | None = None  # after its last step
     applied: int = 0
     proposals: dict[int, list[tuple[Token, int]]] = field(default_factory=dict)  # pending, by index: token and term
-    reads: dict[Token, tuple[int, int]] = field(default_factory=dict)  # pending: commit count and step at request
+    reads: dict[Token, PendingRead] = field(default_factory=dict)
     lease_reads: set[Token] = field(default_factory=set)  # the reads that may use the lease
     asked: set[Token] = field(default_factory=set)  # pending reconfigurations and transfers
     incarnation: int = 1
@@ -76,14 +85,21 @@ class Member:
 
 def content_of(base: Base, state: bytes, size_bytes: int) -> bytes:
     """Return a snapshot's bytes: a checksum, the state, and padding derived from the state."""
-    body = (state + hashlib.sha256(state).digest() * (size_bytes // 32 + 1))[: max(size_bytes - 8, len(state))]
-    return hashlib.sha256(b"%d/%d" % (base.index, base.term) + body).digest()[:8] + body
+    padded = state + hashlib.sha256(state).digest() * (size_bytes // 32 + 1)
+    body = padded[: max(size_bytes - CHECKSUM_BYTES, len(state))]
+    return _checksum(base, body) + body
+
+
+def _checksum(base: Base, body: bytes) -> bytes:
+    return hashlib.sha256(b"%d/%d" % (base.index, base.term) + body).digest()[:CHECKSUM_BYTES]
 
 
 def state_of(base: Base, content: bytes) -> bytes | None:
     """Return the state in a snapshot, or None if it is corrupt."""
-    checksum = hashlib.sha256(b"%d/%d" % (base.index, base.term) + content[8:]).digest()[:8]
-    return content[8 : 8 + STATE_BYTES] if checksum == content[:8] else None
+    body = content[CHECKSUM_BYTES:]
+    if content[:CHECKSUM_BYTES] != _checksum(base, body):
+        return None
+    return body[:STATE_BYTES]
 
 
 def after_entry(state: bytes, entry: Entry) -> bytes:
@@ -94,4 +110,6 @@ def after_entry(state: bytes, entry: Entry) -> bytes:
 
 def token_of(entry: Entry) -> Token:
     """Return the request id of the proposal that created this log entry, or 0 for a no-op or a configuration entry."""
-    return 0 if entry.kind == CONFIGURATION else int(entry.payload.rstrip(b".") or b"0")
+    if entry.kind == CONFIGURATION:
+        return 0
+    return int(entry.payload.rstrip(b".") or b"0")

@@ -25,7 +25,8 @@ def first_found(seeds: Iterable[int], look: Callable[[int], T | None]) -> T:
     """Call ``look`` on each seed and return its first result other than None. Raises ``AssertionError`` otherwise."""
     tried = []
     for seed in seeds:
-        if (found := look(seed)) is not None:
-            return found
+        result = look(seed)
+        if result is not None:
+            return result
         tried.append(seed)
     raise AssertionError(f"the event did not occur with any of the seeds {tried}")

@@ -32,15 +32,7 @@ class World(Actions):
         deliveries = 0
         busy = True
         while busy:
-            busy = False
-            for node_id in nodes:
-                member = self.members[node_id]
-                if member.up and member.pending and not member.full and not member.hung:
-                    self.flush(node_id)
-                    busy = True
-                while member.up and member.to_store:
-                    self.store(node_id)
-                    busy = True
+            busy = self._complete_writes(nodes)
             for (source, target), link in self.links.items():
                 if not link or source not in nodes or target not in nodes or (source, target) in self.cuts:
                     continue
@@ -53,10 +45,25 @@ class World(Actions):
                 else:
                     link.clear()
 
+    def _complete_writes(self, nodes: Sequence[NodeId]) -> bool:
+        """Complete the log and snapshot writes that these nodes can, and return whether there were any."""
+        has_written = False
+        for node_id in nodes:
+            member = self.members[node_id]
+            if member.up and member.pending and not member.full and not member.hung:
+                self.flush(node_id)
+                has_written = True
+            while member.up and member.to_store:
+                self.store(node_id)
+                has_written = True
+        return has_written
+
     def leader(self) -> NodeId | None:
         """Return the leader with the highest term, or None."""
-        leading = [m for m in self.members.values() if m.leads]
-        return max(leading, key=lambda m: m.core.term).node_id if leading else None
+        leaders = [member for member in self.members.values() if member.leads]
+        if not leaders:
+            return None
+        return max(leaders, key=lambda member: member.core.term).node_id
 
     def elect(self, node_id: NodeId, among: Sequence[NodeId] | None = None) -> None:
         """Advance clocks and deliver messages until ``node_id`` is the leader.
@@ -92,6 +99,7 @@ class World(Actions):
                         self.deliver_all(node_id, voter)
                         self.flush(voter)
                         self.deliver_all(voter, node_id)
+
             if core.role == "leader":
                 self.flush(node_id)
                 for other in self.members:
@@ -111,8 +119,11 @@ class World(Actions):
     def named(self, leader: NodeId) -> list[Member]:
         """Return the members of the leader's configuration, except those whose disk was wiped since they were added."""
         config = self.core(leader).configuration
-        lives = [(self.members[named.node_id], named.incarnation) for named in config.members]
-        return [member for member, incarnation in lives if member.incarnation == incarnation]
+        return [self.members[named.node_id] for named in config.members if not self.is_wiped(named)]
+
+    def _has_agreed_leader(self) -> bool:
+        leader = self.leader()
+        return leader is not None and all(member.core.leader_id == leader for member in self.named(leader))
 
     def converge(self, chance: random.Random, leader_ticks: int, progress_ticks: int) -> int:
         """Heal all faults and check that the cluster recovers. Return the number of ticks it took to get a leader."""
@@ -122,18 +133,27 @@ class World(Actions):
             if not member.up:
                 self.restart(member.node_id)
         self.settle()
+
         ticks = 0
-        while not (leader := self.leader()) or any(m.core.leader_id != leader for m in self.named(leader)):
+        while not self._has_agreed_leader():
             ticks += 1
             if ticks > leader_ticks:
                 raise Violation("liveness_leader", f"no leader {leader_ticks} ticks after healing: {self.describe()}")
             self.tick_all(1, chance)
+
         self.tick_all(progress_ticks, chance)  # earlier requests may have exhausted the leader's limits
         leader = self._settled_leader(chance, leader_ticks)
+        self._require_progress(leader, chance)
+        self._require_all_answered()
+        return ticks
+
+    def _require_progress(self, leader: NodeId, chance: random.Random) -> None:
+        """Check that the leader serves a write and a read, and that all members then have the whole log."""
         (token,) = self.propose(leader)
         (reading,) = self.read(leader)
         self.settle()
         self.tick_all(self.heartbeat_ticks, chance)
+
         if token not in self.acknowledged:
             raise Violation("liveness_progress", f"a proposal is not committed: {self.describe()}")
         if reading not in self.released:
@@ -141,14 +161,14 @@ class World(Actions):
         for member in self.named(leader):
             if member.written_entries != self.committed or member.applied != len(self.committed):
                 raise Violation("liveness_convergence", f"node {member.node_id} did not catch up: {self.describe()}")
+
+    def _require_all_answered(self) -> None:
         for member in self.members.values():
             # A deposed leader's proposals beyond the end of the log stay open: another member may still hold them.
             forgotten = [index for index in member.proposals if index <= member.applied]
             if member.reads or member.asked or forgotten or member.core.statistics().pending_reads:
-                raise Violation(
-                    "liveness_answers", f"node {member.node_id} forgot {member.reads}, {member.asked} and {forgotten}"
-                )
-        return ticks
+                detail = f"node {member.node_id} forgot {member.reads}, {member.asked} and {forgotten}"
+                raise Violation("liveness_answers", detail)
 
     def _settled_leader(self, chance: random.Random, patience_ticks: int) -> NodeId:
         """Tick until no configuration change is pending, check that removed members do not depose the leader, and
@@ -162,13 +182,14 @@ class World(Actions):
             self.tick_all(1, chance)
         else:
             raise Violation("liveness_change", f"a configuration change never completes: {self.describe()}")
-        strangers = set(self.members) - {member.node_id for member in self.named(leader)}
-        if strangers:
-            now = (leader, core.term)
+
+        non_members = set(self.members) - {member.node_id for member in self.named(leader)}
+        if non_members:
+            before = (leader, core.term)
             self.tick_all(6 * self.election_ticks, chance)
             after = self.leader()
-            if after is None or (after, self.core(after).term) != now:
-                raise Violation("removed_do_not_disturb", f"{now} was deposed by {after}: {self.describe()}")
+            if after is None or (after, self.core(after).term) != before:
+                raise Violation("removed_do_not_disturb", f"{before} was deposed by {after}: {self.describe()}")
         return leader
 
     def require_stable_leader(self, chance: random.Random, settle_ticks: int, steady_ticks: int) -> None:
@@ -187,6 +208,7 @@ class World(Actions):
             if before not in (None, now):
                 raise Violation("liveness_steady", f"leader and term changed from {before} to {now}: {self.describe()}")
             before = now
+
             (token,) = self.propose(leader)
             (reading,) = self.read(leader)
             self.tick_all(1, chance)

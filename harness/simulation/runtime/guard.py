@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import sys
 import threading
 import traceback
@@ -31,6 +32,15 @@ def _is_caller(module: str) -> bool:
     return module.partition(".")[0] not in LIBRARIES and module not in (__name__, observing_threads.__module__)
 
 
+def _calling_line() -> tuple[str, int]:
+    """Return the module and line of the innermost call on the stack that is not in a library."""
+    for frame, line in traceback.walk_stack(inspect.currentframe()):
+        module = frame.f_globals.get("__name__", "")
+        if _is_caller(module):
+            return module, line
+    return "", 0
+
+
 @cache
 def _install_hook() -> None:
     def hook(event: str, _: object) -> None:
@@ -48,8 +58,7 @@ def forbid_escapes(exempt: Collection[str] = ()) -> Iterator[None]:
     escapes: list[Escape] = []
 
     def guard(resource: str) -> None:
-        frames = ((frame.f_globals.get("__name__", ""), line) for frame, line in traceback.walk_stack(sys._getframe()))
-        module, line = next((one for one in frames if _is_caller(one[0])), ("", 0))
+        module, line = _calling_line()
         if module not in exempt:
             escapes.append(Escape(f"{module}, line {line}, created a real {resource}: use a simulated one instead"))
             raise escapes[-1]

@@ -158,7 +158,10 @@ class Socket(trio.socket.SocketType):
         self.unread_bytes = 0  # sent, and not yet read by the peer
         self._last_arrival_s = 0.0
         self._errno = 0
-        self._has_fin = self._is_forgotten = self._has_lost_data = self._resets_on_close = False
+        self._has_fin = False
+        self._is_forgotten = False  # its host has dropped the connection without telling the peer
+        self._has_lost_data = False
+        self._resets_on_close = False
         self._is_closed = process.has_ended
         self._reader: Task | None = None
         self._writer: Task | None = None
@@ -202,7 +205,8 @@ class Socket(trio.socket.SocketType):
 
     def listen(self, backlog: int = 0, /) -> None:
         self._check_open()
-        if self._network._listeners.setdefault(self._address, self) is not self:
+        owner = self._network._listeners.setdefault(self._address, self)
+        if owner is not self:
             raise _error(errno.EADDRINUSE)
         self._backlog = deque()
 
@@ -219,7 +223,11 @@ class Socket(trio.socket.SocketType):
 
     async def connect(self, address: Any) -> None:
         network = self._network
-        self.route = self._dialed_route = route = (self.process.host, address[0])
+        route = (self.process.host, address[0])
+        self.route = route
+        self._dialed_route = route
+
+        # The SYN travels to the listener.
         await trio.sleep(network._latency_s(route))
         while network.is_cut(route):  # noqa: ASYNC110 - retransmission is periodic
             await trio.sleep(SYN_RETRY_S)
@@ -227,8 +235,14 @@ class Socket(trio.socket.SocketType):
         listener = network._listeners.get(address[:2])
         if listener is None or listener._backlog is None:
             raise _error(errno.ECONNREFUSED)
-        self.peer = peer = Socket(network, listener.process)
-        peer.peer, peer._address, peer.route, peer._dialed_route = self, listener._address, route[::-1], route
+
+        # The listener can accept the connection before its answer has travelled back.
+        peer = Socket(network, listener.process)
+        self.peer = peer
+        peer.peer = self
+        peer._address = listener._address
+        peer.route = route[::-1]
+        peer._dialed_route = route
         listener._backlog.append(peer)
         listener._wake_reader()
         await trio.sleep(network._latency_s(peer.route))
@@ -252,13 +266,19 @@ class Socket(trio.socket.SocketType):
         self._check_open()
         if self._has_fin:
             return b""
-        raise _error(self._errno) if self._errno else BlockingIOError()
+        if self._errno:
+            raise _error(self._errno)
+        raise BlockingIOError
 
     def write(self, data: bytes, /) -> int:
-        if self._is_closed or self._errno or self.did_shutdown_SHUT_WR:
-            raise _error(errno.EBADF if self._is_closed else errno.EPIPE)
+        """Send as much as the window allows, and return that number of bytes."""
+        if self._is_closed:
+            raise _error(errno.EBADF)
+        if self._errno or self.did_shutdown_SHUT_WR:
+            raise _error(errno.EPIPE)
         if not data:
             return 0
+
         network = self._network
         data = bytes(data[: network.conditions.window_bytes - self.unread_bytes])
         if not data:
@@ -266,11 +286,14 @@ class Socket(trio.socket.SocketType):
         self.unread_bytes += len(data)
         for observe in network.on_send:
             observe(self, data)
-        rate, rest = network.conditions.split_rate, data
-        if rate and len(data) > 1 and (random := network._random(self.route)).random() < rate:
-            length = random.randrange(1, len(data))
-            self._send(data[:length])
-            rest = data[length:]
+
+        rest = data
+        if network.conditions.split_rate and len(data) > 1:
+            random = network._random(self.route)
+            if random.random() < network.conditions.split_rate:
+                length = random.randrange(1, len(data))
+                self._send(data[:length])
+                rest = data[length:]
         self._send(rest)
         return len(data)
 
@@ -336,22 +359,29 @@ class Socket(trio.socket.SocketType):
     # --- segments in transit -----------------------------------------------------------------------------------------
 
     def _send(self, segment: Segment) -> None:
+        """Let a segment arrive after a random latency, but not before the previous one."""
         clock = self._network.clock
         self._last_arrival_s = max(self._last_arrival_s, clock.now + self._network._latency_s(self.route))
         clock.call_at(self._last_arrival_s, self._arrive, segment)
 
     def _arrive(self, segment: Segment) -> None:
         """Hand one of this socket's segments to the peer, or hold it while the route is cut."""
-        network, peer = self._network, self.peer
+        network = self._network
+        peer = self.peer
         assert peer is not None
-        if (is_cut := network.is_cut(self.route)) or self._held or self._has_lost_data:
+
+        is_cut = network.is_cut(self.route)
+        if is_cut or self._held or self._has_lost_data:
             if self._is_forgotten:
                 self._has_lost_data = True  # nothing retransmits it, so later segments cannot be delivered either
-            else:
-                self._held.append(segment)
-                if is_cut:
-                    network._holding[self] = None
-        elif isinstance(segment, int):
+                return
+            self._held.append(segment)
+            if is_cut:
+                network._holding[self] = None
+            return
+
+        # A peer that is gone answers data with a reset, and ignores a FIN.
+        if isinstance(segment, int):
             peer._fail(segment)
         elif peer._is_forgotten:
             if segment:
@@ -361,11 +391,12 @@ class Socket(trio.socket.SocketType):
                 peer._send(errno.ECONNRESET)
         else:
             peer._received += segment
-            peer._has_fin = not segment
+            peer._has_fin = segment == FIN
             peer._wake_reader()
 
     def deliver_held(self) -> None:
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         for segment in held:
             self._arrive(segment)
 
@@ -374,7 +405,11 @@ class Socket(trio.socket.SocketType):
         if self._is_closed or self._errno or self.peer is None:
             return
         network = self._network
-        missed = missed + 1 if network.is_cut(self._dialed_route) or self.route[1] in network._powered_off else 0
+        if network.is_cut(self._dialed_route) or self.peer.process.host in network._powered_off:
+            missed += 1
+        else:
+            missed = 0
+
         if missed >= MAX_MISSED_PROBES:
             self._fail(errno.ETIMEDOUT)
         elif not missed and self.peer._is_forgotten:
@@ -387,7 +422,8 @@ class Socket(trio.socket.SocketType):
     def forget(self) -> None:
         """Drop the connection's state without telling the peer. Segments that a cut holds are lost."""
         self._is_forgotten = True
-        self._has_lost_data |= bool(self._held)
+        if self._held:
+            self._has_lost_data = True
         self._held.clear()
 
     def _fail(self, number: int) -> None:
@@ -398,8 +434,9 @@ class Socket(trio.socket.SocketType):
 
     def reset(self) -> None:
         """Reset the connection at both ends, as a firewall does. Data in transit is lost."""
-        for end in (self, self.peer or self):
-            end._fail(errno.ECONNRESET)
+        self._fail(errno.ECONNRESET)
+        if self.peer is not None:
+            self.peer._fail(errno.ECONNRESET)
 
     def shutdown(self, how: int, /) -> None:
         self._check_open()
@@ -412,6 +449,7 @@ class Socket(trio.socket.SocketType):
             return
         self._is_closed = True
         del self._network._open[self]
+
         if self._backlog is not None:
             del self._network._listeners[self._address]
             for pending in self._backlog:
@@ -419,6 +457,7 @@ class Socket(trio.socket.SocketType):
                 pending.close()
         elif self.peer is not None and not self._is_forgotten:
             self._send(errno.ECONNRESET if self._received or self._resets_on_close else FIN)
+
         self._received.clear()
         self.end_wait()
         self._wake_writer()

@@ -56,9 +56,11 @@ class VirtualClock(trio.abc.Clock):
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
         """Advance until a task can run. Trio calls this only when none can."""
-        runner, events = _runner(), self._events
+        runner = _runner()
+        events = self._events
         if runner.waiting_for_idle:  # ``trio.testing.wait_all_tasks_blocked``
             return math.inf
+
         while events and events[0][0] <= deadline:
             time_s, _, function, arguments = heappop(events)
             if time_s > self.now:
@@ -66,6 +68,7 @@ class VirtualClock(trio.abc.Clock):
             function(*arguments)
             if runner.runq:
                 return 0.0
+
         if deadline == math.inf:
             return math.inf
         self.now = max(self.now, deadline)
@@ -122,7 +125,8 @@ class Process:
         """Stop running the tasks and blocking calls, like SIGSTOP. Time passes and data still arrives."""
         if self.is_paused or self.has_ended:
             return
-        self.is_paused, runner = True, _runner()
+        self.is_paused = True
+        runner = _runner()
         if not isinstance(runner.runq, _PausingQueue):
             runner.runq = _PausingQueue(runner.runq)
         runner.runq.paused += 1
@@ -130,11 +134,14 @@ class Process:
     def resume(self) -> None:
         if not self.is_paused:
             return
-        self.is_paused, runner = False, _runner()
+        self.is_paused = False
+        runner = _runner()
         runner.runq.paused -= 1
         if not runner.runq.paused:
             runner.runq = deque(runner.runq)
-        held, self._held = self._held, []
+
+        held = self._held
+        self._held = []
         for function in held:
             self.when_running(function)
 
@@ -201,16 +208,19 @@ def observing_threads(observe: Callable[[], object]) -> Iterator[None]:
 async def wait_out(problem: Callable[[], T], timeout_s: float) -> T:
     """Poll ``problem`` until its result is false or ``timeout_s`` has passed, and return the last result."""
     deadline_s = trio.current_time() + timeout_s
-    while (found := problem()) and trio.current_time() < deadline_s:  # noqa: ASYNC110 - too many events to wait on
+    while True:  # too many events could end the problem to wait on them
+        result = problem()
+        if not result or trio.current_time() >= deadline_s:
+            return result
         await trio.sleep(POLL_S)
-    return found
 
 
 def run_deterministically(main: Callable[[], Awaitable[T]], clock: VirtualClock, seed: int) -> T:
     """Run ``main`` in virtual time. ``seed`` determines the order of the tasks that are runnable at the same time.
 
     The garbage collector is off meanwhile: its timing depends on earlier runs, and finalizers can start tasks."""
-    was_deterministic, was_collecting = trio_internals._ALLOW_DETERMINISTIC_SCHEDULING, gc.isenabled()
+    was_deterministic = trio_internals._ALLOW_DETERMINISTIC_SCHEDULING
+    was_collecting = gc.isenabled()
     gc.disable()
     trio_internals._ALLOW_DETERMINISTIC_SCHEDULING = True  # type: ignore[misc]
     trio_internals._r.seed(seed)

@@ -12,6 +12,8 @@ from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
 from model_checks.mutants.storage import NEVER_SYNCED
 
+pytestmark = pytest.mark.long
+
 ISOLATED_LEADERS = Plan(
     seed=0,
     duration_s=3.0,
@@ -41,9 +43,8 @@ CAUGHT = (
 """Each bug, a plan that exposes it, and the properties that may reveal it."""
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("bug", "plan", "properties"), CAUGHT, ids=[bug.name for bug, *_ in CAUGHT])
-def test_an_injected_bug_is_found(bug, plan, properties):
+def test_plan_fails_with_the_injected_bug_and_passes_without_it(bug, plan, properties):
     def failing(seed):
         failure = run_plan(replace(plan, seed=seed)).failure
         return replace(plan, seed=seed) if failure and re.fullmatch(properties, failure.property) else None

@@ -20,6 +20,8 @@ from impl.client import retry_loop
 from impl.node import address_book, snapshots
 from impl.transport import tcp
 
+pytestmark = pytest.mark.long
+
 PLANS = Path(__file__).with_name("plans")
 
 # The name of a plan: the function that had the bug, its correct and its wrong text, and the property that then fails.
@@ -72,7 +74,7 @@ BUGS = {
         "",
         "message-storm",
     ),
-    "probe_rejected_legitimate_rate_limit": (probes.send_probes, "429: is_limited", "429: False", "invalid-request"),
+    "probe_rejected_legitimate_rate_limit": (probes._earlier_refusals, "statuses.add(429)", "pass", "invalid-request"),
     "read_reported_unknown_outcome_of_session_use": (
         sessions.Authenticator._authenticate,
         "suppress(NotDone, OutcomeUnknown)",
@@ -111,13 +113,11 @@ def test_every_plan_has_its_bug():
     assert {file.stem for file in PLANS.glob("*.json")} == BUGS.keys()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", BUGS)
 def test_a_saved_plan_passes(name):
     assert run_plan(load_plan(PLANS / f"{name}.json")).failure is None
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", BUGS)
 def test_a_saved_plan_still_exposes_its_bug(name, monkeypatch):
     """If this fails, a change has shifted the plan's timing: try other values of `timing_seed`."""

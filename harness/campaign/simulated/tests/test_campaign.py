@@ -121,6 +121,7 @@ def test_a_runner_that_gives_up_is_unknown(simulate):
     assert (result.exit_code, result.record["reason"], result.record["seeds"]) == (3, "no workers", 4)
 
 
+@pytest.mark.long
 def test_sigterm_is_unknown_and_keeps_the_results_so_far(simulate):
     result = simulate(
         "--seeds 1..9", lambda plan: os.kill(os.getpid(), signal.SIGTERM) if plan.seed == 5 else passing(plan)
@@ -152,6 +153,7 @@ def test_progress_is_plain_lines_without_a_terminal(simulate, monkeypatch):
     assert "] 2 seeds, 0 failed, 4 faults, 1 of 2 required events\n" in simulate("--seeds 1..3").stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("line", "message"),
     [
@@ -169,19 +171,20 @@ def test_progress_is_plain_lines_without_a_terminal(simulate, monkeypatch):
         ("--out /dev/null", "cannot be run or recorded"),
     ],
 )
-def test_usage_errors(simulate, line, message):
+def test_invalid_options_are_usage_errors(simulate, line, message):
     result = simulate(line)
     assert result.exit_code == 2
     assert message in " ".join(result.stderr.split())
 
 
+@pytest.mark.long
 def test_a_state_machine_is_tried_before_the_first_seed(simulate, tmp_path):
     (tmp_path / "broken.py").write_text("raise SystemExit(1)")
     result = simulate(f"--state-machine {tmp_path}/broken.py")
     assert (result.exit_code, "cannot be simulated" in " ".join(result.stderr.split())) == (2, True)
 
 
-def test_a_scheduler_without_dask_says_how_to_install_it(simulate, monkeypatch):
+def test_scheduler_without_dask_prints_the_install_command(simulate, monkeypatch):
     monkeypatch.setattr(shared_cli, "find_spec", lambda _: None)
     result = simulate("--scheduler 127.0.0.1:1")
     assert (result.exit_code, "pip install distributed" in result.stderr) == (2, True)

@@ -1,12 +1,8 @@
 """Campaigns on a real Dask scheduler and its workers, all on loopback."""
 
-import os
-import subprocess
-import sys
 import time
 from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -16,41 +12,14 @@ from harness.campaign.simulated import campaign
 from harness.campaign.simulated.campaign import Campaign, run_campaign
 from harness.campaign.simulated.processes import DEFAULT_SANDBOX, WARM_UP, Sandbox, run_plans
 from harness.campaign.simulated.tests.stand_ins import act
-from harness.campaign.simulated.tests.test_processes import wait_until
-from harness.cluster.ports import free_ports
+from harness.campaign.tests.support import DaskCluster
 from harness.run.run_folder import new_folder
 from harness.simulation.cluster.plan import Plan
 
 pytestmark = pytest.mark.long
 
-LOOPBACK = ["--host", "127.0.0.1", "--dashboard-address", "127.0.0.1:0", "--no-dashboard"]
 
-
-class DaskCluster:
-    def __init__(self, folder, exit_stack):
-        self.folder, self.exit_stack = folder, exit_stack
-        [port] = free_ports(1)
-        self.address = f"tcp://127.0.0.1:{port}"
-        self.scheduler = self.start("scheduler", "scheduler", "--port", str(port))
-        self.wait_for_log("Scheduler at", 1)
-
-    def wait_for_log(self, text, count):
-        wait_until(lambda: (self.folder / "scheduler.log").read_text().count(text) >= count)
-
-    def start(self, name, *arguments):
-        with (self.folder / f"{name}.log").open("w") as file:
-            command = [Path(sys.executable).with_name("dask"), *arguments, *LOOPBACK]
-            environment = os.environ | {"TMPDIR": str(self.folder)}
-            process = subprocess.Popen(command, stdout=file, stderr=file, cwd=self.folder, env=environment)
-        self.exit_stack.enter_context(process)
-        self.exit_stack.callback(process.kill)
-        return process
-
-    def start_worker(self, name, *options):
-        return self.start(name, "worker", self.address, "--nthreads", "1", "--no-nanny", *options)
-
-
-def test_a_cluster_from_its_start_to_its_loss(tmp_path, monkeypatch):
+def test_dask_runner_matches_local_results_and_handles_lost_or_mismatched_workers(tmp_path, monkeypatch):
     """One test, because each process takes seconds to start."""
     from harness.campaign import dask_cluster, versions  # slow to import, so not during collection
 

@@ -3,7 +3,6 @@
 import os
 import subprocess
 import sys
-import time
 from contextlib import closing
 from itertools import count
 from pathlib import Path
@@ -14,6 +13,7 @@ import pytest
 from harness.campaign.processes import LOOKAHEAD, NoResult
 from harness.campaign.simulated.processes import WARM_UP, Sandbox, run_plans
 from harness.campaign.simulated.tests.stand_ins import act
+from harness.campaign.tests.support import wait_until
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
 
@@ -23,13 +23,6 @@ pytestmark = pytest.mark.long
 def result_of(bug="", duration_s=0.0, **limits):
     [(_, result)] = run_plans([Plan(seed=1, duration_s=duration_s, bug=bug)], 1, Sandbox(act, **limits))
     return result
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def assert_cleaned_up(note):

@@ -11,7 +11,6 @@ from typer.testing import CliRunner
 from harness.campaign.simulated.replay import load_plan
 from harness.cli import register
 from harness.simulation.cluster.draw import draw_plan
-from harness.simulation.cluster.validation import check_plan
 
 app = typer.Typer(rich_markup_mode=None)
 register(app)
@@ -59,6 +58,7 @@ def test_a_failure_is_shrunk_replayed_byte_for_byte_and_reported_again(tmp_path)
     assert "nothing to shrink" in harness("shrink", first, "--out", tmp_path).stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("changes", "words"),
     [
@@ -95,8 +95,9 @@ def test_a_plan_is_recognized_whatever_the_case_of_its_extension(tmp_path):
     assert "is not a usable plan" in " ".join(harness("replay", file, "--out", tmp_path).stderr.split())
 
 
+@pytest.mark.long
 def test_drawn_plans_are_valid_and_survive_saving(tmp_path):
     for seed in range(300):
-        check_plan(plan := draw_plan(seed))
+        plan = draw_plan(seed)
         (tmp_path / "plan.json").write_bytes(msgspec.json.encode(plan))
-        assert repr(load_plan(tmp_path)) == repr(plan)
+        assert repr(load_plan(tmp_path)) == repr(plan)  # loading also validates it

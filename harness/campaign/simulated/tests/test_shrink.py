@@ -29,7 +29,7 @@ def shrunk(plan, rule, budget_s=60):
     return shrinker
 
 
-def test_only_what_the_failure_needs_is_kept():
+def test_shrunk_plan_keeps_only_the_causes_of_the_failure():
     plan = shrunk(LARGE, lambda plan: "lost" if kills(plan) == 2 and "wake_batch" in plan.limits else "").plan
     assert [fault.seed for fault in plan.faults] == [5, 11]
     assert (plan.limits, plan.voters, plan.clients, plan.tls) == ({"wake_batch": 2}, 3, 2, False)
@@ -55,6 +55,7 @@ def test_a_calm_plan_keeps_the_nodes_and_timeouts_that_make_it_calm():
     assert (plan.mode, plan.voters, plan.operation_timeout_s, plan.faults) == ("calm", 7, 10, ())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, 13))
 def test_only_valid_plans_are_run(seed):
     """Some options are valid only together, such as ``election_ticks = 6`` with fewer ``heartbeat_ticks``."""
@@ -67,11 +68,13 @@ def test_only_valid_plans_are_run(seed):
     assert shrunk(drawn, needs_its_options).plan.faults == ()
 
 
-def test_without_time_nothing_runs():
+@pytest.mark.long
+def test_shrinker_without_a_budget_runs_no_plan():
     shrinker = shrunk(LARGE, lambda _: "lost", budget_s=0)
     assert (shrinker.plan, shrinker.trials) == (LARGE, 0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 def test_every_field_of_a_drawn_plan_can_be_shrunk(seed):
     drawn = replace(draw_plan(seed), mode="faults")

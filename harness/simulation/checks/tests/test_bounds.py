@@ -61,7 +61,7 @@ def test_a_correct_node_reaches_its_smallest_limits_and_keeps_to_them():
     ],
     ids=["log too long", "buffer never written", "slot never released"],
 )
-def test_an_injected_bug_is_found(limits, replacement, detail):
+def test_overfull_queue_violates_its_bound(limits, replacement, detail):
     failure = outcome_with(limits, replacement).failure
     assert failure.property == "queue-bound"
     assert detail in failure.detail

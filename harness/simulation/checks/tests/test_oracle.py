@@ -197,7 +197,7 @@ BUGS_OF_ONE_NODE = {
 
 
 @pytest.mark.parametrize("name", BUGS_OF_ONE_NODE)
-def test_a_bug_is_found(tmp_path, name):
+def test_injected_bug_violates_the_expected_property(tmp_path, name):
     failure = run(tmp_path, BUGS_OF_ONE_NODE[name]).failure
     assert failure.property == name.partition(":")[0]
     assert len(failure.detail) <= 200

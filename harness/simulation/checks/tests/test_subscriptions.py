@@ -103,7 +103,7 @@ def test_correct_nodes_serve_every_kind_of_subscriber():
         "typing",
     ],
 )
-def test_an_injected_bug_is_found(behavior, replacements, name, detail):
+def test_subscription_bug_violates_the_expected_property(behavior, replacements, name, detail):
     failure = outcome_with([behavior], replacements, rate_per_client=30.0).failure
     assert failure.property == name
     assert detail in failure.detail

@@ -37,7 +37,7 @@ CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n1\r\nh\r\n1\r\ni\r\n"
         (b"", "cut", httpx2.ConnectTimeout, 0),
     ],
 )
-def test_two_requests(seed, response, then, result, connections):
+def test_transports_agree_on_outcomes_and_connection_reuse(seed, response, then, result, connections):
     clock, accepted, results = VirtualClock(), [], []
     network = Network(clock, 0, LinkConditions(split_rate=0.5))
 

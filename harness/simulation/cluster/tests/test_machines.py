@@ -39,6 +39,7 @@ def inside(operation, machine, action):
     machine.disk.observe = observe
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("operation", "is_written"), [("write", False), ("sync", True)])
 def test_a_kill_inside_a_disk_operation_keeps_exactly_the_earlier_ones(operation, is_written, tmp_path):
     async def test(cluster):
@@ -81,6 +82,7 @@ def test_a_full_database_blocks_commits_until_there_is_space(tmp_path):
     simulate(tmp_path, test)
 
 
+@pytest.mark.long
 def test_a_full_database_blocks_the_import_of_a_snapshot(tmp_path):
     async def test(cluster):
         machine = cluster.machines[cluster.leader_id() % 3 + 1]
@@ -99,6 +101,7 @@ def test_a_full_database_blocks_the_import_of_a_snapshot(tmp_path):
     simulate(tmp_path, test, 3, options={"snapshot_entries": 4, "keep_entries": 0})
 
 
+@pytest.mark.long
 def test_a_power_loss_undoes_commits_and_the_log_replays_them(tmp_path):
     async def test(cluster):
         machine, lost = cluster.machines[1], []
@@ -116,6 +119,7 @@ def test_a_power_loss_undoes_commits_and_the_log_replays_them(tmp_path):
     simulate(tmp_path, test)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("tls", [False, True])
 def test_responses_repeat_and_ignore_the_real_environment(tls, tmp_path, monkeypatch):
     async def test(cluster):

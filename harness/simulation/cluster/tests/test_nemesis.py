@@ -1,5 +1,6 @@
 """Tests that faults take effect, and that each check of exits, operators and liveness fails on an injected bug."""
 
+import json
 from contextlib import suppress
 
 import pytest
@@ -16,7 +17,10 @@ from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.runtime.scheduler import VirtualClock
+from impl.api.error_mapping import REJECTIONS
 from impl.chat.store.snapshots import StateSnapshot
+from impl.client.failures import Failures
+from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.node import membership
 from impl.node.group_commit import LogWriter
 from impl.node.node import Node
@@ -158,6 +162,18 @@ def test_a_calm_run_fails_if_a_client_operation_does(outcome, tmp_path):
     assert journal.failure.property == "calm-request-failed"
 
 
+def test_calm_run_allows_an_unknown_outcome_whose_retry_found_the_session_ended(tmp_path):
+    failures = Failures()
+    rejected = Attempt(AttemptOutcome.REPLY, detail=REJECTIONS["session-ended"])
+    failures.add("http://127.0.1.1:8101", rejected, is_cut_short=False)
+    record = {"type": "info", "f": "send", "value": {"error": "unknown", "detail": str(failures)}}
+
+    clock = VirtualClock()
+    journal = Journal(clock)
+    CalmChecks(SimulatedCluster(clock, tmp_path, 1), journal).check_history(json.dumps(record).encode())
+    assert journal.failure is None
+
+
 @pytest.mark.long
 def test_every_kind_of_fault_takes_effect_and_heals():
     faults = [Fault(kind, 0.6 * number, 0.3, 1 + number % 3, seed=1) for number, kind in enumerate(FAULT_KINDS)]
@@ -183,6 +199,7 @@ def test_an_aimed_fault_strikes_at_its_moment():
     assert 0 < elected.time_s - struck.time_s < 0.01
 
 
+@pytest.mark.long
 def test_plans_use_every_kind_moment_mode_and_cluster_size():
     plans = [draw_plan(seed) for seed in range(300)]  # about 1 in 100 has six machines
     faults = [fault for plan in plans for fault in plan.faults]
@@ -193,7 +210,7 @@ def test_plans_use_every_kind_moment_mode_and_cluster_size():
 
 
 @pytest.mark.long
-def test_of_an_operators_actions_only_the_signal_of_a_restart_is_a_fault():
+def test_operator_actions_count_as_faults_only_if_they_send_a_signal():
     outcome = run_plan(plan_of(Fault("inspect", 0.0), Fault("restart", 0.1), voters=1))
     assert outcome.faults == {"terminate": 1}
     assert outcome.coverage["operator: inspect"] == outcome.coverage["operator: restart"] == 1

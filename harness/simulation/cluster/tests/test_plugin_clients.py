@@ -13,6 +13,8 @@ from harness.simulation.cluster.run import Simulation, run_plan
 from impl.chat.tests.custom import KV
 from impl.runtime.supervisor import children_of
 
+pytestmark = pytest.mark.long
+
 PLAN = Plan(seed=1, duration_s=2.0, rate_per_client=20.0, state_machine=str(KV))
 
 RANDOM = "__import__('os').urandom(8).hex()"
@@ -32,7 +34,6 @@ def changed(folder, right, wrong):
     return folder / "kv.py"
 
 
-@pytest.mark.long
 def test_the_example_passes_under_faults_through_all_routes_and_repeats(tmp_path):
     faults = (Fault("kill", 0.5, 0.2, load=5), Fault("power-loss", 1.5, 1.0), Fault("isolate", 3.0, 1.0))
     options = {"snapshot_entries": 12, "keep_entries": 0}
@@ -47,7 +48,6 @@ def test_the_example_passes_under_faults_through_all_routes_and_repeats(tmp_path
     assert run_plan(plan).digest == simulation.journal.digest.hexdigest()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("right", "wrong", "voters", "name"),
     [
@@ -65,8 +65,7 @@ def test_a_wrong_program_fails(right, wrong, voters, name, tmp_path):
     assert any(" cas " in event.text for event in failure.evidence) == (name == "linearizability")
 
 
-@pytest.mark.long
-def test_a_read_of_a_value_that_nobody_wrote_is_shown_with_the_last_write(tmp_path):
+def test_read_of_an_unwritten_value_is_shown_with_the_last_write(tmp_path):
     program = changed(tmp_path, "return state.get(key)\n", "return state.get(key) and 'other'\n")
     failure = run_plan(replace(PLAN, voters=1, clients=1, state_machine=str(program))).failure
     write, read = (event.text.split() for event in failure.evidence)
@@ -74,7 +73,6 @@ def test_a_read_of_a_value_that_nobody_wrote_is_shown_with_the_last_write(tmp_pa
     assert failure.detail.endswith(f"last completed write before that is operation {write[0].removeprefix('#')}")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("right", "wrong"),
     [

@@ -24,7 +24,7 @@ def run_probes(*replacements, auth="header", seed=0):
         return run_plan(plan).failure
 
 
-def test_rules_name_endpoints():
+def test_probe_rules_refer_to_existing_endpoints():
     assert RULES.keys() <= {operation.endpoint for operation in OPERATIONS}
 
 
@@ -74,5 +74,5 @@ BUGS = {
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", BUGS)
-def test_a_bug_is_found(name):
+def test_probes_expose_an_injected_api_bug(name):
     assert run_probes(BUGS[name]).property == name.partition(":")[0]

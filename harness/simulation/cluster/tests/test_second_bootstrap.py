@@ -5,6 +5,8 @@ import pytest
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 
+pytestmark = pytest.mark.long
+
 PLAN = Plan(
     seed=1,
     duration_s=2.0,
@@ -13,14 +15,12 @@ PLAN = Plan(
 )
 
 
-@pytest.mark.long
 def test_stray_nodes_are_refused():
     outcome = run_plan(PLAN)
     assert outcome.failure is None
     assert outcome.faults["second-bootstrap"] == 2
 
 
-@pytest.mark.long
 def test_check_fails_if_lineages_are_not_compared(monkeypatch):
     monkeypatch.setattr("impl.node.foreign_peers.why_foreign", lambda *_: "")
     assert run_plan(PLAN).failure.property == "mixed-clusters"

@@ -6,6 +6,8 @@ from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from impl.storage.wal import Wal
 
+pytestmark = pytest.mark.long
+
 SLOW_TICKS = {"tick_ms": 50, "heartbeat_ticks": 2, "election_ticks": 7}
 MOVE = Fault("moved-directory", 0.1, 0.6)
 
@@ -16,7 +18,6 @@ def plan_of(*faults, duration_s=1.0, **fields):
     )
 
 
-@pytest.mark.long
 def test_a_cluster_recovers_from_a_moved_directory_and_a_hung_disk(tmp_path):
     plan = plan_of(MOVE, Fault("hung-disk", 0.8, 2.0), duration_s=3.0, limits={"disk_check_s": 0.1})
     assert run_plan(plan, tmp_path).failure is None

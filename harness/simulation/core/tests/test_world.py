@@ -95,7 +95,8 @@ def test_basic_scenario_violates_nothing() -> None:
         (RepliesForever, "quiescence"),
     ],
 )
-def test_tampering_is_detected(core_class: type[Core], invariant: str) -> None:
+def test_tampering_is_detected(core_class: type[Core], invariant: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("harness.simulation.core.world.STORM_LIMIT", 500)  # an endless exchange exceeds any limit
     with pytest.raises(Violation) as caught:
         basic_scenario(World(3, core_class))
     assert caught.value.invariant == invariant
@@ -226,7 +227,7 @@ def test_lost_disk_is_detected() -> None:
         world.propose(1)
 
 
-def test_a_crash_loses_what_was_not_reported_and_may_leave_a_prefix() -> None:
+def test_crash_keeps_only_a_prefix_of_pending_writes() -> None:
     for survive, length in ((0, 1), (1, 2), (2, 3)):
         world = World(3)
         world.elect(1)

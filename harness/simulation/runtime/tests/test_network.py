@@ -128,7 +128,7 @@ def test_a_half_closed_connection_still_carries_the_other_direction(run):
 
 
 @pytest.mark.parametrize("cause", ["unread input", "no lingering", "never accepted"])
-def test_closing_resets(run, cause):
+def test_closing_abruptly_resets_the_connection(run, cause):
     @run
     async def _(hosts):
         client, closing = (await hosts.connect(), hosts.listener) if cause == "never accepted" else await hosts.pair()
@@ -246,7 +246,7 @@ def test_a_host_without_power_is_silent_and_resets_after_its_restart(is_accepted
 
 
 @pytest.mark.parametrize("power_off_s", [0.75, 1.25])
-def test_nothing_arrives_after_data_that_a_power_loss_destroyed(power_off_s):
+def test_segments_behind_data_lost_in_a_power_loss_are_not_delivered(power_off_s):
     async def test(hosts):
         (client, server), network = await hosts.pair(), hosts.network
         network.cut(TO_SERVER)

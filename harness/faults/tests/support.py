@@ -1,0 +1,115 @@
+"""A cluster without processes, and the fault plans and parameters that tests apply to it."""
+
+import io
+from pathlib import Path
+from typing import Any
+
+import trio
+import trio.testing
+
+from harness.chat.cluster import Cluster, Node
+from harness.cluster.disk_control import HEALTHY_DISK, DiskControl
+from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.links import Links, dedicated_routes
+from harness.cluster.proxy import Direction
+from harness.faults.family import FaultPlan, Target
+from harness.faults.nemesis import Nemesis
+from harness.faults.schedule import Schedule
+from harness.run.params import RunParams, SystemParams
+from harness.run.recorder import Recorder
+from harness.systems.registry import params_for
+from harness.systems.tests.scripted_system import SMALL
+
+NOWHERE = ("127.0.0.1", 1)
+
+
+class FakeNode(Node):
+    """A node without a process: only its state."""
+
+    comes_back = True
+    start_s = 0.1
+
+    async def start(self) -> None:
+        await trio.sleep(self.start_s)
+        if not self.comes_back:
+            raise NodeFailed(f"node {self.node_id} does not come back")
+        self.state = "up"
+
+    async def kill(self) -> None:
+        self.state = "down"
+
+    def pause(self) -> None:
+        if self.state == "up":
+            self.state = "paused"
+
+    def resume(self) -> None:
+        if self.state == "paused":
+            self.state = "up"
+
+
+class FakeDisk(DiskControl):
+    """A disk whose control file nobody reads."""
+
+    def _write(self) -> None: ...
+
+
+def target(nodes: int = 3, leader: int | None = 2) -> Target:
+    ids = range(1, nodes + 1)
+    made: dict[int, Node] = {n: FakeNode(n, NOWHERE, NOWHERE, Path("x"), Path("x"), Path("x"), []) for n in ids}
+    for node in made.values():
+        node.state, node.disk = "up", FakeDisk(Path("x"))
+    return Target(
+        Cluster(made, Links(dedicated_routes(dict.fromkeys(ids, NOWHERE), dict.fromkeys(ids, NOWHERE)))), lambda: leader
+    )
+
+
+def plan(family: str, kind: str, **changes: Any) -> FaultPlan:
+    values: dict[str, Any] = {
+        "index": 0,
+        "start_ms": 1000,
+        "duration_ms": 2000,
+        "aim": "leader",
+        "count": 1,
+        "order": (3, 1, 2),
+        "reset": False,
+    }
+    return FaultPlan(family=family, kind=kind, **(values | changes))
+
+
+def state(here: Target) -> tuple[list[str], set[str]]:
+    """States of the nodes, and the closed valves as ``link/direction`` and broken disks as ``node N: what``."""
+    shut = {
+        f"{link.name}/{direction.value}"
+        for link in here.cluster.links.routes.values()
+        for direction, valve in link.valves.items()
+        if not valve.is_open
+    }
+    for node in here.cluster.nodes.values():
+        if node.disk.state != HEALTHY_DISK:
+            shut.add(f"node {node.node_id}: {node.disk.state}")
+    return [node.state for node in here.cluster.nodes.values()], shut
+
+
+def params(**changes):
+    return params_for(RunParams(seed=1), str(SMALL), "", [], chose_faults=False).model_copy(update=changes)
+
+
+async def observed(fault, here, look):
+    """What ``look`` sees each tenth of a second, from before a fault until after it."""
+    seen = []
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(Nemesis(Schedule(1, 4, (fault,)), here, Recorder(io.BytesIO(), lanes=1)).run)
+        for _ in range(45):
+            seen.append(look())
+            await trio.sleep(0.1)
+    return [one for place, one in enumerate(seen) if not place or one != seen[place - 1]]
+
+
+def cut_pairs(here):
+    links = dict(here.cluster.links.between_nodes())
+    return {pair for pair, link in links.items() if not link.valves[Direction.FORWARD].is_open}
+
+
+def system(**changes):
+    values = {"seed": 1, "adapter": "store", "model": "kv", "operations": (), "fault_s": (2.5, 4.5)}
+    return SystemParams(**values | changes)
