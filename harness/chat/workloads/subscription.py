@@ -52,6 +52,7 @@ class End(NamedTuple):
     """The node ended or refused the subscription."""
 
     reason: str
+    status: int = 0  # of an HTTP response that has no more specific reason
 
 
 class SubscriptionEnded(SocketClosed):
@@ -101,7 +102,10 @@ class Subscription:
             raise SubscriptionEnded(notice.reason)
 
     def _refused(self, status: int) -> None:
-        self._notify(End(REFUSALS.get(status, f"status {status}")))
+        if status in REFUSALS:
+            self._notify(End(REFUSALS[status]))
+        else:
+            self._notify(End(f"status {status}", status))
 
     def _target(self, **more: object) -> str:
         """Return the path and query of the request. ``more`` overrides parameters, and None omits one."""

@@ -13,7 +13,7 @@ import trio
 import trio.testing
 from rich.console import Console
 
-from harness.faults.tests.test_nemesis import target
+from harness.faults.tests.support import target
 from harness.run.display import FAULT_COLOR, LiveDisplay, PlainLines, View
 from harness.run.params import RunParams, SystemParams
 from harness.run.recorder import Recorder

@@ -15,7 +15,7 @@ from harness.chat.workloads.client_calls import failed
 from harness.chat.workloads.tests.spec_service import SpecifiedService
 from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
-from harness.faults.tests.test_nemesis import target
+from harness.faults.tests.support import target
 from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import check_history
 from harness.run.display import Display
