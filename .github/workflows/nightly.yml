@@ -28,6 +28,16 @@ jobs:
       - name: Test the deployment files, as root for the network namespaces
         run: sudo --preserve-env=PATH make test-deploy
 
+  newest-python:
+    runs-on: ubuntu-latest
+    timeout-minutes: 25
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.15"
+      - run: make test-long
+
   nightly:
     runs-on: ubuntu-latest
     timeout-minutes: 330
