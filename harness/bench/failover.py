@@ -67,6 +67,7 @@ async def measure_failovers(directory: Path, trials: int, log: Log) -> list[tupl
     cluster = prepare_direct(directory, nodes=NODES, name="bench")
     rng = Random(1)
     outages = []
+
     try:
         await cluster.start()
         async with (
@@ -79,18 +80,22 @@ async def measure_failovers(directory: Path, trials: int, log: Log) -> list[tupl
             chat_id = (await client.as_user(user_id).create_chat("bench")).chat_id
             writer = _Writer()
             nursery.start_soon(writer.run, client, user_id, chat_id)
+
             for trial in range(1, trials + 1):
                 leader, term = await watch.wait_until_healthy()
                 await trio.sleep(rng.uniform(*PAUSE_S))
                 killed_at = trio.current_time()
                 await cluster.nodes[leader].kill()
                 writer.leader_killed(killed_at)
+
                 with trio.move_on_after(TIMEOUT_S) as scope:
                     leader_at = await watch.leader_after(term)
                     replied_at = await writer.replied_at.receive()
                 if scope.cancelled_caught:
                     raise BenchmarkError(f"no new leader within {TIMEOUT_S:g} s after kill -9 of node {leader}")
-                by_status_ms, by_client_ms = (leader_at - killed_at) * 1000, (replied_at - killed_at) * 1000
+
+                by_status_ms = (leader_at - killed_at) * 1000
+                by_client_ms = (replied_at - killed_at) * 1000
                 outages.append((by_status_ms, by_client_ms))
                 log(f"trial {trial}: new leader after {by_status_ms:.0f} ms, first write after {by_client_ms:.0f} ms")
                 await cluster.start([leader])

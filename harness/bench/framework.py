@@ -111,7 +111,8 @@ def run(
     env: Mapping[str, str] | None = None,
 ) -> ProcessResult:
     """Run a process to its end. Raise ``BenchmarkError``, which mentions ``name``, unless it exits with 0 in time."""
-    start_s, start_cpu_s = time.perf_counter(), _children_cpu_s()
+    start_s = time.perf_counter()
+    start_cpu_s = _children_cpu_s()
     try:
         with launch(command, cwd, env) as process:
             stdout, stderr = process.communicate(timeout=timeout_s)
@@ -211,4 +212,8 @@ def format_number(value: float | None) -> str:
         return "?"
     if isinstance(value, int):
         return f"{value:,}"
-    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.1f}" if abs(value) >= 10 else f"{value:.2f}"
+    if abs(value) >= 100:
+        return f"{value:,.0f}"
+    if abs(value) >= 10:
+        return f"{value:.1f}"
+    return f"{value:.2f}"

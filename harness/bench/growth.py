@@ -37,8 +37,12 @@ from impl.runtime.config import load_config
 FIRST_SIZE, TARGET_SIZE = 100_000, 1_000_000
 """The number of messages that CPU time is compared with, and the one at which another release is compared."""
 
-USERS, CHATS, CHATS_PER_USER = 2000, 500, 5
-WORDS, TEXTS, MENTION_SHARE = 30_000, 20_000, 0.03
+USERS = 2000
+CHATS = 500
+CHATS_PER_USER = 5
+WORDS = 30_000
+TEXTS = 20_000
+MENTION_SHARE = 0.03
 
 BATCH = 200
 CONNECTIONS = 3
@@ -83,12 +87,14 @@ def call(address: Address, method: str, path: str, user: str = "", body: object 
     ``Client``, it takes little CPU time from the nodes, and its retries add no random delay to a measurement."""
     headers = {"Content-Type": "application/json", "Idempotency-Key": os.urandom(8).hex()}
     headers |= {"Telegraft-User": user} if user else {}
-    deadline_s, refusals = time.monotonic() + TIMEOUT_S, 0
+    deadline_s = time.monotonic() + TIMEOUT_S
+    refusals = 0
     while True:
         with closing(HTTPConnection(*address, timeout=TIMEOUT_S)) as connection:
             connection.request(method, path, None if body is None else msgspec.json.encode(body), headers)
             response = connection.getresponse()
-            status, answer = response.status, msgspec.json.decode(response.read())
+            status = response.status
+            answer = msgspec.json.decode(response.read())
         status = max([status, *(outcome["status"] for outcome in answer.get("outcomes", ()))])
         if status < 300:
             return answer, refusals
@@ -145,7 +151,8 @@ class Population:
         def work(_: int) -> int:
             sent = 0
             for start in starts:
-                user, number = self._random.choice(self.users), min(BATCH, size - start)
+                user = self._random.choice(self.users)
+                number = min(BATCH, size - start)
                 own = self._random.choices(self._chats_of[user], k=number - number // 5)
                 self.send(user, self.chats[:1] * (number // 5) + own)
                 sent += number
@@ -165,23 +172,30 @@ def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None
     ``HTTPException`` and ``OSError``."""
     if plan.baseline and "telegraft" not in run("the baseline", [str(plan.baseline.absolute()), "--version"]).stdout:
         raise BenchmarkError(f"{plan.baseline} is not a `telegraft` command: pass bin/telegraft of another environment")
+
     deadline_s = time.monotonic() + plan.minutes * 60
     cluster = prepare_direct(folder, nodes=plan.nodes, name="growth", options={"user_writes_per_s": 0})
     with running(cluster) as nodes:
         leader = nodes[trio.run(discover, [*cluster.client_urls().values()]).leader]
         population = Population(leader.http, 0.02 if plan.quick else 1)
-        reader, chat = population.users[0], population.chats[0]
+        reader = population.users[0]
+        chat = population.chats[0]
         cpu_s = first_us = 0.0
+
         for size in plan.sizes:
             leaver = population.new_user(f"leaver{size}")
             population.join(leaver, chat)
             population.send(leaver, [chat] * DELETED_TEXTS)
+
+            # The CPU time includes the background work for these messages, such as indexing them.
             cpu_s -= _cpu_s_once_idle(nodes)
             population.fill(size, deadline_s)
             search = partial(call, leader.http, "GET", f"/v1/search?text={population.words[500]}&limit=20", reader)
             search_s, (_, refusals) = timed(search)
             cpu_s += _cpu_s_once_idle(nodes)
-            sent, disk = population.sent, _disk_bytes(leader.data_dir)
+
+            sent = population.sent
+            disk = _disk_bytes(leader.data_dir)
             cpu_us = cpu_s / sent * 1e6
             ratio = cpu_us / first_us if first_us else math.nan
             first_us = first_us or cpu_us
@@ -192,11 +206,13 @@ def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None
                 Figure("first search", search_s, "s"),
                 Figure("503s before the first search", refusals, "", target=0),
             ]
+
             read = partial(call, method="GET", path=f"/v1/chats/{chat}/messages?limit=1", user=reader)
             figures += _copy_figures(plan, size, leader, folder, read)
             delete_s, _ = timed(partial(call, leader.http, "DELETE", "/v1/users/me/messages", leaver))
             figures.append(Figure(f"deleting a user's {DELETED_TEXTS} texts", delete_s * 1000, "ms", target=100))
             figures.append(Figure("peak RSS", max(map(_peak_rss_mb, nodes)), "MB", "below", 300))
+
             is_last = size == plan.messages or time.monotonic() > deadline_s
             if is_last:  # it adds messages
                 figures += _comparison_figures(population, leader, MAX_BASELINE_S * min(sent / TARGET_SIZE, 1))
@@ -271,7 +287,8 @@ def _add_node(
 ) -> tuple[float, float]:
     """Add a learner and remove it again. Return the seconds until its first linearizable read, and its peak RSS."""
     http, peer = ((HOST, port) for port in free_ports(2))
-    node_id, cluster = next(_unused_ids), ("--cluster", url(leader.http, None))
+    node_id = next(_unused_ids)
+    cluster = ("--cluster", url(leader.http, None))
     with tempfile.TemporaryDirectory(dir=folder) as home:
         node = prepare_node(Path(home), node_id, http, peer, {"cluster": load_config(leader.config_path).cluster})
         _command(program, "init", "--join", "--config", node.config_path)
@@ -287,7 +304,8 @@ def _add_node(
 def _restored(program: Sequence[str], backup: Path, read: Callable[[Address], object]) -> Iterator[tuple[Node, float]]:
     """Restore a backup as a cluster of one node. Yield the running node, and the seconds until its first read."""
     with tempfile.TemporaryDirectory(dir=backup.parent) as home:
-        cluster, start_s = prepare_direct(Path(home), nodes=1, name="restored"), time.perf_counter()
+        cluster = prepare_direct(Path(home), nodes=1, name="restored")
+        start_s = time.perf_counter()
         _command(program, "restore", backup, "--config", cluster.nodes[1].config_path)
         with running(cluster, program) as (node,):
             read(node.http)
@@ -303,7 +321,8 @@ def _command(program: Sequence[str], *arguments: object) -> float:
 def _cpu_s_once_idle(nodes: Sequence[Node]) -> float:
     """Wait until the nodes have finished their background work, and return the CPU time that they have used, or NaN if
     the system does not report it."""
-    before_s, deadline_s = math.nan, time.monotonic() + TIMEOUT_S
+    before_s = math.nan
+    deadline_s = time.monotonic() + TIMEOUT_S
     while time.monotonic() < deadline_s:
         found = [fetch_counters(node.http) for node in nodes]
         if any(one.cpu_s is None and one != Counters() for one in found):

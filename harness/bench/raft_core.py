@@ -47,7 +47,8 @@ QUICK_RUNS = 5
 BATCH = 64
 BATCHES = (1, 8, 64, 512)
 TRACED_BATCHES = (1, 16)
-SHORT_LOG, LONG_LOG = 10**3, 10**6
+SHORT_LOG = 10**3
+LONG_LOG = 10**6
 
 TARGET_ENTRIES_PER_S = 50_000
 TARGET_GROWTH = 1.1
@@ -94,7 +95,8 @@ class InMemoryCluster:
             self._execute(core, core.step(event))
 
     def _execute(self, core: Core, effects: Effects) -> None:
-        cores, in_flight = self._cores, self._in_flight
+        cores = self._cores
+        in_flight = self._in_flight
         while True:
             for message in effects.send:
                 in_flight.append((cores[message.target], Receive(message)))
@@ -171,7 +173,8 @@ def tracing_cost(directory: Path, batch: int, runs: int) -> tuple[float, float, 
 
     def seconds_per_step(is_traced: bool) -> float:
         cluster = InMemoryCluster(core_class=traced_core_class(directory) if is_traced else CountedCore)
-        before, began = CountedCore.steps, time.perf_counter()
+        before = CountedCore.steps
+        began = time.perf_counter()
         for first in range(0, RUN_BATCHES * batch, batch):
             cluster.propose(tuple((token, PAYLOAD + b"%d" % token) for token in range(first, first + batch)))
         seconds = time.perf_counter() - began

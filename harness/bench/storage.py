@@ -51,8 +51,10 @@ APPEND_PAYLOAD = b"m" * 100
 RECOVERY_PAYLOAD = b"m" * 1024
 
 
-APPENDS, QUICK_APPENDS = 400, 100
-RECOVERY_BYTES, QUICK_RECOVERY_BYTES = 1_000_000_000, 64_000_000
+APPENDS = 400
+QUICK_APPENDS = 100
+RECOVERY_BYTES = 1_000_000_000
+QUICK_RECOVERY_BYTES = 64_000_000
 RECOVERY_ROUNDS = 3
 
 TARGET_APPEND_RATIO = 1.3
@@ -74,6 +76,7 @@ def append_ratio(directory: Path, *, appends: int = APPENDS) -> dict[str, float]
     wal, _ = Wal.open(RealDisk(), directory / "append", IDENTITY, format_new=True)
     wal.append(HardState(1, 0), ())
     wal.sync()
+
     size_bytes = frame_bytes(len(encode_record(None, next(batches(APPEND_PAYLOAD, 1)), None, drops=False)))
     blob = bytes(size_bytes)
     bare = os.open(directory / "bare", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -81,16 +84,20 @@ def append_ratio(directory: Path, *, appends: int = APPENDS) -> dict[str, float]
     append_s: list[float] = []
     bare_s: list[float] = []
     prepared_batches = list(batches(APPEND_PAYLOAD, appends))  # built in advance, so as not to slow the timed calls
+
     try:
         zeros = bytes(1024 * 1024)
         for offset in range(0, size_bytes * (appends + 1), len(zeros)):
             os.pwrite(bare, zeros, offset)
         os.fsync(bare)
+
+        # The two alternate, so that a change in the disk's speed affects both.
         for number, batch in enumerate(prepared_batches):
             began = time.perf_counter()
             wal.append(None, batch)
             wal.sync()
             append_s.append(time.perf_counter() - began)
+
             began = time.perf_counter()
             os.pwrite(bare, blob, number * size_bytes)
             sync()
@@ -98,7 +105,9 @@ def append_ratio(directory: Path, *, appends: int = APPENDS) -> dict[str, float]
     finally:
         os.close(bare)
         wal.close()
-    logged, plain = statistics.median(append_s), statistics.median(bare_s)
+
+    logged = statistics.median(append_s)
+    plain = statistics.median(bare_s)
     return {"ratio": logged / plain, "append_s": logged, "bare_s": plain, "bytes": size_bytes}
 
 
@@ -186,7 +195,8 @@ def log_figures(directory: Path, *, quick: bool, log: Log) -> Iterator[Figure]:
 # --- snapshots ------------------------------------------------------------------------------------------------------
 
 
-STATE_BYTES, QUICK_STATE_BYTES = 200_000_000, 20_000_000
+STATE_BYTES = 200_000_000
+QUICK_STATE_BYTES = 20_000_000
 TEXT: Final = "m" * 200
 """A fairly long chat message."""
 
@@ -298,7 +308,8 @@ def _time_batch(machine: ChatStateMachine, entries: Iterator[Entry]) -> float:
 
 def _entries() -> Iterator[Entry]:
     """Yield entries that create a user and a chat, then endless messages, 100 per millisecond."""
-    user, chat = 1 << TIME_SHIFT, 2 << TIME_SHIFT
+    user = 1 << TIME_SHIFT
+    chat = 2 << TIME_SHIFT
     first: tuple[Write, ...] = (CreateUser("t", "ann", user), CreateChat(user, "t", "chat", chat))
     for index, command in enumerate(first, start=1):
         yield Entry(index, 1, encode_command(command))

@@ -24,7 +24,7 @@ from impl.api.auth.sessions import Authenticator, Caller
 from impl.api.endpoints.base import Context, EndpointGroup
 from impl.api.middleware import ApiMiddleware, urls_of
 from impl.api.parameters import CALLER, check_query_names, client_address, socket_authorization
-from impl.api.quotas import Quotas, Turn
+from impl.api.quotas import Quotas, Turn, quota_key
 from impl.api.rate_limiter import Key
 from impl.api.request_body import parse_body, read_body, require_no_body
 from impl.api.routing import Operation, operations_of
@@ -81,10 +81,11 @@ def create_app(
         cluster_time_ms=getattr(service, "cluster_time_ms", None),
     )
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
+
     by_path: dict[str, dict[str, Endpoint]] = {}
     for group in openapi.ENDPOINT_GROUPS:
         for operation in operations_of(group):
-            endpoint = _endpoint(group, operation, service, context, authenticator)
+            endpoint = _OperationHandler(group, operation, service, context, authenticator).respond
             by_path.setdefault(operation.path, {})[operation.method] = endpoint
 
     app = Starlette(
@@ -113,79 +114,122 @@ class ExactRoute(Route):
 
     def __init__(self, path: str, by_method: dict[str, Endpoint]) -> None:
         async def dispatch(request: Request) -> Response:
-            return await by_method["GET" if request.method == "HEAD" else request.method](request)
+            method = "GET" if request.method == "HEAD" else request.method
+            return await by_method[method](request)
 
         super().__init__(path, dispatch, methods=list(by_method))
         self.path_regex = re.compile(self.path_regex.pattern.removesuffix("$") + r"\Z", re.DOTALL)
 
 
-def _endpoint(
-    group: type[EndpointGroup],
-    operation: Operation,
-    service: ChatService,
-    context: Context,
-    authenticator: Authenticator,
-) -> Endpoint:
-    """Build an operation's handler, which authenticates, admits and validates the request and encodes the response."""
-    method: Callable[..., Awaitable[BaseModel | bytes | Response]] = operation.function
-    takes_user = any(parameter["name"] == USER_HEADER for parameter in operation.parameters)
+class _OperationHandler:
+    """Serves one operation: authenticates, validates and admits a request, and encodes the response."""
 
-    def client_of(request: Request, caller: Caller | None) -> Key:
-        """Return whose quota a request uses. An id in a header proves nothing, so it has a quota of its own."""
-        if caller is not None:
-            is_separate = operation.cost.per_session and not caller.scope
-            return f"session {caller.service.session_id}" if is_separate else caller.user_id
-        user_id = schemas.parse_id(request.headers.get(USER_HEADER, "")) if takes_user else None
-        return -user_id if user_id else client_address(request)
+    def __init__(
+        self,
+        group: type[EndpointGroup],
+        operation: Operation,
+        service: ChatService,
+        context: Context,
+        authenticator: Authenticator,
+    ) -> None:
+        self._group = group
+        self._operation = operation
+        self._method: Callable[..., Awaitable[BaseModel | bytes | Response]] = operation.function
+        self._service = service
+        self._context = context
+        self._authenticator = authenticator
+        self._takes_user = any(parameter["name"] == USER_HEADER for parameter in operation.parameters)
 
-    async def caller_of(request: Request) -> Caller | None:
-        if operation.is_webhook:
-            return await authenticator.authenticate_webhook(request.path_params["token"])
-        authorization = socket_authorization(request) or _values(request, b"authorization")
-        return await authenticator.authenticate(authorization) if authorization and not operation.is_public else None
+    async def respond(self, request: Request) -> Response:
+        operation = self._operation
+        caller = await self._authorize(request)
 
-    async def respond(request: Request) -> Response:
-        if not operation.is_public:
-            names = [name for name, _ in request.scope["headers"]]
-            await loopback_guard.check(service, names, context.request_timeout_s, is_operation=operation.admin_only)
-        caller = await caller_of(request)
-        if caller is not None:
-            request.scope[CALLER] = caller
-        if operation.admin_only:
-            await authenticator.check_operator(caller, changes=operation.method != "GET")
         check_query_names(request, operation.query_names)
         if operation.request is None:
             await require_no_body(request)
         arguments = {name: parameter.read(request) for name, parameter in operation.arguments.items()}
-        body = b"" if operation.request is None else await read_body(request, operation.body_max_bytes)
+        body = b""
+        if operation.request is not None:
+            body = await read_body(request, operation.body_max_bytes)
+
         headers = {"Cache-Control": operation.cache_control}
         if operation.method != "GET":
             creates = (operation.method, operation.status) == ("PUT", 201)
             check_write_conditions(request.scope["headers"], creates=creates)
         elif not operation.has_etag and is_not_modified(request.scope["headers"], None):
             return Response(status_code=304, headers=headers)
-        client = client_of(request, caller)
+
+        result = await self._execute(request, caller, arguments, body)
+        if isinstance(result, Response):
+            return result
+
+        if operation.has_etag:
+            etag = etag_of(result)
+            headers["ETag"] = etag.decode("ascii")
+            if is_not_modified(request.scope["headers"], etag):
+                return Response(status_code=304, headers=headers)
+        return Response(result, status_code=operation.status, headers=headers, media_type=operation.media_type)
+
+    async def _authorize(self, request: Request) -> Caller | None:
+        """Return the caller that the request's token names, if any. Raises ``Problem`` if it is not allowed."""
+        operation = self._operation
+        if not operation.is_public:
+            names = [name for name, _ in request.scope["headers"]]
+            timeout_s = self._context.request_timeout_s
+            await loopback_guard.check(self._service, names, timeout_s, is_operation=operation.admin_only)
+
+        caller = None
+        if operation.is_webhook:
+            caller = await self._authenticator.authenticate_webhook(request.path_params["token"])
+        elif not operation.is_public:
+            authorization = socket_authorization(request) or _values(request, b"authorization")
+            if authorization:
+                caller = await self._authenticator.authenticate(authorization)
+        if caller is not None:
+            request.scope[CALLER] = caller
+
+        if operation.admin_only:
+            await self._authenticator.check_operator(caller, changes=operation.method != "GET")
+        return caller
+
+    async def _execute(
+        self, request: Request, caller: Caller | None, arguments: dict[str, object], body: bytes
+    ) -> bytes | Response:
+        """Call the endpoint within the client's quota. That includes parsing the body, which can be expensive."""
+        operation = self._operation
+        context = self._context
+        service = self._service if caller is None else caller.service
+        client = self._client_of(request, caller)
         has_ended = request.scope.get("extensions", {}).get(HAS_ENDED, lambda: False)
+
         async with Turn(context.quotas, client, operation.cost, costs.body_cost(body), has_ended=has_ended) as turn:
             try:
                 if operation.request is not None:
                     arguments["body"] = parse_body(request, operation.to_json(body), operation.request)
-                result = await method(group(service if caller is None else caller.service, context, turn), **arguments)
+                result = await self._method(self._group(service, context, turn), **arguments)
                 if isinstance(result, Response):
                     return result
-                encoded = result if isinstance(result, bytes) else result.model_dump_json().encode()
+
+                if not isinstance(result, bytes):
+                    result = result.model_dump_json().encode()
                 if not operation.cost.is_write:
-                    turn.charge(costs.response_cost(encoded, operation.cost))
+                    turn.charge(costs.response_cost(result, operation.cost))
+                return result
             finally:  # or requests that never wait would never be in flight together
                 await trio.lowlevel.cancel_shielded_checkpoint()
-        if operation.has_etag:
-            etag = etag_of(encoded)
-            headers["ETag"] = etag.decode("ascii")
-            if is_not_modified(request.scope["headers"], etag):
-                return Response(status_code=304, headers=headers)
-        return Response(encoded, status_code=operation.status, headers=headers, media_type=operation.media_type)
 
-    return respond
+    def _client_of(self, request: Request, caller: Caller | None) -> Key:
+        """Return whose quota a request uses."""
+        if caller is not None:
+            if self._operation.cost.per_session and not caller.scope:
+                return f"session {caller.service.session_id}"
+            return caller.quota_key
+
+        if self._takes_user:
+            user_id = schemas.parse_id(request.headers.get(USER_HEADER, ""))
+            if user_id is not None:
+                return quota_key(user_id, has_token=False)
+        return client_address(request)
 
 
 def _values(request: Request, name: bytes) -> list[bytes]:

@@ -40,25 +40,30 @@ class CommonHeaders:
 
     def extend(self, own: Sequence[tuple[bytes, bytes]], request_id: bytes) -> list[tuple[bytes, bytes]]:
         """Return a response's ``own`` headers, followed by the request id, leader and cache-control headers."""
-        if (now := self._leadership()) != self._cached_for:
-            self._rebuild(now)
+        leadership = self._leadership()
+        if leadership != self._cached_for:
+            self._rebuild(leadership)
         present = {name.lower() for name, _ in own}
-        caching = (header for header in CACHING if header[0] not in present)
+        caching = [(name, value) for name, value in CACHING if name not in present]
         return [*own, (_REQUEST_ID_NAME, request_id), *self._node_headers, *caching]
 
     def lines(self, request_id: bytes) -> bytes:
         """Return the common headers encoded as HTTP/1.1 lines."""
-        if (now := self._leadership()) != self._cached_for:
-            self._rebuild(now)
+        leadership = self._leadership()
+        if leadership != self._cached_for:
+            self._rebuild(leadership)
         return b"%b: %b\r\n%b" % (_REQUEST_ID_NAME, request_id, self._lines)
 
-    def _rebuild(self, now: Leadership) -> None:
-        named = [(header_formats.NODE_HEADER, str(now.node_id)), (header_formats.TERM_HEADER, str(now.term))]
-        if now.leader_id:
-            named.append((header_formats.LEADER_ID_HEADER, str(now.leader_id)))
-        if now.leader_url:
-            named.append((header_formats.LEADER_HEADER, now.leader_url))
-        self._cached_for = now
+    def _rebuild(self, leadership: Leadership) -> None:
+        named = [
+            (header_formats.NODE_HEADER, str(leadership.node_id)),
+            (header_formats.TERM_HEADER, str(leadership.term)),
+        ]
+        if leadership.leader_id:
+            named.append((header_formats.LEADER_ID_HEADER, str(leadership.leader_id)))
+        if leadership.leader_url:
+            named.append((header_formats.LEADER_HEADER, leadership.leader_url))
+        self._cached_for = leadership
         self._node_headers = encoded(named)
         self._lines = header_lines((*self._node_headers, *CACHING))
 

@@ -85,14 +85,17 @@ def text_cost(text: str) -> int:
     units = 1 + len(text) // BYTES_PER_UNIT
     if "@" not in text:
         return units
-    scanned = len(text) // SCANNED_CODE_PER_UNIT if "`" in text else len(text) // SCANNED_PER_UNIT
-    return units + scanned + min(text.count("@"), MAX_MENTIONS) // 2
+    scanned_per_unit = SCANNED_CODE_PER_UNIT if "`" in text else SCANNED_PER_UNIT
+    mentions = min(text.count("@"), MAX_MENTIONS)
+    return units + len(text) // scanned_per_unit + mentions // 2
 
 
 def batch_cost(texts: Sequence[str]) -> int:
     """Return the cost of sending messages with these texts, which is quick if all are short and mention nobody."""
     is_plain = max(map(len, texts)) < BYTES_PER_UNIT and "@" not in "".join(texts)
-    return len(texts) if is_plain else sum(map(text_cost, texts))
+    if is_plain:
+        return len(texts)
+    return sum(map(text_cost, texts))
 
 
 def body_cost(body: bytes) -> int:

@@ -64,25 +64,34 @@ def reject_cross_site(
     """
     if method in SAFE_METHODS and path not in UNSAFE_GET_PATHS:
         return
-    sites, origins = headers.getlist("Sec-Fetch-Site"), headers.getlist("Origin")
+    sites = headers.getlist("Sec-Fetch-Site")
+    origins = headers.getlist("Origin")
     if origins and (all(origin in allowed_origins for origin in origins) or member_origin(headers, urls())):
         return
+
     if any(site not in TRUSTED_SITES for site in sites):
         raise _forbidden(", ".join(origins))
     for origin in origins:
-        page = split_url(origin)
-        host = split_url(f"{page.scheme}://{headers.get('Host', '')}")
-        is_safe = page.scheme == "https" or _is_rebinding_safe(page.hostname or "", urls())
-        if not sites and (not page.hostname or host_and_port(page) != host_and_port(host)):
-            raise _forbidden(origin, ", or have the proxy forward the Host header with its port" if is_safe else "")
-        if not is_safe:
-            raise _forbidden(origin)
+        _check_origin(origin, headers.get("Host", ""), urls, must_match_host=not sites)
+
+
+def _check_origin(origin: str, host: str, urls: Callable[[], Iterable[str]], *, must_match_host: bool) -> None:
+    """Raise ``Problem`` (403) if an origin is another site, or may be one through DNS rebinding."""
+    page = split_url(origin)
+    server = split_url(f"{page.scheme}://{host}")
+    is_safe = page.scheme == "https" or _is_rebinding_safe(page.hostname or "", urls())
+    if not is_safe:
+        raise _forbidden(origin)
+    if must_match_host and (not page.hostname or host_and_port(page) != host_and_port(server)):
+        raise _forbidden(origin, ", or have the proxy forward the Host header with its port")
 
 
 def member_origin(headers: Headers, urls: Iterable[str]) -> str:
     """Return the request's ``Origin`` header if it matches one of the cluster nodes' ``urls``, otherwise ""."""
     origins = headers.getlist("Origin")
-    return origins[0] if len(origins) == 1 and is_among(origins[0], urls) else ""
+    if len(origins) == 1 and is_among(origins[0], urls):
+        return origins[0]
+    return ""
 
 
 def cors_headers(origin: str) -> tuple[tuple[str, str], ...]:

@@ -15,6 +15,7 @@ from impl.chat.commands import CUSTOM_REASONS, Command, Rejected, Reply
 from impl.http import header_formats, problems
 from impl.http.problems import Problem
 from impl.http.redaction import redacted_target
+from impl.node import reasons
 from impl.node.service import NotDone, OutcomeUnknown
 
 log = structlog.get_logger("telegraft.http")
@@ -89,14 +90,14 @@ def accepted(command: Command, reply: Reply) -> Reply:
 
 REFUSED_CHANGES = frozenset(
     {
-        "configuration-changed",
-        "change-in-progress",
-        "bad-change",
-        "not-caught-up",
-        "no-quorum",
-        "unknown-member",
-        "transfer-failed",
-        "no-place",
+        reasons.CONFIGURATION_CHANGED,
+        reasons.CHANGE_IN_PROGRESS,
+        reasons.BAD_CHANGE,
+        reasons.NOT_CAUGHT_UP,
+        reasons.NO_QUORUM,
+        reasons.UNKNOWN_MEMBER,
+        reasons.TRANSFER_FAILED,
+        reasons.NO_PLACE,
     }
 )
 """Reasons for rejecting a membership or leadership change that a retry would not resolve."""
@@ -112,6 +113,7 @@ def problem_of(error: ApiError, *, is_cluster_change: bool = False) -> Problem:
             return Problem(problems.OUTCOME_UNKNOWN, f"{detail} Check the outcome with GET /v1/cluster.")
         advice = "Send it again with the same transaction id to learn the outcome."
         return Problem(problems.OUTCOME_UNKNOWN, f"{detail} {advice}")
+
     members = {"reason": error.reason}
     if error.reason in CUSTOM_REASONS:
         return Problem(_KINDS[error.reason], detail, members={**members, "as_of": 0})

@@ -49,7 +49,10 @@ class EventStream:
         ``trio.BrokenResourceError``."""
         subscriber = self._subscriber
         subscriber.wake = stream.wake
-        framed, ending = (chunk, LAST_CHUNK) if CHUNKED_LINE in head else (bytes, b"")
+        is_chunked = CHUNKED_LINE in head
+        framed = chunk if is_chunked else bytes
+        ending = LAST_CHUNK if is_chunked else b""
+
         try:
             await stream.send(head + framed(self._preamble))
             while (
@@ -59,10 +62,14 @@ class EventStream:
                 or await stream.pause()
             ):
                 events = await subscriber.read()
-                presence, subscriber.presence_updates = subscriber.presence_updates, {}
-                notices = b"".join(map(_presence_event, presence.values())) if presence else b""
+                notices = b""
+                if subscriber.presence_updates:
+                    notices = b"".join(map(_presence_event, subscriber.presence_updates.values()))
+                    subscriber.presence_updates = {}
                 if subscriber.has_invitation_news:
-                    subscriber.has_invitation_news, notices = False, notices + INVITATIONS
+                    notices += INVITATIONS
+                    subscriber.has_invitation_news = False
+
                 if events or notices:
                     await stream.send(framed(_encoded(events) + notices))
                 elif subscriber.needs_keep_alive:
@@ -85,7 +92,8 @@ def _encoded(events: Sequence[SharedMessage] | Gap) -> bytes:
 
 def encode_presence(presence: ChatPresence) -> bytes:
     """Encode as JSON the ids of the users who are currently present in a chat and of those who are typing."""
-    here, typing = (b",".join([b'"%d"' % user_id for user_id in users]) for users in (presence.here, presence.typing))
+    here = b",".join([b'"%d"' % user_id for user_id in presence.here])
+    typing = b",".join([b'"%d"' % user_id for user_id in presence.typing])
     return b'{"chat_id":"%d","here":[%b],"typing":[%b]}' % (presence.chat_id, here, typing)
 
 

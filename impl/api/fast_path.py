@@ -33,7 +33,7 @@ from impl.api.common_headers import CommonHeaders, client_request_id
 from impl.api.endpoints.base import Context, expect
 from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.parameters import CONSISTENCIES
-from impl.api.quotas import Quotas, Turn
+from impl.api.quotas import Quotas, Turn, quota_key
 from impl.api.rate_limiter import Key
 from impl.api.routing import Operation, operations_of
 from impl.chat import commands
@@ -64,11 +64,12 @@ ID_CACHE_SIZE = 1024
 """Size of the cache of parsed user and chat ids. An invalid id takes up to 16 KiB, so the cache up to 16 MiB."""
 
 _CONSISTENCIES = {text.encode("ascii"): text for text in CONSISTENCIES}
-_SEND_TARGET = re.compile(rb"/v1/chats/([0-9]{1,19})/messages/([\w.:~-]{1,128})")
+_SEND_TARGET = re.compile(rb"/v1/chats/(?P<chat>[0-9]{1,19})/messages/(?P<txn_id>[\w.:~-]{1,128})")
 _READ_TARGET = re.compile(
-    rb"/v1/chats/([0-9]{1,19})/messages"
-    rb"(?:\?(?:after=([0-9]{1,18})(?:&|\Z))?(?:limit=([0-9]{1,3})(?:&|\Z))?(?:consistency=(%b))?)?"
-    % b"|".join(_CONSISTENCIES)
+    rb"/v1/chats/(?P<chat>[0-9]{1,19})/messages"
+    rb"(?:\?(?:after=(?P<after>[0-9]{1,18})(?:&|\Z))?"
+    rb"(?:limit=(?P<limit>[0-9]{1,3})(?:&|\Z))?"
+    rb"(?:consistency=(?P<consistency>%b))?)?" % b"|".join(_CONSISTENCIES)
 )
 
 _AUTHORIZATION = b"authorization"
@@ -103,6 +104,7 @@ class ParsedHeaders:
         "is_forwarded",
         "authorization",
         "user",
+        "quota_key",
         "request_id",
         "if_none_match",
     )
@@ -110,11 +112,14 @@ class ParsedHeaders:
     def __init__(self, fields: Fields) -> None:
         headers = dict(fields.headers)
         has_precondition = IF_MATCH in headers or headers.get(IF_NONE_MATCH) == ANY
-        self.is_unusual = len(headers) < len(fields.headers) or b"origin" in headers or has_precondition
+        has_repetition = len(headers) < len(fields.headers)
+        self.is_unusual = has_repetition or has_precondition or b"origin" in headers
+
         self.is_from_browser = b"sec-fetch-site" in headers
         self.is_forwarded = is_forwarded(headers)
         self.authorization = headers.get(_AUTHORIZATION)
         self.user = _id(headers.get(_USER, b""))
+        self.quota_key = None if self.user is None else quota_key(self.user, has_token=False)
         self.request_id = client_request_id(fields.headers)
         self.if_none_match = headers.get(IF_NONE_MATCH, b"")
 
@@ -151,29 +156,36 @@ class FastPath:
         if head.method not in self._routes:
             return None
         operation, serve = self._routes[head.method]
+
         headers = head.fields.fast_path_cache
         if type(headers) is not ParsedHeaders:
-            headers = head.fields.fast_path_cache = ParsedHeaders(head.fields)
-        if (
-            headers.is_unusual
-            or len(body) > operation.body_max_bytes
-            or (headers.is_from_browser and head.method != "GET")
-        ):
+            headers = ParsedHeaders(head.fields)
+            head.fields.fast_path_cache = headers
+        if headers.is_unusual or len(body) > operation.body_max_bytes:
             return None
+        if headers.is_from_browser and head.method != "GET":
+            return None  # the application checks for a cross-site write
         if self._refuses_users(is_forwarded=headers.is_forwarded, if_empty=True):
             return None  # the application decides, and sends the error
-        actor, service = headers.user, self._service
+
+        service: ChatService
         if headers.authorization is not None:
             caller = self._authenticator.cached(headers.authorization)
             if caller is None:
                 return None  # the application looks up the token
             actor = caller.user_id
+            client = caller.quota_key
             service = caller.service
-        if actor is None:
+        elif headers.user is not None and headers.quota_key is not None:
+            actor = headers.user
+            client = headers.quota_key
+            service = self._service
+        else:
             return None
+
         request_id = headers.request_id or self._make_id().encode("ascii")
         try:
-            content = await serve(service, -actor if service is self._service else actor, actor, head.target, body)
+            content = await serve(service, client, actor, head.target, body)
             if content is None:
                 return None
         except (Problem, NotDone, OutcomeUnknown) as error:
@@ -181,6 +193,7 @@ class FastPath:
         except Exception:
             path = head.target.partition(b"?")[0].decode("ascii")
             return self._problem(error_mapping.unexpected(request_id, head.method, path), request_id)
+
         lines = self._common.lines(request_id)
         if operation.has_etag:
             etag = etag_of(content)
@@ -190,47 +203,69 @@ class FastPath:
         return CompleteResponse(operation.status, _JSON + lines, content)
 
     def _problem(self, problem: Problem, request_id: bytes) -> CompleteResponse:
-        own = encoded([("Content-Type", header_formats.PROBLEM_MEDIA_TYPE), *problem.headers.items()])
-        return CompleteResponse(problem.kind.status, header_lines(own) + self._common.lines(request_id), problem.body())
+        headers = encoded([("Content-Type", header_formats.PROBLEM_MEDIA_TYPE), *problem.headers.items()])
+        return CompleteResponse(
+            problem.kind.status, header_lines(headers) + self._common.lines(request_id), problem.body()
+        )
 
     # --- the three operations: see ``Handler``. The first two are too frequent to afford a ``Turn`` ------------------
 
     async def _send(self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes) -> bytes | None:
-        found = _SEND_TARGET.fullmatch(target)
-        if found is None or (chat := _id(found[1])) is None or _count_strings(content) != 2:
+        """Take the same steps as ``ChatEndpoints.send``."""
+        route = _SEND_TARGET.fullmatch(target)
+        if route is None:
+            return None
+        chat = _id(route["chat"])
+        if chat is None or _count_strings(content) != 2:  # the key "text" and its value
             return None
         try:
             text = _decode_message(content).text
         except (msgspec.MsgspecError, UnicodeDecodeError):
             return None
-        command = commands.Send(actor, chat, found[2].decode("ascii"), text)  # same steps as ``ChatEndpoints.send``
-        cost = costs.text_cost(text) if "@" in text or len(text) >= costs.BYTES_PER_UNIT else 1
-        quota, timeout_s = self._quotas.writes, self._timeout_s
+
+        command = commands.Send(actor, chat, route["txn_id"].decode("ascii"), text)
+        cost = 1  # of nearly all messages, which are spared the call
+        if "@" in text or len(text) >= costs.BYTES_PER_UNIT:
+            cost = costs.text_cost(text)
+
+        quota = self._quotas.writes
+        timeout_s = self._timeout_s
         if not quota.try_enter(client, cost, cost):
             timeout_s -= await quota.enter(client, cost, cost, self._quotas.wait_s)
         try:
             reply = await service.execute(command, timeout_s=timeout_s)
         finally:
             quota.leave(client, cost)
-        return schemas.sent(reply if type(reply) is Posted else expect(command, reply, Posted))
+
+        if type(reply) is not Posted:
+            reply = expect(command, reply, Posted)
+        return schemas.sent(reply)
 
     async def _read(self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes) -> bytes | None:
-        found = _READ_TARGET.fullmatch(target)
-        if found is None or content:
+        """Take the same steps as ``ChatEndpoints.read``."""
+        route = _READ_TARGET.fullmatch(target)
+        if route is None or content:
             return None
-        chat = _id(found[1])
-        limit = int(found[3] or PAGE_DEFAULT_ITEMS)
+        chat = _id(route["chat"])
+        limit = int(route["limit"] or PAGE_DEFAULT_ITEMS)
         if chat is None or not 1 <= limit <= PAGE_MAX_ITEMS:
             return None
-        query = commands.ReadMessages(actor, chat, int(found[2] or 0), limit)  # same steps as ``ChatEndpoints.read``
-        consistency = _CONSISTENCIES[found[4] or b"linearizable"]
-        units, weight = costs.MESSAGE_PAGE.units, 1 + costs.MESSAGE_PAGE.weight * limit // PAGE_MAX_ITEMS
-        quota, timeout_s = self._quotas.reads, self._timeout_s
+
+        query = commands.ReadMessages(actor, chat, int(route["after"] or 0), limit)
+        consistency = _CONSISTENCIES[route["consistency"] or b"linearizable"]
+
+        units = costs.MESSAGE_PAGE.units
+        weight = 1 + costs.MESSAGE_PAGE.weight * limit // PAGE_MAX_ITEMS
+        quota = self._quotas.reads
+        timeout_s = self._timeout_s
         if not quota.try_enter(client, units, weight):
             timeout_s -= await quota.enter(client, units, weight, self._quotas.wait_s)
+
         try:
             reply = await service.execute(query, timeout_s=timeout_s, consistency=consistency)
-            page = schemas.message_page(reply if type(reply) is Messages else expect(query, reply, Messages))
+            if type(reply) is not Messages:
+                reply = expect(query, reply, Messages)
+            page = schemas.message_page(reply)
             if len(page) >= costs.BYTES_PER_UNIT:
                 quota.rate.take(client, len(page) // costs.BYTES_PER_UNIT, on_credit=True)
                 if len(page) >= LARGE_PAGE_BYTES:
@@ -245,10 +280,13 @@ class FastPath:
         if target != b"/v1/messages":
             return None
         units = costs.body_cost(content)
-        if (error := overload(self._service, units)) is not None:
-            raise error
+        refusal = overload(self._service, units)  # before parsing, to keep rejections cheap
+        if refusal is not None:
+            raise refusal
+
         async with Turn(self._quotas, client, costs.WRITE, units) as turn:
-            if (body := _plain_batch(content)) is None:
+            body = _plain_batch(content)
+            if body is None:
                 turn.charge(-turn.units)  # the application charges it
                 return None
             return await ChatEndpoints(service, self._context, turn).send_many(actor, body)
@@ -264,11 +302,14 @@ def _plain_batch(content: bytes) -> schemas.NewMessages | None:
         body = schemas.NewMessages.__pydantic_validator__.validate_json(content)  # twice as fast as the public API
     except ValidationError:
         return None
-    return body if _count_strings(content) == 1 + 6 * len(body.messages) else None
+    expected_strings = 1 + 6 * len(body.messages)  # the key "messages", and three keys and values for each
+    return body if _count_strings(content) == expected_strings else None
 
 
 def _count_strings(body: bytes) -> int:
     """Return the number of strings in a JSON text, including keys, or -1 if the text has two backslashes in a row."""
     if b"\\" not in body:
         return body.count(b'"') // 2
-    return -1 if b"\\\\" in body else (body.count(b'"') - body.count(b'\\"')) // 2
+    if b"\\\\" in body:
+        return -1
+    return (body.count(b'"') - body.count(b'\\"')) // 2

@@ -45,8 +45,13 @@ DAY_S = 24 * 60 * 60
 
 def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
     raft = node.raft
-    driver, applier, snapshots, persistence = node.driver, node.applier, node.snapshots, node.persistence
-    committed, applied = (max(index - node.recovered_index, 0) for index in (raft.commit_index, status.applied_index))
+    driver = node.driver
+    applier = node.applier
+    snapshots = node.snapshots
+    persistence = node.persistence
+    committed = max(raft.commit_index - node.recovered_index, 0)
+    applied = max(status.applied_index - node.recovered_index, 0)
+
     counters = {
         "telegraft_server_leader_changes_seen": ("Leader changes seen by this node.", driver.leader_changes),
         "telegraft_server_proposals_committed": ("Entries committed, except those in the log at startup.", committed),
@@ -79,6 +84,7 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         "telegraft_server_log_lines_dropped": ("Lines that standard error did not take.", ERROR.lost),
         "telegraft_disk_wal_write_bytes": ("Payload of entries written to the log.", persistence.written_bytes),
     }  # fmt: skip
+
     gauges = {
         "telegraft_server_has_leader": ("1 if this node knows a leader.", int(raft.leader_id != 0)),
         "telegraft_server_is_leader": ("1 if this node is the leader.", int(raft.role == "leader")),
@@ -115,15 +121,18 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         "telegraft_disk_wal_bytes": ("Bytes in the segments of the log.", persistence.log.bytes),
         "telegraft_disk_state_bytes": ("Bytes of the state machine's file.", node.machine.database_bytes),
     }  # fmt: skip
+
     for family, values in ((CounterMetricFamily, counters), (GaugeMetricFamily, gauges)):
         grouped = {name: (help_text, {GROUP: value}) for name, (help_text, value) in values.items()}
         yield from labeled(family, "group", grouped)
+
     alarms = {"telegraft_server_alarm": ("1 for each active alarm of this node.", dict.fromkeys(status.alarms, 1))}
     yield from labeled(GaugeMetricFamily, "alarm", alarms)
     last_result = status.comparison.result if status.comparison else None
     results = {result: int(result == last_result) for result in get_args(ComparisonResult)}
     comparison = {"telegraft_server_state_comparison_result": ("1 for the result of the last comparison.", results)}
     yield from labeled(GaugeMetricFamily, "result", comparison)
+
     yield _syncs(node)
     writes = SummaryMetricFamily(
         "telegraft_server_write_duration_seconds",
@@ -169,7 +178,8 @@ def _syncs(node: ChatStatistics) -> Metric:
 
 
 def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]:
-    members, links = node.raft.peers.items(), network.links.items()
+    members = node.raft.peers.items()
+    links = network.links.items()
     sent = {peer: link.sent_bytes for peer, link in links}
     dropped = {peer: link.dropped_messages for peer, link in links}
     counters = {
@@ -181,6 +191,7 @@ def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]
         "telegraft_network_peer_received_bytes": ("Bytes received from a peer.", network.received_bytes),
         "telegraft_network_peer_dropped_messages": ("Messages that could not be sent to a peer.", dropped),
     }
+
     gauges = {
         "telegraft_network_active_peers": (
             "1 while the peer is connected.",
@@ -203,6 +214,7 @@ def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]
             {peer: int(progress.has_lost) for peer, progress in members},
         ),
     }
+
     yield from labeled(CounterMetricFamily, "peer", counters)
     yield from labeled(GaugeMetricFamily, "peer", gauges)
 
@@ -215,6 +227,7 @@ def _clients(http: HttpCounters) -> Iterator[Metric]:
         "telegraft_http_stalled_connections": ("Connections closed for not reading.", http.stalled_connections),
         "telegraft_http_failed_connections": ("Connections closed by internal errors.", http.failed_connections),
     }
+
     gauges = {
         "telegraft_http_open_connections": ("Connections open now.", http.open_connections),
         "telegraft_http_max_connections": ("The connection limit.", http.connections_max),
@@ -228,6 +241,7 @@ def _clients(http: HttpCounters) -> Iterator[Metric]:
         ),
         "telegraft_http_open_requests": ("Requests in progress, including this scrape.", http.open_requests),
     }
+
     for name, (help_text, count) in counters.items():
         yield CounterMetricFamily(name, help_text, value=count)
     for name, (help_text, value) in gauges.items():
@@ -257,8 +271,15 @@ def metrics_of(
 
     class NodeCollector(Collector):
         def collect(self) -> list[Metric]:
-            now, own = node(), status()
-            return [*_info(own), *_node(now, own), *_certificates(own), *_peers(now, network()), *_clients(http())]
+            statistics = node()
+            node_status = status()
+            return [
+                *_info(node_status),
+                *_node(statistics, node_status),
+                *_certificates(node_status),
+                *_peers(statistics, network()),
+                *_clients(http()),
+            ]
 
     registry = CollectorRegistry()
     registry.register(NodeCollector())

@@ -84,8 +84,10 @@ _REF = "#/components/schemas/{model}"
 def document() -> bytes:
     """Return the OpenAPI document as JSON."""
     paths: dict[str, dict[str, Any]] = {}
-    for one in OPERATIONS:
-        paths.setdefault(template(one.path), {})[one.method.lower()] = _describe(one)
+    for operation in OPERATIONS:
+        methods = paths.setdefault(template(operation.path), {})
+        methods[operation.method.lower()] = _describe(operation)
+
     return json.dumps(
         {
             "openapi": "3.1.0",
@@ -117,7 +119,8 @@ def template(path: str) -> str:
 def _schemas() -> dict[str, Any]:
     """Return the schemas of all bodies, by name."""
     requests = _definitions({operation.request for operation in OPERATIONS if operation.request})
-    responses = _definitions({bodies.ProblemDetails, *(model for one in OPERATIONS for model in one.responses)})
+    response_models = {model for operation in OPERATIONS for model in operation.responses}
+    responses = _definitions({bodies.ProblemDetails, *response_models})
     for schema in responses.values():
         schema.pop("additionalProperties", None)  # or a generated client would reject the fields of later releases
     return dict(sorted((responses | requests).items()))
@@ -144,9 +147,11 @@ def _describe(operation: Operation) -> dict[str, Any]:
     described: dict[str, Any] = {
         "operationId": operation.endpoint,
         "summary": operation.summary,
-        "parameters": [*operation.parameters, *([_IF_NONE_MATCH] if operation.has_etag else [])],
+        "parameters": list(operation.parameters),
         "responses": _responses(operation),
     }
+    if operation.has_etag:
+        described["parameters"].append(_IF_NONE_MATCH)
     if operation.description:
         described["description"] = operation.description
     if operation.is_deprecated:
@@ -176,18 +181,17 @@ def _success_schema(operation: Operation) -> dict[str, Any]:
 
 
 def _responses(operation: Operation) -> dict[str, Any]:
-    schema = _success_schema(operation)
-    content = {"content": {operation.media_type: {"schema": schema}}} if operation.status >= 200 else {}
-    responses: dict[str, Any] = {
-        str(operation.status): {
-            "description": "Success.",
-            **content,
-            "headers": _headers("Cache-Control", *(["ETag"] if operation.has_etag else [])),
-            "links": _links(operation),
-        }
-    }
+    etag = ["ETag"] if operation.has_etag else []
+    success: dict[str, Any] = {"description": "Success."}
+    if operation.status >= 200:
+        success["content"] = {operation.media_type: {"schema": _success_schema(operation)}}
+    success["headers"] = _headers("Cache-Control", *etag)
+    success["links"] = _links(operation)
+
+    responses = {str(operation.status): success}
     if operation.method == "GET":
-        responses["304"] = {"description": "Not modified.", "headers": _headers("ETag") if operation.has_etag else {}}
+        responses["304"] = {"description": "Not modified.", "headers": _headers(*etag)}
+
     by_status: dict[int, list[Kind]] = {}
     for kind in operation.problems:
         by_status.setdefault(kind.status, []).append(kind)
@@ -206,15 +210,15 @@ def _headers(*names: str) -> dict[str, Any]:
 
 def _links(operation: Operation) -> dict[str, Any]:
     """Return OpenAPI links to the operations whose path takes an id from this operation's response."""
-    models = operation.responses
-    named = {
-        field.removesuffix("_id")
-        for field in (models[0].model_fields if models else ())
-        if field.endswith("_id") and all(field in model.model_fields for model in models)
-    }
+    if not operation.responses:
+        return {}
+    common_fields = set.intersection(*(set(model.model_fields) for model in operation.responses))
+    returned_ids = {field.removesuffix("_id") for field in common_fields if field.endswith("_id")}
+
     links = {}
     for other in OPERATIONS:
-        known = {one["name"] for one in other.parameters if one["in"] == "path"} & named
+        path_ids = {parameter["name"] for parameter in other.parameters if parameter["in"] == "path"}
+        known = path_ids & returned_ids
         if known and not other.is_deprecated:
             parameters = {name: f"$response.body#/{name}_id" for name in sorted(known)}
             links[other.endpoint] = {"operationId": other.endpoint, "parameters": parameters}

@@ -113,7 +113,9 @@ Disconnect = Annotated[Callable[[], Awaitable[object]], Parameter(lambda request
 
 
 def _identify_for_ids(request: Request) -> int | None:
-    return identify(request) if "ids" in request.query_params and "username" not in request.query_params else None
+    if "ids" in request.query_params and "username" not in request.query_params:
+        return identify(request)
+    return None
 
 
 CallerForIds = Annotated[int | None, Parameter(_identify_for_ids, (_USER,), _CALLER_PROBLEMS)]
@@ -184,17 +186,23 @@ def _header_txn_id(request: Request) -> str:
     texts = request.headers.getlist(header_formats.TXN_HEADER)
     if len(texts) > 1:
         raise invalid([(header_formats.TXN_HEADER, f"the header appears {len(texts)} times: send it once")])
-    return _checked_txn_id(texts[0], header_formats.TXN_HEADER) if texts else request.app.state.make_id()
+    if not texts:
+        return str(request.app.state.make_id())
+    return _checked_txn_id(texts[0], header_formats.TXN_HEADER)
 
 
 def _checked_txn_id(text: str, field: str) -> str:
-    if _TXN_ID.fullmatch(text) is None:
-        found = f"this one has {len(text)}" if text else "this one is empty"
-        if other := _NOT_VISIBLE.search(text):
-            name = unicodedata.name(other[0], "a control character")  # Unicode gives control characters no names
-            found = f"this one has U+{ord(other[0]):04X} ({name}) as character {other.start() + 1}"
-        raise invalid([(field, f"a transaction id has 1 to 128 visible ASCII characters, {found}")])
-    return text
+    if _TXN_ID.fullmatch(text):
+        return text
+
+    if invisible := _NOT_VISIBLE.search(text):
+        name = unicodedata.name(invisible[0], "a control character")  # Unicode gives control characters no names
+        flaw = f"has U+{ord(invisible[0]):04X} ({name}) as character {invisible.start() + 1}"
+    elif text:
+        flaw = f"has {len(text)}"
+    else:
+        flaw = "is empty"
+    raise invalid([(field, f"a transaction id has 1 to 128 visible ASCII characters, this one {flaw}")])
 
 
 PathTxnId = Annotated[
@@ -214,17 +222,18 @@ _LIMIT_RANGE = (limits.PAGE_DEFAULT_ITEMS, 1, limits.PAGE_MAX_ITEMS)
 def _integers(request: Request, *errors: tuple[str, str], **ranges: tuple[int, int, int]) -> list[int]:
     """Parse integer query parameters, given as ``name=(default, minimum, maximum)``. Raises ``Problem`` (422) that
     lists all invalid ones, followed by any ``errors`` that the caller has found."""
-    values, found = [], []
+    values = []
+    own_errors = []
     for name, (default, low, high) in ranges.items():
         text = request.query_params.get(name, str(default))
         if _INTEGER.fullmatch(text) is None:
-            found.append((name, f"{text[:64]!r} is not an integer: send a decimal number from {low} to {high}"))
+            own_errors.append((name, f"{text[:64]!r} is not an integer: send a decimal number from {low} to {high}"))
         elif not low <= int(text) <= high:
-            found.append((name, f"{text[:64]} is out of range: send a number from {low} to {high}"))
+            own_errors.append((name, f"{text[:64]} is out of range: send a number from {low} to {high}"))
         else:
             values.append(int(text))
-    if found or errors:
-        raise invalid([*found, *errors])
+    if own_errors or errors:
+        raise invalid([*own_errors, *errors])
     return values
 
 
@@ -245,9 +254,9 @@ def _sequence_number(name: str, excludes: set[str], advice: str) -> Parameter:
 
 
 def _timeline_page(request: Request) -> tuple[str, int, int]:
-    given = [name for name in ("before", "after", "around", "seqs") if name in request.query_params]
-    conflicts = [(name, "send only one of before, after, around and seqs") for name in given[1:]]
-    direction = next((name for name in given if name != "seqs"), "before")
+    selectors = [name for name in ("before", "after", "around", "seqs") if name in request.query_params]
+    conflicts = [(name, "send only one of before, after, around and seqs") for name in selectors[1:]]
+    direction = next((name for name in selectors if name != "seqs"), "before")
     position = {direction: (header_formats.ID_MAX, 0, header_formats.ID_MAX)}
     seq, limit = _integers(request, *conflicts, **position, limit=_LIMIT_RANGE)
     return direction, seq, limit
@@ -262,8 +271,8 @@ def _words(request: Request) -> frozenset[str]:
     text = request.query_params.get("text", "")
     words = words_in(text[: limits.SEARCH_MAX_CHARACTERS])
     if len(text) > limits.SEARCH_MAX_CHARACTERS or not 1 <= len(words) <= MAX_WORDS:
-        wanted = f"1 to {MAX_WORDS} words of letters or digits, in {limits.SEARCH_MAX_CHARACTERS} characters at most"
-        raise invalid([("text", f"send {wanted}; this has {len(words)} words, in {len(text):,} characters")])
+        rule = f"1 to {MAX_WORDS} words of letters or digits, in {limits.SEARCH_MAX_CHARACTERS} characters at most"
+        raise invalid([("text", f"send {rule}; this has {len(words)} words, in {len(text):,} characters")])
     return words
 
 
@@ -281,9 +290,9 @@ def _consistency(request: Request) -> Consistency:
 
 def _position(request: Request) -> int:
     text = request.query_params.get("since")
-    return (
-        header_formats.ID_MAX if text is None else _parsed_position("since", text)
-    )  # by default later than any message
+    if text is None:
+        return header_formats.ID_MAX  # later than any message
+    return _parsed_position("since", text)
 
 
 def _event_position(request: Request) -> int:
@@ -292,7 +301,10 @@ def _event_position(request: Request) -> int:
 
 
 def _parsed_position(field: str, text: str) -> int:
-    position = parse_id(text.lstrip("0")) if text.strip("0") or not text else 0
+    digits = text.lstrip("0")
+    if text and not digits:
+        return 0
+    position = parse_id(digits)
     if position is None:
         raise invalid([(field, f"{text[:64]!r} is not a valid position: send the last event id, or 0 for the start")])
     return position
@@ -302,7 +314,7 @@ def _socket_key(request: Request) -> str:
     """Validate a WebSocket handshake and return its key (RFC 6455, section 4.2.1)."""
 
     def values(name: str) -> list[str]:
-        return [one.strip() for one in ",".join(request.headers.getlist(name)).lower().split(",")]
+        return [value.strip() for value in ",".join(request.headers.getlist(name)).lower().split(",")]
 
     requirements = {
         "the method GET": request.method == "GET",
@@ -329,7 +341,9 @@ def socket_authorization(request: Request) -> list[bytes]:
 
     A browser can set no other header of a handshake, and a token in the URL would end up in logs.
     """
-    offered = _subprotocols(request) if request.scope["path"] == "/v1/socket" else []
+    if request.scope["path"] != "/v1/socket":
+        return []
+    offered = _subprotocols(request)
     tokens = [name.removeprefix(TOKEN_SUBPROTOCOL) for name in offered if name.startswith(TOKEN_SUBPROTOCOL)]
     return [f"Bearer {token}".encode("latin-1") for token in tokens]
 
@@ -392,11 +406,11 @@ def _numbers(name: str, noun: str, request: Request) -> tuple[int, ...] | None:
 
 def _username(request: Request) -> str | None:
     text = request.query_params.get("username")
-    if text is not None and (
-        len(text) > limits.USERNAME_MAX_CHARACTERS or re.fullmatch(limits.USERNAME_PATTERN, text) is None
-    ):
-        wanted = f"1 to {limits.USERNAME_MAX_CHARACTERS} characters; {PATTERN_ERRORS[limits.USERNAME_PATTERN]}"
-        raise invalid([("username", f"{text[:64]!r} is not a valid username: {wanted}")])
+    if text is None:
+        return None
+    if len(text) > limits.USERNAME_MAX_CHARACTERS or re.fullmatch(limits.USERNAME_PATTERN, text) is None:
+        rule = f"1 to {limits.USERNAME_MAX_CHARACTERS} characters; {PATTERN_ERRORS[limits.USERNAME_PATTERN]}"
+        raise invalid([("username", f"{text[:64]!r} is not a valid username: {rule}")])
     return text
 
 

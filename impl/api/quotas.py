@@ -23,6 +23,7 @@ from impl.api.costs import Cost
 from impl.api.rate_limiter import Key, RateLimiter
 from impl.http.limits import BATCH_MAX_MESSAGES, WRITE_BURST_S
 from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES, Kind
+from impl.node import reasons
 from impl.node.service import NotDone
 from impl.runtime.config import DEFAULT_WRITES_PER_S
 from impl.runtime.event_loop import Waiter, current_time
@@ -84,7 +85,10 @@ class Quota:
     def try_enter(self, client: Key, units: int, weight: int) -> bool:
         """Admit a request if it need not wait, and return whether it was admitted. If so, call ``leave`` later."""
         held = self._in_flight.get(client, 0)
-        if held >= self.max_in_flight or client in self._waiting or self.rate.take(client, units):
+        if held >= self.max_in_flight or client in self._waiting:
+            return False
+        over_s = self.rate.take(client, units)
+        if over_s:
             return False
         self._in_flight[client] = held + weight
         return True
@@ -94,9 +98,12 @@ class Quota:
         ``Problem`` (429), or ``NotDone`` after ``timeout_s``."""
         if self.try_enter(client, units, weight):
             return 0.0
+
         began_s = current_time()
         await self._take_turn(client, weight, began_s + timeout_s)
-        needed = 1 if self._is_paced else min(units, BATCH_MAX_MESSAGES)  # or cheaper requests could starve this one
+
+        # Only a part is paid in advance and the rest on credit, or cheaper requests could starve this one.
+        needed = 1 if self._is_paced else min(units, BATCH_MAX_MESSAGES)
         self.paced[client] += 1
         try:
             while over_s := self.rate.take(client, needed):
@@ -111,13 +118,15 @@ class Quota:
             self.paced[client] -= 1
             if not self.paced[client]:
                 del self.paced[client]
+
         if self._is_paced:  # a declared cost, such as that of a backup, may be out of proportion to a low rate
             units = min(units, self.rate.burst)
         self.rate.take(client, units - needed, on_credit=True)
         return current_time() - began_s
 
     async def _take_turn(self, client: Key, weight: int, deadline: float) -> None:
-        queue, waiter = self._waiting.setdefault(client, deque()), Waiter[bool]()
+        queue = self._waiting.setdefault(client, deque())
+        waiter = Waiter[bool]()
         queue.append(waiter)
         try:
             with trio.move_on_at(deadline):
@@ -126,7 +135,9 @@ class Quota:
                     await waiter.outcome()
                 self._in_flight[client] = self._in_flight.get(client, 0) + weight
                 return
-            raise NotDone("overloaded", "the request timed out behind the caller's other requests; send fewer at once")
+            raise NotDone(
+                reasons.OVERLOADED, "the request timed out behind the caller's other requests; send fewer at once"
+            )
         finally:
             queue.remove(waiter)
             if not queue:
@@ -135,7 +146,8 @@ class Quota:
 
     def leave(self, client: Key, weight: int) -> None:
         """Subtract a weight from the client's work in flight, and wake its next request if there is room."""
-        if held := self._in_flight.pop(client, 0) - weight:
+        held = self._in_flight.pop(client, 0) - weight
+        if held:
             self._in_flight[client] = held
         if client in self._waiting and held < self.max_in_flight:
             self._waiting[client][0].wake(True)
@@ -147,8 +159,14 @@ class Quotas:
     def __init__(self, writes_per_s: int = 0, limits: Limits = DEFAULT_LIMITS) -> None:
         """``writes_per_s`` is the option ``user_writes_per_s``; 0 disables the quotas. Above its default, the other
         limits grow in proportion."""
-        scale = max(writes_per_s / DEFAULT_WRITES_PER_S, 1) if writes_per_s else math.inf
-        reads_per_s, max_in_flight = writes_per_s and limits.read_cost_per_s * scale, limits.max_cost_in_flight * scale
+        if writes_per_s:
+            scale = max(writes_per_s / DEFAULT_WRITES_PER_S, 1)
+            reads_per_s = limits.read_cost_per_s * scale
+        else:
+            scale = math.inf
+            reads_per_s = 0
+        max_in_flight = limits.max_cost_in_flight * scale
+
         self.max_entry_cost = int(min(limits.max_entry_cost * scale, BATCH_MAX_MESSAGES))
         self.wait_s = min(limits.max_wait_s, limits.request_timeout_s / 2)
         """How long a request may wait to be admitted."""
@@ -158,7 +176,9 @@ class Quotas:
 
 def _limiter(per_s: float, burst_s: float, kind: Kind) -> RateLimiter:
     """Return a limiter of ``per_s`` units per second (0: unlimited) that allows at least a full batch as a burst."""
-    return RateLimiter(max(round(per_s * burst_s), BATCH_MAX_MESSAGES), 1 / per_s if per_s else 0.0, kind)
+    burst = max(round(per_s * burst_s), BATCH_MAX_MESSAGES)
+    refill_s = 1 / per_s if per_s else 0.0
+    return RateLimiter(burst, refill_s, kind)
 
 
 class Turn:
@@ -186,12 +206,15 @@ class Turn:
         self._timeout_s = timeout_s or quotas.wait_s
 
     async def __aenter__(self) -> Self:
-        if self._weight and not self._quota.try_enter(self.client, self.units, self._weight):
-            self.waited_s = await self._quota.enter(self.client, self.units, self._weight, self._timeout_s)
-            if self.waited_s >= LONG_WAIT_S and not self._is_write and self.has_ended():
-                self.charge(-min(self.units, self._quota.rate.burst))
-                self.release()
-                raise NotDone("overloaded", "the client closed the connection while the request waited for its quota")
+        if not self._weight or self._quota.try_enter(self.client, self.units, self._weight):
+            return self
+
+        self.waited_s = await self._quota.enter(self.client, self.units, self._weight, self._timeout_s)
+        is_abandoned_read = self.waited_s >= LONG_WAIT_S and not self._is_write and self.has_ended()
+        if is_abandoned_read:
+            self.charge(-min(self.units, self._quota.rate.burst))  # refunds what ``enter`` took
+            self.release()
+            raise NotDone(reasons.OVERLOADED, "the client closed the connection while the request waited for its quota")
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -207,8 +230,9 @@ class Turn:
     def raise_to(self, units: int) -> None:
         """Raise the cost and the weight to what parsing the request has shown."""
         self.charge(max(units - self.units, 0))
-        if 0 < self._weight < (weight := min(units, self._max_weight)):
-            self._quota.leave(self.client, self._weight - weight)
+        weight = min(units, self._max_weight)
+        if 0 < self._weight < weight:
+            self._quota.leave(self.client, self._weight - weight)  # a negative weight adds to the work in flight
             self._weight = weight
 
     def release(self) -> None:

@@ -37,16 +37,21 @@ class RateLimiter:
         has enough, unless ``on_credit`` allows a debt."""
         if not self._refill_s:
             return 0.0
+
         now = current_time()
-        before = self._full_at.pop(key, 0.0)
-        if before < now:
-            before = now
-        full_at = before + tokens * self._refill_s
-        over_s = 0.0 if on_credit else before - now + (tokens - self.burst) * self._refill_s  # exact if it is full
-        self._full_at[key] = before if over_s > 0 else full_at
+        full_at = self._full_at.pop(key, 0.0)  # inserting it again makes it the most recently used
+        if full_at < now:
+            full_at = now
+
+        over_s = full_at - now + (tokens - self.burst) * self._refill_s  # exact if the bucket is full
+        if on_credit or over_s <= 0:
+            full_at += tokens * self._refill_s
+            over_s = 0.0
+
+        self._full_at[key] = full_at
         if len(self._full_at) > MAX_KEYS:
             del self._full_at[next(iter(self._full_at))]
-        return over_s if over_s > 0 else 0.0
+        return over_s
 
     def problem(self, over_s: float) -> Problem:
         """Return the 429 problem for a client that must wait ``over_s`` seconds."""

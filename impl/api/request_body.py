@@ -76,9 +76,9 @@ async def require_no_body(request: Request) -> None:
         raise _unexpected_body(f"The body has {len(body):,} bytes.")
 
 
-def _unexpected_body(found: str, headers: Mapping[str, str] | None = None) -> Problem:
+def _unexpected_body(detail: str, headers: Mapping[str, str] | None = None) -> Problem:
     return Problem(
-        problems.UNEXPECTED_BODY, f"This request takes no body: send it without one. {found}", headers=headers
+        problems.UNEXPECTED_BODY, f"This request takes no body: send it without one. {detail}", headers=headers
     )
 
 
@@ -90,7 +90,9 @@ async def read_body(request: Request, max_bytes: int = limits.BODY_MAX_BYTES) ->
     declared = request.headers.get("Content-Length", "")
     if _LENGTH.fullmatch(declared) and int(declared) > limits.BODY_DRAIN_MAX_BYTES:
         raise _too_large(max_bytes, f"{int(declared):,} bytes")
-    body, size_bytes = bytearray(), 0
+
+    body = bytearray()
+    size_bytes = 0
     with trio.move_on_after(limits.BODY_TIMEOUT_S) as scope:
         while True:
             message = await request.receive()
@@ -102,6 +104,7 @@ async def read_body(request: Request, max_bytes: int = limits.BODY_MAX_BYTES) ->
                 body += piece
             if not message.get("more_body", False) or size_bytes > limits.BODY_DRAIN_MAX_BYTES:
                 break
+
     if scope.cancelled_caught:
         raise Problem(
             problems.BODY_TIMEOUT,
@@ -113,10 +116,10 @@ async def read_body(request: Request, max_bytes: int = limits.BODY_MAX_BYTES) ->
     return bytes(body).removeprefix(codecs.BOM_UTF8)  # as RFC 8259, section 8.1, allows
 
 
-def _too_large(max_bytes: int, found: str) -> Problem:
+def _too_large(max_bytes: int, size: str) -> Problem:
     return Problem(
         problems.BODY_TOO_LARGE,
-        f"The body is limited to {max_bytes:,} bytes, this one has {found}.",
+        f"The body is limited to {max_bytes:,} bytes, this one has {size}.",
         members={"limit_bytes": max_bytes},
         headers={"Connection": "close"},
     )
@@ -130,6 +133,7 @@ def parse_body(request: Request, body: bytes, model: type[Body]) -> Body:
         return parsed
     except ValidationError as error:
         details = error.errors(include_url=False)
+
     if details[0]["type"] == "json_invalid":
         reason = _encoding_error(body, request.headers) if body else None
         if reason is not None:
@@ -140,10 +144,16 @@ def parse_body(request: Request, body: bytes, model: type[Body]) -> Body:
 
 def validation_problem(details: Iterable[ErrorDetails]) -> Problem:
     """Convert pydantic validation errors to a 422 problem."""
-    # A list also counts as too short if its items are invalid, which is reported separately.
-    relevant = (d for d in details if d["type"] != "too_short" or len(d["input"]) < d["ctx"]["min_length"])
-    listed = islice(relevant, MAX_LISTED_ERRORS)
-    return invalid([_field_error(d["type"], d["loc"], d["msg"], d.get("ctx", {}), d["input"]) for d in listed])
+    errors = []
+    for detail in islice(filter(_is_own_error, details), MAX_LISTED_ERRORS):
+        context = detail.get("ctx", {})
+        errors.append(_field_error(detail["type"], detail["loc"], detail["msg"], context, detail["input"]))
+    return invalid(errors)
+
+
+def _is_own_error(detail: ErrorDetails) -> bool:
+    """A list also counts as too short if its items are invalid, which is reported separately."""
+    return detail["type"] != "too_short" or len(detail["input"]) < detail["ctx"]["min_length"]
 
 
 def _reject_duplicate_keys(body: bytes) -> None:
@@ -152,7 +162,8 @@ def _reject_duplicate_keys(body: bytes) -> None:
 
     def check(pairs: list[tuple[str, Any]]) -> None:
         if len(dict(pairs)) < len(pairs):
-            name = next(name for name, count in Counter(name for name, _ in pairs).items() if count > 1)
+            counts = Counter(name for name, _ in pairs)
+            name = next(name for name, count in counts.items() if count > 1)
             raise Problem(problems.MALFORMED_JSON, f"The key {name[:64]!r} appears twice: send it once.")
 
     json.loads(body, object_pairs_hook=check)
@@ -186,8 +197,10 @@ def _malformed_json(body: bytes, model: type[BaseModel], error: str) -> Problem:
         value = json.loads(body.decode("utf-8"))
     except (ValueError, RecursionError):
         value = None
-    for field, at, code in _lone_surrogates(value) if isinstance(value, dict) else ():
+    if isinstance(value, dict) and (surrogate := next(_lone_surrogates(value), None)):
+        field, at, code = surrogate
         return invalid([(field, f"half of a surrogate pair, \\u{code:04x}, at character {at}: not a valid character")])
+
     fields = ", ".join(f'"{name}": ...' for name in model.model_fields)
     hint = f"send an object like {{{fields}}}"
     if not body:
@@ -198,9 +211,9 @@ def _malformed_json(body: bytes, model: type[BaseModel], error: str) -> Problem:
 def _lone_surrogates(value: Any, field: str = "", levels: int = BODY_MAX_DEPTH) -> Iterator[tuple[str, int, int]]:
     """Yield (field, position, code point) for each key or string that contains a lone surrogate."""
     if isinstance(value, str):
-        found = _LONE_SURROGATE.search(value)
-        if found is not None:
-            yield field or "body", found.start(), ord(found.group())
+        surrogate = _LONE_SURROGATE.search(value)
+        if surrogate is not None:
+            yield field or "body", surrogate.start(), ord(surrogate.group())
     elif levels and isinstance(value, dict):
         for name, item in value.items():
             yield from _lone_surrogates(name, field)

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
+from functools import cached_property
 from inspect import cleandoc
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_args, get_type_hints
 
@@ -81,34 +82,54 @@ class Operation:
         self.function: Callable[..., Any] = endpoint
         self.summary, _, self.description = cleandoc(endpoint.__doc__ or "").partition("\n\n")
         self.request: type[BaseModel] | None = hints.pop("body", None)
+
         self.arguments = {
             name: next(argument for argument in get_args(hint) if isinstance(argument, Parameter))
             for name, hint in hints.items()
         }
         self.responses = tuple(model for model in get_args(result) or (result,) if issubclass(model, BaseModel))
         self.has_etag = self.method == "GET" and (result is bytes or bool(self.responses))  # see ``impl.http.etags``
-        if self.cost is _USUAL_COST:
-            read = costs.LIST if "limit" in self.query_names else costs.READ
-            self.cost = read if self.method in SAFE_METHODS else costs.WRITE
 
-        possible = {*ALWAYS, *self.problems, *(kind for one in self.arguments.values() for kind in one.problems)}
-        possible |= set() if self.method in SAFE_METHODS else set(WRITE_PROBLEMS)
-        possible |= set() if self.is_public else {kinds.UNAUTHENTICATED, kinds.OUT_OF_SCOPE, kinds.REACHABLE}
-        possible |= {kinds.NOT_AN_ADMINISTRATOR} if self.admin_only else set()
-        possible |= {kinds.UNEXPECTED_BODY} if self.request is None else set(BODY_PROBLEMS)
-        if self.cost.units:
-            possible.add(kinds.TOO_MANY_WRITES if self.cost.is_write else kinds.TOO_MANY_REQUESTS)
-        self.problems = tuple(kind for kind in kinds.KINDS if kind in possible)
+        if self.cost is _USUAL_COST:
+            self.cost = self._usual_cost()
+        self.problems = self._possible_problems()
         endpoint.operation = self  # type: ignore[attr-defined]
         return endpoint
 
-    @property
+    def _usual_cost(self) -> costs.Cost:
+        if self.method not in SAFE_METHODS:
+            return costs.WRITE
+        if "limit" in self.query_names:
+            return costs.LIST
+        return costs.READ
+
+    def _possible_problems(self) -> tuple[Kind, ...]:
+        """Return the declared problems and those that the rest of the declaration implies."""
+        possible = {*ALWAYS, *self.problems}
+        for argument in self.arguments.values():
+            possible.update(argument.problems)
+
+        if self.method not in SAFE_METHODS:
+            possible.update(WRITE_PROBLEMS)
+        if not self.is_public:
+            possible.update((kinds.UNAUTHENTICATED, kinds.OUT_OF_SCOPE, kinds.REACHABLE))
+        if self.admin_only:
+            possible.add(kinds.NOT_AN_ADMINISTRATOR)
+        if self.request is None:
+            possible.add(kinds.UNEXPECTED_BODY)
+        else:
+            possible.update(BODY_PROBLEMS)
+        if self.cost.units:
+            possible.add(kinds.TOO_MANY_WRITES if self.cost.is_write else kinds.TOO_MANY_REQUESTS)
+        return tuple(kind for kind in kinds.KINDS if kind in possible)
+
+    @cached_property
     def parameters(self) -> list[dict[str, Any]]:
         """The OpenAPI parameter objects, ordered by location: path, header, query."""
-        found = [parameter for argument in self.arguments.values() for parameter in argument.parameters]
-        return sorted(found, key=lambda parameter: ("path", "header", "query").index(parameter["in"]))
+        parameters = [parameter for argument in self.arguments.values() for parameter in argument.parameters]
+        return sorted(parameters, key=lambda parameter: ("path", "header", "query").index(parameter["in"]))
 
-    @property
+    @cached_property
     def query_names(self) -> tuple[str, ...]:
         """The names of the allowed query parameters."""
         return tuple(parameter["name"] for parameter in self.parameters if parameter["in"] == "query")

@@ -115,7 +115,8 @@ class WebSocket:
             if len(self._text) > BATCH_MAX_BYTES:
                 raise ParseFailed("", CloseReason.MESSAGE_TOO_BIG)
             if frame.message_finished:
-                text, self._text = self._text, ""
+                text = self._text
+                self._text = ""
                 await self._take_request(stream, text)
                 return
         elif frame.opcode is Opcode.BINARY:
@@ -146,7 +147,9 @@ class WebSocket:
         self._batch_messages += len(request.messages)
 
     async def _execute_batch(self, stream: ClientStream) -> None:
-        requests, self._batch, self._batch_messages = self._batch, [], 0
+        requests = self._batch
+        self._batch = []
+        self._batch_messages = 0
         if requests:
             await self._execute(stream, requests)
 
@@ -173,21 +176,11 @@ class WebSocket:
         try:
             while True:
                 if subscriber.end_reason or (self._credits and subscriber.is_readable):
-                    events = await subscriber.read(self._credits)
-                    assert not isinstance(events, Gap)
-                    if events:
-                        self._credits -= len(events)
-                        items = [event.encoded(schemas.event) for event in events]
-                        page = schemas.event_page(items, subscriber.position, subscriber.has_more)
-                        await self._write_texts(stream, page)
-                        subscriber.last_write_at = trio.current_time()
+                    await self._send_page(stream)
                 elif subscriber.needs_auth_check:
                     await subscriber.check()
                 elif subscriber.presence_updates:
-                    presence, subscriber.presence_updates = subscriber.presence_updates, {}
-                    text = b'{"people":[%b]}' % b",".join([encode_presence(one) for one in presence.values()])
-                    await self._write_texts(stream, text)
-                    subscriber.last_write_at = trio.current_time()
+                    await self._send_presence(stream)
                 elif subscriber.has_invitation_news:
                     subscriber.has_invitation_news = False
                     await self._write_texts(stream, b'{"invitations":{}}')
@@ -201,6 +194,26 @@ class WebSocket:
         except (Ended, NotDone) as end:
             await self._close(stream, CloseReason.NORMAL_CLOSURE, end.reason)
 
+    async def _send_page(self, stream: ClientStream) -> None:
+        """Send as many new messages as the credits allow. Raises ``Ended`` or ``NotDone``."""
+        subscriber = self._subscriber
+        events = await subscriber.read(self._credits)
+        assert not isinstance(events, Gap)
+        if not events:
+            return
+
+        self._credits -= len(events)
+        items = [event.encoded(schemas.event) for event in events]
+        await self._write_texts(stream, schemas.event_page(items, subscriber.position, subscriber.has_more))
+        subscriber.last_write_at = trio.current_time()
+
+    async def _send_presence(self, stream: ClientStream) -> None:
+        subscriber = self._subscriber
+        updates = b",".join(map(encode_presence, subscriber.presence_updates.values()))
+        subscriber.presence_updates = {}
+        await self._write_texts(stream, b'{"people":[%b]}' % updates)
+        subscriber.last_write_at = trio.current_time()
+
 
 _frame: TypeAdapter[schemas.NewMessages | schemas.Credits] = TypeAdapter(schemas.NewMessages | schemas.Credits)
 _decode_outcomes: Callable[[bytes], Any] = msgspec.json.Decoder(dict[str, list[msgspec.Raw]]).decode
@@ -210,6 +223,9 @@ def _frame_problem(error: ValidationError) -> Problem:
     """Convert a WebSocket frame's validation errors to a ``Problem``. pydantic reports errors for both frame types;
     keep those for ``Credits`` if the frame has a ``credits`` field, otherwise those for ``NewMessages``."""
     details = error.errors(include_url=False)
-    has_credits = all(one["loc"] != ("Credits", "credits") or one["type"] != "missing" for one in details)
-    other = "NewMessages" if has_credits else "Credits"
-    return validation_problem([{**one, "loc": one["loc"][1:]} for one in details if one["loc"][:1] != (other,)])
+    missing = [detail["loc"] for detail in details if detail["type"] == "missing"]
+    other_type = "Credits" if ("Credits", "credits") in missing else "NewMessages"
+
+    # Each location begins with the frame type, which means nothing to the client.
+    relevant = [detail for detail in details if detail["loc"][:1] != (other_type,)]
+    return validation_problem([{**detail, "loc": detail["loc"][1:]} for detail in relevant])

@@ -84,7 +84,9 @@ class _TooComplex(Exception):
 def parse(text: str) -> tuple[list[MarkdownNode], int]:
     """Return a text's blocks, and the number of steps that parsing took. Call it on a worker thread."""
     # The parser reads a run of delimiters or of empty list items in one step, but then handles each by itself.
-    environment = {"steps": min(2 * sum(map(text.count, "*_~\n\r")), MAX_STEPS)}
+    delimiters = sum(map(text.count, "*_~\n\r"))
+    environment = {"steps": min(2 * delimiters, MAX_STEPS)}
+
     lines = re.split(r"\r\n?|\n", text)
     rules = _BLOCK_RULES
     try:
@@ -95,7 +97,10 @@ def parse(text: str) -> tuple[list[MarkdownNode], int]:
         blocks = _blocks(tokens, lines)
     except _TooComplex:
         blocks = []
-    return blocks if any(map(_has_text, blocks)) else [MarkdownNode("p", [text])], environment["steps"]
+
+    if not any(map(_has_text, blocks)):
+        blocks = [MarkdownNode("p", [text])]
+    return blocks, environment["steps"]
 
 
 # --- the parser and its rules -----------------------------------------------------------------------------------------
@@ -129,7 +134,8 @@ def _parser(block_rules: frozenset[str]) -> MarkdownIt:
 
 def _step(state: StateBlock | StateInline, *_: object) -> bool:
     """A parser rule that runs before the others and matches nothing. Raises ``_TooComplex``."""
-    steps = state.env["steps"] = state.env.get("steps", 0) + 1
+    steps = state.env.get("steps", 0) + 1
+    state.env["steps"] = steps
     if steps > MAX_STEPS or state.level > MAX_DEPTH:
         raise _TooComplex
     if steps % STEPS_PER_YIELD == 0:
@@ -139,11 +145,12 @@ def _step(state: StateBlock | StateInline, *_: object) -> bool:
 
 def _literal(state: StateInline, silent: bool) -> bool:
     """A parser rule that keeps ``_LITERAL`` as text."""
-    found = _LITERAL.match(state.src, state.pos, state.posMax)
-    if found is None:
+    literal = _LITERAL.match(state.src, state.pos, state.posMax)
+    if literal is None:
         return False
-    state.pending += "" if silent else found[0]
-    state.pos = found.end()
+    if not silent:
+        state.pending += literal[0]
+    state.pos = literal.end()
     return True
 
 
@@ -189,7 +196,9 @@ def _link(state: StateInline, silent: bool) -> bool:
     if state.src[state.pos] != "[":
         return False
     label_end = state.md.helpers.parseLinkLabel(state, state.pos, True)
-    target = _LINK_TARGET.match(state.src, label_end, state.posMax) if label_end >= 0 else None
+    if label_end < 0:
+        return False
+    target = _LINK_TARGET.match(state.src, label_end, state.posMax)
     if target is None or not SAFE_URL.match(target[1]):
         return False
 
@@ -221,17 +230,21 @@ def _misread_blocks(tokens: Sequence[Token], lines: Sequence[str]) -> Iterator[s
                 if is_empty or token.info + token.markup != f"{numbers[token.level]}.":
                     yield "list"
                 numbers[token.level] += 1
-            case "list_item_open":
-                neighbors = lines[max(first - 1, 0) : end + 1]
-                is_diff = token.markup == "+" or any(line.startswith("+") for line in neighbors)
-                content = lines[first].partition(token.markup)[2].lstrip()
-                is_repeated = content.startswith(("- ", "* "))  # as in a crontab
-                if not content or is_diff or is_repeated or _OPERAND.match(content):
-                    yield "list"
+            case "list_item_open" if _is_misread_bullet(token.markup, lines, first, end):
+                yield "list"
             case "blockquote_open" if is_empty or any(map(_COMPARISON.match, lines[first:end])):
                 yield "blockquote"
             case "fence" if not token.content.strip():
                 yield "fence"
+
+
+def _is_misread_bullet(bullet: str, lines: Sequence[str], first: int, end: int) -> bool:
+    """Return whether the list item in ``lines[first:end]`` is empty, or its bullet is really a sign or a wildcard."""
+    neighbors = lines[max(first - 1, 0) : end + 1]
+    is_diff = bullet == "+" or any(line.startswith("+") for line in neighbors)
+    content = lines[first].partition(bullet)[2].lstrip()
+    is_repeated = content.startswith(("- ", "* "))  # as in a crontab
+    return not content or is_diff or is_repeated or bool(_OPERAND.match(content))
 
 
 # --- the tree --------------------------------------------------------------------------------------------------------
@@ -249,7 +262,8 @@ def _blocks(tokens: Sequence[Token], lines: Sequence[str]) -> list[MarkdownNode]
             children.append(node)
             path.append(node)
         elif token.nesting < 0:
-            if (closed := path.pop()).href and not _has_text(closed):
+            closed = path.pop()
+            if closed.href and not _has_text(closed):  # a link without a label would be invisible
                 closed.children = [closed.href]
         elif token.type in ("fence", "code_block"):
             children.append(
@@ -272,13 +286,17 @@ def _opened(token: Token, lines: Sequence[str]) -> MarkdownNode:
         node.start = int(token.attrs["start"])
     if token.tag == "p" and token.level == 0 and token.map:  # the parser strips the first line's indentation
         first = lines[token.map[0]]
-        node.children += filter(None, [first.removesuffix(first.lstrip())])
+        if indentation := first.removesuffix(first.lstrip()):
+            node.children.append(indentation)
     return node
 
 
 def _flattened(tokens: Sequence[Token]) -> Iterator[Token]:
     for token in tokens:
-        yield from _with_emphasis(token.children or ()) if token.type == "inline" else (token,)
+        if token.type == "inline":
+            yield from _with_emphasis(token.children or ())
+        else:
+            yield token
 
 
 def _with_emphasis(tokens: Sequence[Token]) -> Iterator[Token]:
@@ -313,4 +331,6 @@ def _runs_by_element(tokens: Sequence[Token]) -> Iterator[list[emphasis.Run]]:
 
 
 def _has_text(node: MarkdownNode | str) -> bool:
-    return bool(node.strip()) if isinstance(node, str) else any(map(_has_text, node.children))
+    if isinstance(node, str):
+        return bool(node.strip())
+    return any(map(_has_text, node.children))

@@ -91,7 +91,10 @@ def applied_in(path: str | Path, origin: Origin) -> int:
         if is_corruption(error):
             return 0
         raise to_state_error(path, error) from error
-    return int(progress[0]) if stored_origin == origin and progress is not None else 0
+
+    if stored_origin != origin or progress is None:
+        return 0
+    return int(progress[0])
 
 
 def rebuild(
@@ -110,7 +113,8 @@ def rebuild(
     ``SnapshotUnusable``, ``StateUnusable``, ``OSError`` or ``sqlite3.Error``; the old file then remains, unless the
     disk failed midway.
     """
-    disk, file = disk or RealDisk(), Path(path)
+    disk = disk or RealDisk()
+    file = Path(path)
     lock = lock_database(disk, file)
     try:
         prepared = prepare_state(file, blocks, origin, disk)
@@ -122,6 +126,7 @@ def rebuild(
                 f"holds entries {log.base_index + 1} to {log.last_index}. Replace this node with a new one, which gets "
                 "its state from the others"
             )
+
         if is_damaged:
             set_aside(disk, file)
         assert prepared.path is not None
@@ -160,17 +165,18 @@ def open_or_rebuild(
     except StateDamaged as error:
         reason = str(error)
         is_damaged = True
+
     rebuild(path, origin, newest(), log, disk, is_damaged=is_damaged)
     return machine_class.open(path, origin, disk, connect), reason
 
 
 def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term: int) -> str | None:
     """Return why a database with this last applied index and term contradicts the Raft log, or None if it matches."""
-    found = f"{path} has entries applied up to {applied_index}, and the log"
+    beginning = f"{path} has entries applied up to {applied_index}, and the log"
     if applied_index < log.base_index:
-        return f"{found} begins only after {log.base_index}: the state is rebuilt from the newest snapshot"
+        return f"{beginning} begins only after {log.base_index}: the state is rebuilt from the newest snapshot"
     if applied_index > log.last_index:
-        return f"{found} ends at {log.last_index}: the state belongs to another log"
+        return f"{beginning} ends at {log.last_index}: the state belongs to another log"
     if applied_index and log.term_at(applied_index) != applied_term:
         return (
             f"{path} has applied entry {applied_index} of term {applied_term}, and in the log that entry has term "
@@ -207,16 +213,16 @@ def replayed(
     origin: Origin,
     blocks: Iterable[bytes] | None,
     entries: Iterable[Entry],
-    wanted: int,
+    index: int,
     path: Path | None = None,
     plugin: PluginProcess | None = None,
 ) -> Iterator[ChatStateMachine]:
-    """Yield a temporary state machine that has applied the log up to the index ``wanted``.
+    """Yield a temporary state machine that has applied the log up to ``index``.
 
     ``blocks`` is a snapshot at or before that index, or None for the initial state, and ``entries`` follow it. The copy
     is built next to ``path``, or in memory if that is None. ``plugin`` applies plug-in commands.
 
-    Raises ``SnapshotUnusable`` for a corrupt snapshot, ``ValueError`` if it is ahead of ``wanted`` or ``entries`` do
+    Raises ``SnapshotUnusable`` for a corrupt snapshot, ``ValueError`` if it is ahead of ``index`` or ``entries`` do
     not reach that, ``UnusableEntry`` for a plug-in command without ``plugin``, and ``sqlite3.Error`` or ``OSError`` if
     the copy cannot be written.
     """
@@ -224,10 +230,11 @@ def replayed(
     prepared = prepare_state(scratch, blocks, origin)
     with ExitStack() as cleanup:
         cleanup.callback(prepared.discard)
-        if prepared.applied_index > wanted:
+        if prepared.applied_index > index:
             raise ValueError(
-                f"the snapshot ends at entry {prepared.applied_index}, and the state at {wanted}: take an older one"
+                f"the snapshot ends at entry {prepared.applied_index}, and the state at {index}: take an older one"
             )
+
         if prepared.path is None:
             assert prepared.database is not None
             copy = ChatStateMachine(Database(prepared.database, execute_plugins=False), None, origin)
@@ -235,16 +242,18 @@ def replayed(
             copy = ChatStateMachine(open_database(prepared.path, origin), prepared.path, origin)
         cleanup.callback(copy.close)
         copy.plugin = plugin
-        missing = (entry for entry in entries if prepared.applied_index < entry.index <= wanted)
+
+        missing = (entry for entry in entries if prepared.applied_index < entry.index <= index)
         try:
             while batch := list(islice(missing, VERIFY_BATCH)):
                 copy.apply(batch)
         finally:
             copy.plugin = None  # it belongs to the caller
-        if copy.applied_index != wanted:
+        if copy.applied_index != index:
             raise ValueError(
-                f"the entries end at {copy.applied_index}, and the state at {wanted}: pass all entries between"
+                f"the entries end at {copy.applied_index}, and the state at {index}: pass all entries between"
             )
+
         yield copy
 
 
@@ -258,9 +267,10 @@ def _compare(actual: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:
         known = {name for (name,) in actual.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
         for table in (*LOGICAL_TABLES, *ADDED_TABLES):
             expected = _digest_of_table(rebuilt, table, horizon_ms)
-            # A file of an earlier release lacks the newer tables.
-            found = _digest_of_table(actual, table, horizon_ms) if table.name in known else hashlib.blake2b().digest()
-            if found != expected:
+            stored = hashlib.blake2b().digest()  # of no rows: a file of an earlier release lacks the newer tables
+            if table.name in known:
+                stored = _digest_of_table(actual, table, horizon_ms)
+            if stored != expected:
                 problems.append(f"the rows of its table {table.name} differ from the log")
         problems += derived_data_problems(actual)
     except (sqlite3.DatabaseError, UnicodeDecodeError) as error:  # the latter: SQLite's message quotes damaged bytes

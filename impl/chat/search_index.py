@@ -117,7 +117,9 @@ class IndexStatus(NamedTuple):
 
     @property
     def percent(self) -> int:
-        return 100 * self.indexed // (self.indexed + self.backlog) if self.backlog else 100
+        if not self.backlog:
+            return 100
+        return 100 * self.indexed // (self.indexed + self.backlog)
 
     def has_expired(self, expired_ms: int) -> bool:
         """Return whether the file is old, or holds the words of a text deleted before this leader timestamp."""
@@ -135,10 +137,13 @@ class SearchIndex:
         timer_s: Callable[[], float] = time.monotonic,
     ) -> None:
         """Place the index next to the file ``database``, or in memory if that is None. It is opened on first use."""
-        self._current, self._next = (
-            _IndexFile(database and database.with_name(database.name + suffix), limits, connect)
-            for suffix in (SUFFIX, NEXT_SUFFIX)
-        )
+
+        def index_file(suffix: str) -> _IndexFile:
+            path = None if database is None else database.with_name(database.name + suffix)
+            return _IndexFile(path, limits, connect)
+
+        self._current = index_file(SUFFIX)
+        self._next = index_file(NEXT_SUFFIX)
         self._limits = limits
         self._timer_s = timer_s
         self._old_at_s = timer_s() + MAX_AGE_S
@@ -160,7 +165,8 @@ class SearchIndex:
         """
         try:
             self._open(state)
-            if self._current.extend(state, keeps_view=query is not None).backlog:
+            status = self._current.extend(state, keeps_view=query is not None)
+            if status.backlog:
                 return None, self._status()
             if query is not None:
                 return self._find(self._current.connection, state, query), self._status()
@@ -178,9 +184,11 @@ class SearchIndex:
         if self._is_first_step:
             batch = (self._limits.search_index_batch,)
             if not state.execute("SELECT 1 FROM messages LIMIT 1 OFFSET ?", batch).fetchall():
-                self._current.remove()
+                self._current.remove()  # one step rebuilds it, which also repairs any damage
             self._is_first_step = False
-        if self._current.open(state):
+
+        is_new = self._current.open(state)
+        if is_new:
             self._next.remove()  # the new file knows of no deletion that would get this one replaced
 
     def _status(self) -> IndexStatus:
@@ -207,19 +215,27 @@ class SearchIndex:
         (users,) = state.execute("SELECT users FROM progress").fetchone()
         items: list[Found] = []
         words = [f'"{word}"' for word in sorted(query.words)]
-        before, misses = query.before, 0
+        before = query.before
+        misses = 0
+
         while first_id := _next_window(index, words, before):
             match = " AND ".join([*words, f'"{WINDOW_MARK}{first_id}"'])
             for (message_id,) in index.execute(_CANDIDATES, (match, before)):
-                found = _message(state, message_id, query)
-                items += [] if found is None else [found]
+                hit = _message(state, message_id, query)
+                if hit is not None:
+                    items.append(hit)
                 if len(items) == query.limit or self._timer_s() > deadline:
                     return FoundMessages(tuple(items), message_id, users)
-                misses += found is None
-                if found is None and misses == MAX_MISSES and (chats := _in_chats_of(state, query.actor)):
-                    words, before = [*words, chats], message_id
+                if hit is not None:
+                    continue
+
+                misses += 1
+                if misses == MAX_MISSES and (own_chats := _in_chats_of(state, query.actor)):
+                    # The words are frequent elsewhere: go on from here with a narrower query.
+                    words.append(own_chats)
+                    before = message_id
                     break
-            else:
+            else:  # the window has no more candidates
                 if self._timer_s() > deadline:
                     return FoundMessages(tuple(items), first_id, users)
                 before = first_id
@@ -232,12 +248,17 @@ _CANDIDATES: Final = "SELECT rowid FROM texts WHERE texts MATCH ? AND rowid < ? 
 def _in_chats_of(state: sqlite3.Connection, user_id: int) -> str | None:
     """Return an FTS5 expression for the messages in a user's chats; None if there are too many chats."""
     rows = state.execute("SELECT chat_id FROM members WHERE user_id = ? LIMIT ?", (user_id, MAX_SEARCHED_CHATS + 1))
-    chats = [f'"{CHAT_MARK}{chat_id}"' for (chat_id,) in rows] or [f'"{CHAT_MARK}"']
-    return f"({' OR '.join(chats)})" if len(chats) <= MAX_SEARCHED_CHATS else None
+    chats = [f'"{CHAT_MARK}{chat_id}"' for (chat_id,) in rows]
+    if len(chats) > MAX_SEARCHED_CHATS:
+        return None
+    if not chats:
+        return f'("{CHAT_MARK}")'  # matches nothing
+    return f"({' OR '.join(chats)})"
 
 
 def _next_window(index: sqlite3.Connection, words: list[str], before: int) -> int | None:
     """Return the first id of the newest window that may have all the words below ``before``; None if none does."""
+    # No match is newer than the last occurrence of any one word.
     newest = min(index.execute(f"{_CANDIDATES} LIMIT 1", (word, before)).fetchone() or (0,) for word in words)
     first_id: int | None = index.execute("SELECT max(first_id) FROM windows WHERE first_id <= ?", newest).fetchone()[0]
     return first_id
@@ -259,12 +280,18 @@ def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> 
     if row is None:
         return None
     chat_id, seq, kind, author, txn_id, text, id_ahead_ms, edit = row
-    if not _remark(kind, text):
+    remark = _remark(kind, text)
+    if not remark:
         return None  # a deletion in several steps may not have reached its edits yet
-    remark = _remark(kind, text) if edit is None else _remark("edit", edit)
-    text = remark if kind == "text" else f"{text.partition(' ')[0]} {remark}"
-    message = Message(seq, message_id, kind, author, txn_id, text, id_ahead_ms)
-    return Found(chat_id, message) if query.words <= terms_in(remark) else None
+    if edit is not None:
+        remark = _remark("edit", edit)
+    if not query.words <= terms_in(remark):
+        return None
+
+    if kind == "reply":
+        about, _, _ = text.partition(" ")
+        remark = f"{about} {remark}"
+    return Found(chat_id, Message(seq, message_id, kind, author, txn_id, text=remark, id_ahead_ms=id_ahead_ms))
 
 
 def _remark(kind: str, text: str) -> str:
@@ -278,8 +305,11 @@ class _IndexFile:
     connection: sqlite3.Connection
 
     def __init__(self, path: Path | None, limits: Limits, connect: Connect) -> None:
-        self._path, self._limits, self._connect_file = path, limits, connect
-        self._is_open = self._is_building = False
+        self._path = path
+        self._limits = limits
+        self._connect_file = connect
+        self._is_open = False
+        self._is_building = False
         self.status = IndexStatus()
         self.clean_until_ms = 0
         """The leader timestamp before which no deletion is known to have left words in the file."""
@@ -290,6 +320,7 @@ class _IndexFile:
             return False
         origin = repr(state.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone())
         last_id, stamp_ms, erasure = state.execute(_STATE_PROGRESS).fetchone()
+
         self._connect()
         is_new = True
         with suppress(sqlite3.DatabaseError):
@@ -298,6 +329,7 @@ class _IndexFile:
         if is_new:
             self.remove()
             self._connect()
+
         with self.connection as index:
             index.execute("BEGIN")
             if is_new:
@@ -342,7 +374,8 @@ class _IndexFile:
         other.connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()  # ``close`` would hide a failure
         other.close()
         self.remove()
-        self.status, self.clean_until_ms = other.status, other.clean_until_ms
+        self.status = other.status
+        self.clean_until_ms = other.clean_until_ms
         if self._path is not None and other._path is not None:
             other._path.rename(self._path)
 
@@ -354,26 +387,37 @@ class _IndexFile:
         ).fetchone()
         batch = _read_batch(state, after, self._limits)
         _, stamp_ms, last_erasure = state.execute(_STATE_PROGRESS).fetchone()
-        if deleted_ms is None and (last_erasure != erasure or batch.last_deletion_id > began_id):
+        has_deletion = last_erasure != erasure or batch.last_deletion_id > began_id
+        if deleted_ms is None and has_deletion:
             deleted_ms = stamp_ms
         indexed += batch.messages
         status = IndexStatus(indexed, self._backlog(state, batch, indexed), deleted_ms)
+
         if status.backlog or not keeps_view:
             state.rollback()
         if status.backlog and self._path is not None and shutil.disk_usage(self._path.parent).free < MIN_FREE_BYTES:
             raise sqlite3.OperationalError(f"the disk has less than {MIN_FREE_BYTES >> 20} MiB free")
+
         with self.connection as index:  # writes nothing if nothing has changed
             if batch.messages:
                 _insert(index, batch, after + 1, self._limits.search_window_messages)
             index.execute(
                 "UPDATE progress SET last_id = ?, indexed = ?, deleted_ms = ?", (batch.last_id, indexed, deleted_ms)
             )
-        is_building = self._is_building or status.backlog > self._limits.search_max_backlog
-        if is_building and (not self._is_building or status.percent // 10 != self.status.percent // 10):
-            log.info("building the search index", percent=status.percent, remaining=status.backlog)
-        self.status, self._is_building = status, is_building and status.backlog > 0
+
+        self._report_progress(status)
+        self.status = status
         self.clean_until_ms = stamp_ms if deleted_ms is None else deleted_ms
         return status
+
+    def _report_progress(self, status: IndexStatus) -> None:
+        """Log the beginning of a long build, and each further tenth of it."""
+        if not self._is_building and status.backlog <= self._limits.search_max_backlog:
+            return
+        is_next_tenth = status.percent // 10 != self.status.percent // 10
+        if not self._is_building or is_next_tenth:
+            log.info("building the search index", percent=status.percent, remaining=status.backlog)
+        self._is_building = status.backlog > 0
 
     def _backlog(self, state: sqlite3.Connection, batch: _Batch, indexed: int) -> int:
         """Estimate how many messages follow the batch. They are counted only when the last estimate is used up."""
@@ -383,8 +427,11 @@ class _IndexFile:
             return self.status.backlog - batch.messages
         most = self._limits.search_max_backlog + 1
         count = "SELECT count(*) FROM (SELECT 1 FROM messages WHERE message_id > ? LIMIT ?)"
-        if (backlog := int(state.execute(count, (batch.last_id, most)).fetchone()[0])) < most:
+        backlog = int(state.execute(count, (batch.last_id, most)).fetchone()[0])
+        if backlog < most:
             return backlog
+
+        # There are too many to count, but the lengths of the chats add up to the number of all messages.
         lengths = "SELECT total((SELECT max(seq) FROM messages WHERE chat_id = chats.chat_id)) FROM chats"
         return max(int(state.execute(lengths).fetchone()[0]) - indexed, most)
 
@@ -402,9 +449,10 @@ class _Batch(msgspec.Struct):
 
 
 def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch:
-    batch, size_bytes = _Batch(after), 0
+    batch = _Batch(after)
+    size_bytes = 0
     while batch.messages < limits.search_index_batch and size_bytes < limits.search_index_bytes:
-        count, last_id, *columns = state.execute(
+        count, last_id, kinds, texts, message_ids, chat_ids = state.execute(
             """
             SELECT count(*), max(message_id), json_group_array(kind), json_group_array(text), json_group_array(coalesce(
                 (SELECT message_id FROM messages
@@ -417,8 +465,12 @@ def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch
         ).fetchone()
         if not count:
             break
-        batch.messages, batch.last_id, size_bytes = batch.messages + count, last_id, size_bytes + len(columns[1])
-        for kind, text, message_id, chat_id in zip(*map(msgspec.json.decode, columns), strict=True):
+        batch.messages += count
+        batch.last_id = last_id
+        size_bytes += len(texts)
+
+        columns = map(msgspec.json.decode, (kinds, texts, message_ids, chat_ids))
+        for kind, text, message_id, chat_id in zip(*columns, strict=True):
             if kind == "text":
                 batch.texts[message_id] = f"{CHAT_MARK}{chat_id} {indexed_text(text)}"
             elif kind in ("reply", "edit"):
@@ -430,10 +482,14 @@ def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch
 
 
 def _insert(index: sqlite3.Connection, batch: _Batch, first_id: int, window_messages: int) -> None:
-    window = index.execute("SELECT first_id, messages FROM windows ORDER BY first_id DESC LIMIT 1").fetchone()
-    if window is None or window[1] >= window_messages:
-        window = first_id, 0
-    index.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (window[0], window[1] + batch.messages))
+    """Add a batch to the newest window, or to a new one that begins at ``first_id`` if that is full."""
+    newest = index.execute("SELECT first_id, messages FROM windows ORDER BY first_id DESC LIMIT 1").fetchone()
+    window_id, messages = newest or (first_id, 0)
+    if messages >= window_messages:
+        window_id = first_id
+        messages = 0
+    index.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (window_id, messages + batch.messages))
+
     texts = dict(sorted(batch.texts.items()))  # FTS5 begins a new segment whenever the id does not increase
     index.execute(
         """
@@ -443,8 +499,8 @@ def _insert(index: sqlite3.Connection, batch: _Batch, first_id: int, window_mess
         """,
         {
             "texts": msgspec.json.encode(texts).decode(),
-            "first": window[0],
-            "token": f" {WINDOW_MARK}{window[0]}",
+            "first": window_id,
+            "token": f" {WINDOW_MARK}{window_id}",
             "mark": f" {WINDOW_MARK}",
         },
     )

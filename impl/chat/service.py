@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 import trio
 
 from impl.chat.commands import Command, FoundMessages, Reply, Write, in_session
+from impl.node import reasons
 from impl.node.service import Consistency, Leadership, NodeStatus, NotDone, OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -54,7 +55,9 @@ def overload(service: ChatService, count: int) -> NotDone | None:
     """Return the error with which to reject ``count`` writes if the service is overloaded, or else None. Call it before
     parsing a large request, to keep rejections cheap. Uses the service's ``overload`` method, if it has one."""
     method = getattr(service, "overload", None)
-    error: NotDone | None = None if method is None else method(count)
+    if method is None:
+        return None
+    error: NotDone | None = method(count)
     return error
 
 
@@ -65,9 +68,9 @@ async def search(service: ChatService, query: SearchQuery, *, timeout_s: float) 
     """
     method = getattr(service, "search", None)
     if method is None:
-        raise NotDone("no-search", "this node has no search index")
-    found: FoundMessages = await method(query, timeout_s=timeout_s)
-    return found
+        raise NotDone(reasons.NO_SEARCH, "this node has no search index")
+    page: FoundMessages = await method(query, timeout_s=timeout_s)
+    return page
 
 
 Outcome: TypeAlias = Reply | NotDone | OutcomeUnknown
@@ -98,7 +101,10 @@ async def execute_each(service: ChatService, sends: Sequence[Write], *, timeout_
 
     by_chat: dict[int, list[int]] = {}
     for position, send in enumerate(sends):
-        by_chat.setdefault(getattr(in_session(send)[1], "chat_id", 0), []).append(position)
+        _, request = in_session(send)
+        chat_id = getattr(request, "chat_id", 0)
+        by_chat.setdefault(chat_id, []).append(position)
+
     async with trio.open_nursery() as nursery:
         for positions in by_chat.values():
             nursery.start_soon(execute_in_order, positions)

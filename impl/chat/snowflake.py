@@ -104,10 +104,13 @@ class Snowflakes:
                 f"the clock is past {LAST_DAY}, the last day that ids can represent: check the clock of each node, "
                 "and correct it"
             )
+
         candidate = (since_epoch_ms << TIME_SHIFT) + self._first
         floor = max(self._last, after)
         if candidate <= floor:
             candidate = self._following(floor)
+
+        # Ids that would run past the millisecond's last sequence number all move to the next millisecond.
         if count > 1 and candidate % (SEQUENCE_MAX + 1) + count > SEQUENCE_MAX + 1:
             if count > SEQUENCE_MAX + 1:
                 raise SnowflakeOutOfRange(f"{count} ids do not fit into one millisecond")

@@ -28,7 +28,9 @@ def _stable_runs() -> re.Pattern[str]:
 
 def normalize(form: Form, text: str) -> str:
     """Normalize a text as Unicode 14.0 does, which leaves later characters alone."""
-    return text if text.isascii() else _stable_runs().sub(lambda run: unicodedata.normalize(form, run[0]), text)
+    if text.isascii():
+        return text
+    return _stable_runs().sub(lambda run: unicodedata.normalize(form, run[0]), text)
 
 
 def normalize_password(password: str) -> str:
@@ -68,7 +70,9 @@ def clean_paragraph(text: str) -> str:
 
 def clean_line(text: str) -> str:
     """Like ``clean_paragraph``, but also replace tabs and line breaks with a space."""
-    return text if text.isascii() and text.isprintable() else clean_paragraph(_LINE_BREAKS.sub(" ", text))
+    if text.isascii() and text.isprintable():
+        return text
+    return clean_paragraph(_LINE_BREAKS.sub(" ", text))
 
 
 def normalize_reaction(text: str) -> str:
@@ -134,7 +138,10 @@ def names_in(text: str) -> list[str]:
     or part of the username, so such a name counts both with and without them."""
     prose = _CODE_BLOCK.sub("\\g<before>\n\n", text.replace("\r\n", "\n"))
     written = dict.fromkeys(name.lower() for _, name in _INLINE.findall(prose) if name)
-    return list(dict.fromkeys(form for name in islice(written, MAX_MENTIONS) for form in (name.rstrip(".-"), name)))
+    names = []
+    for name in islice(written, MAX_MENTIONS):
+        names += [name.rstrip(".-"), name]
+    return list(dict.fromkeys(names))
 
 
 # --- search terms -----------------------------------------------------------------------------------------------
@@ -160,7 +167,9 @@ _PLAIN_LETTERS: Final = str.maketrans(
     | {chr(zero + digit): str(digit) for zero in (0x660, 0x6F0, 0x966, 0x9E6) for digit in range(10)}
     | dict.fromkeys("\u02b9\u02bb\u02bc\ufe0e\ufe0f" + "".join(map(chr, range(0x20D0, 0x20F1))), " ")  # as punctuation
 )
-_KOREAN, _HEBREW, _ARABIC = "[\uac00-\ud7a3]", "[\u05d0-\u05ea]", "[\u0620-\u064a\u066e-\u06d5]"
+_KOREAN = "[\uac00-\ud7a3]"
+_HEBREW = "[\u05d0-\u05ea]"
+_ARABIC = "[\u0620-\u064a\u066e-\u06d5]"
 _OWN_WORD = re.compile(
     "([\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u1950-\u19df\u1a20-\u1aaf\u1b00-\u1b7f\u3005-\u3007\u3040-\u312f"
     "\u31f0-\u31ff\u3400-\u4dbf\u4e00-\u9fff\ua000-\ua48f\ua980-\ua9df\uf900-\ufaff\U00020000-\U0003ffff]"
@@ -197,18 +206,27 @@ def indexed_text(text: str) -> str:
     folded = _folded(text)
     if "\u200c" in text:  # the half space of Persian, which writers often omit
         folded += " " + _folded(text.replace("\u200c", ""))
+
+    # Korean attaches particles to the end of a word, and Hebrew and Arabic to its beginning.
     stems = {
         word[:end] for word in _KOREAN_WORD.findall(folded) for end in range(1, min(len(word), MAX_KOREAN_STEM + 1))
     }
     for prefix, rest in set(_PREFIXED_WORD.findall(folded)):
-        stems.update(prefix[begin:] + rest for begin in range(1, min(len(prefix), len(prefix + rest) - 2) + 1))
+        word = prefix + rest
+        most_dropped = min(len(prefix), len(word) - 2)  # a stem keeps two letters
+        stems.update(word[dropped:] for dropped in range(1, most_dropped + 1))
     return " ".join([folded, *sorted(stems)])
 
 
 def _folded(text: str) -> str:
     """Return a text's words, with ASCII separators. A call per character would keep the GIL for long."""
     separators = _separators()
-    known = separators.sub(" ", " ".join(_SIGNS.split(_IGNORED.sub("", text))))
+    spaced = " ".join(_SIGNS.split(_IGNORED.sub("", text)))
+    known = separators.sub(" ", spaced)
+
+    # Twice, because case folding can produce accented letters.
     plain = _ACCENTS.sub("", unicodedata.normalize("NFKD", known)).casefold()
     plain = _ACCENTS.sub("", unicodedata.normalize("NFKD", plain)).translate(_PLAIN_LETTERS)
-    return " ".join(_OWN_WORD.split(unicodedata.normalize("NFC", separators.sub(" ", plain))))
+
+    composed = unicodedata.normalize("NFC", separators.sub(" ", plain))
+    return " ".join(_OWN_WORD.split(composed))

@@ -57,7 +57,8 @@ CERTIFICATE_ADVICE = {
 
 def _tls_of_environment() -> ssl.SSLContext | None:
     """Return the TLS context that the environment variables describe, or None. Raises ``CertificateUnusable``."""
-    ca, certificate = os.environ.get(CA_VARIABLE), os.environ.get(CERTIFICATE_VARIABLE)
+    ca = os.environ.get(CA_VARIABLE)
+    certificate = os.environ.get(CERTIFICATE_VARIABLE)
     if not ca and not certificate:
         return None
     file = ca

@@ -60,7 +60,8 @@ class OutcomeUnknown(TelegraftError, service.OutcomeUnknown):
 
 
 class RequestRejected(TelegraftError):
-    """The state machine rejected the command. ``reply`` is the rejection and ``detail`` the server's explanation.
+    """The chat's rules forbid the request, and it had no effect. ``reply.reason`` is a stable code, such as
+    ``not-a-member``, and ``detail`` is the server's explanation.
 
     The named operations of ``Client`` raise this; ``execute`` and ``call`` return the reply instead.
     """
@@ -73,7 +74,11 @@ class RequestRejected(TelegraftError):
         self.attempts = attempts
         self.node = node
         self.txn_id = txn_id
-        super().__init__(f"{self.reply.reason} (as of {reply.as_of}){detail and ': '}{self.detail}")
+
+        message = f"{self.reply.reason} (as of {reply.as_of})"
+        if detail:
+            message += f": {self.detail}"
+        super().__init__(message)
 
 
 class RequestInvalid(TelegraftError):
@@ -105,7 +110,9 @@ class CertificateUnusable(TelegraftError, certificates.CertificateUnusable):
 
 
 class ClientClosed(TelegraftError, trio.RunFinishedError):
-    """The client was used after it was closed. The second base, a ``RuntimeError``, is what earlier releases raised."""
+    """The client or subscription was used after it was closed."""
+
+    # The second base, a ``RuntimeError``, is what earlier releases raised.
 
 
 def _redacted_json(value: Any) -> Any:

@@ -39,5 +39,6 @@ async def download(source: StreamSource, request: Request, file: BinaryIO) -> in
         failure = outcomes.of_problem(problem["status"], problem)
         if isinstance(failure.value, Rejected):
             raise RequestRejected(failure.value, attempts=1, node=0, detail=failure.detail)
-        reason, cause = failure.reason, failure.detail
+        reason = failure.reason
+        cause = failure.detail
     raise NotDone(reason, f"the export from {url} is incomplete ({cause}); start it again", attempts=1, node=0)

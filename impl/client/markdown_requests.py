@@ -20,12 +20,14 @@ class Trees(msgspec.Struct):
 
 def markdown_requests(actor: int, texts: Iterable[str]) -> Iterator[Request]:
     """Split texts, in order, into requests within the API's limits. Each response decodes to ``Trees``."""
-    batch, size_bytes = list[bytes](), len(_BODY)
+    batch: list[bytes] = []
+    size_bytes = len(_BODY)
     for text in texts:
         encoded = json.dumps(text).encode("ascii")
         if batch and (len(batch) == MARKDOWN_MAX_TEXTS or size_bytes + len(encoded) > BODY_MAX_BYTES):
             yield _request(actor, batch)
-            batch, size_bytes = [], len(_BODY)
+            batch = []
+            size_bytes = len(_BODY)
         batch.append(encoded)
         size_bytes += len(encoded) + 1
     if batch:
@@ -33,5 +35,8 @@ def markdown_requests(actor: int, texts: Iterable[str]) -> Iterator[Request]:
 
 
 def _request(actor: int, batch: list[bytes]) -> Request:
-    body, headers = _BODY % b",".join(batch), {"Content-Type": "application/json"}
-    return Request("POST", "/v1/markdown", body, headers, actor, False, msgspec.json.Decoder(Trees).decode)
+    body = _BODY % b",".join(batch)
+    headers = {"Content-Type": "application/json"}
+    return Request(
+        "POST", "/v1/markdown", body, headers, actor, is_write=False, decode=msgspec.json.Decoder(Trees).decode
+    )

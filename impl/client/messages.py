@@ -25,5 +25,11 @@ def as_logged(message: Message) -> Message:
         return message
     text = f"{message.about} {message.text}"
     return Message(
-        message.seq, message.message_id, message.kind, message.author, message.txn_id, text, message.id_ahead_ms
+        message.seq,
+        message.message_id,
+        message.kind,
+        message.author,
+        message.txn_id,
+        text,
+        id_ahead_ms=message.id_ahead_ms,
     )

@@ -77,7 +77,8 @@ def is_url_of_a_node(text: str) -> bool:
     except httpx2.InvalidURL:
         return False
     plain = url.raw_path == b"/" and not url.userinfo and not url.fragment
-    return url.scheme in ("http", "https") and bool(url.host) and plain and (url.port is None or 0 < url.port < 65536)
+    has_valid_port = url.port is None or 0 < url.port < 65536
+    return url.scheme in ("http", "https") and bool(url.host) and plain and has_valid_port
 
 
 class NodeApi:
@@ -119,7 +120,8 @@ class NodeApi:
             await trio.sleep(delay_s)
             found[url] = status = await self.probe(url)
             if isinstance(status, NodeStatus) and status.leader_id and status.membership in ("voter", "learner"):
-                self.url, self._is_chosen = url, True
+                self.url = url
+                self._is_chosen = True
                 nursery.cancel_scope.cancel()
 
         async with trio.open_nursery() as nursery:
@@ -129,7 +131,8 @@ class NodeApi:
             responding = [url for url in self.urls if isinstance(found[url], NodeStatus)]
             if not responding:
                 raise OperatorError("no node responds:" + "".join(f"\n  {found[url]}" for url in self.urls))
-            self.url, self._is_chosen = responding[0], True
+            self.url = responding[0]
+            self._is_chosen = True
 
     async def cluster(self) -> Json:
         """Return the cluster membership as the leader sees it: the ``Cluster`` schema of the API."""

@@ -62,6 +62,11 @@ def request_of(command: Command, consistency: Consistency = "linearizable") -> R
     return request._replace(send=command) if type(command) is commands.Send else request
 
 
+def _applies(route: commands.Route, fields: Mapping[str, Any]) -> bool:
+    field, *values = route.when
+    return fields[str(field)] in values
+
+
 def build_request(
     kind: type, actor: int | None, fields: Mapping[str, Any], body: bytes | None = None, decode: Decode | None = None
 ) -> Request:
@@ -70,9 +75,10 @@ def build_request(
     Pass ``body`` and ``decode`` if the HTTP bodies differ from the command's fields and reply. Raises ``Unsendable``.
     """
     declared = commands.DECLARATIONS[kind]
-    route = next((one for one in declared.routes if not one.when or fields[str(one.when[0])] in one.when[1:]), None)
+    route = next((route for route in declared.routes if not route.when or _applies(route, fields)), None)
     if route is None:
         raise Unsendable(f"no route of the API takes this {kind.__name__}; check its arguments")
+
     if route.body:
         body = json_body({key: fields[name] for key, name in route.body.items()})
     headers = {} if body is None else {"Content-Type": "application/json"}
@@ -80,17 +86,19 @@ def build_request(
         txn_id = checked_txn_id(fields["txn_id"])
         if "{txn_id}" not in route.template:
             headers[header_formats.TXN_HEADER] = txn_id
+
     method, path = route.template.format_map(_Placeholders(fields)).split(" ", 1)
-    path = path if "?" in path else path.replace("&", "?", 1)
-    is_write = "proposed_id" in kind.__annotations__
+    if "?" not in path:  # the template's first parameter was left out
+        path = path.replace("&", "?", 1)
+
     return Request(
         method,
         path,
         body,
         headers,
         actor,
-        is_write,
-        decode or decoder_for(declared.replies),
+        is_write="proposed_id" in kind.__annotations__,
+        decode=decode or decoder_for(declared.replies),
         has_txn_id="txn_id" in fields,
         txn_id=fields.get("txn_id"),
         is_new_route=declared.since == commands.SCHEMA_VERSION,
@@ -123,7 +131,7 @@ def url_encoded(text: str) -> str:
 
 def get(path: str, actor: int | None, decode: Decode) -> Request:
     """Return a GET request for an endpoint that has no command type of its own."""
-    return Request("GET", path, None, {}, actor, False, decode)
+    return Request("GET", path, body=None, headers={}, actor=actor, is_write=False, decode=decode)
 
 
 def events_request(
@@ -142,23 +150,27 @@ def requests_of_many(sends: Sequence[commands.Send]) -> Iterator[tuple[Sequence[
 
     Each response decodes to one ``Response`` per message. Raises ``Unsendable``.
     """
-    begin, size_bytes, messages = 0, 0, list[bytes]()
+    begin = 0
+    size_bytes = 0
+    messages: list[bytes] = []
     for at, send in enumerate(sends):
         message = json_body({"chat_id": str(send.chat_id), "txn_id": checked_txn_id(send.txn_id), "text": send.text})
         size_bytes += len(message) + 1
         if messages and (len(messages) == BATCH_MAX_MESSAGES or size_bytes > BATCH_MAX_BYTES - len(_BATCH_BODY)):
             yield sends[begin:at], _batch_request(messages, send.actor)
-            begin, size_bytes, messages = at, len(message) + 1, []
+            begin = at
+            size_bytes = len(message) + 1
+            messages = []
         messages.append(message)
     if messages:
         yield sends[begin:], _batch_request(messages, sends[0].actor)
 
 
 def _batch_request(messages: list[bytes], actor: int) -> Request:
-    body, headers = _BATCH_BODY % b",".join(messages), {"Content-Type": "application/json"}
-    return Request(
-        "POST", "/v1/messages", body, headers, actor, True, partial(_responses, len(messages)), has_txn_id=True
-    )
+    body = _BATCH_BODY % b",".join(messages)
+    headers = {"Content-Type": "application/json"}
+    decode = partial(_responses, len(messages))
+    return Request("POST", "/v1/messages", body, headers, actor, is_write=True, decode=decode, has_txn_id=True)
 
 
 def plugin_body(**value: Any) -> bytes:
@@ -346,8 +358,9 @@ def ignore_body(_body: bytes) -> None:
 def _either(flag: str, if_true: type, if_false: type) -> Decode:
     """Return a decoder that parses a JSON body as ``if_true`` or ``if_false``, depending on its field ``flag``."""
     flagged = msgspec.json.Decoder(msgspec.defstruct("Flagged", [("flag", bool)], rename={"flag": flag}))
-    one, other = decoder(if_true), decoder(if_false)
-    return lambda body: (one if flagged.decode(body).flag else other)(body)  # type: ignore[attr-defined]
+    decode_true = decoder(if_true)
+    decode_false = decoder(if_false)
+    return lambda body: (decode_true if flagged.decode(body).flag else decode_false)(body)  # type: ignore[attr-defined]
 
 
 _DECODERS: dict[tuple[type, ...], Decode] = {

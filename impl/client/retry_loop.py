@@ -183,6 +183,10 @@ class RetryingClient:
         other addresses.
 
         - ``user_id``: the acting user of the named operations. ``execute`` takes the actor from its command.
+        - ``timeout_s``: the time limit of a call, with all its retries.
+        - ``attempt_timeout_s``, ``connect_timeout_s``: how long to wait for one node to respond, or to accept a
+          connection, before trying another.
+        - ``credentials``: a function that returns the headers which identify a user id, for use without a token.
         - ``token``: a session token (see ``log_in``), with which the client acts for the session's user.
         - ``follow_leader``: if False, stay with the node that last responded, which exercises forwarding.
         - ``rng``: the source of backoff times and transaction ids. Never use one seed twice for the same user.
@@ -282,37 +286,44 @@ class RetryingClient:
         maybe_applied = False
         failed_in_call: set[str] = set()
         failures: Failures | None = None  # most calls have none
-        nodes, follows_leader = self._nodes, self._follow_leader
+
+        nodes = self._nodes
+        follows_leader = self._follow_leader
         if self._readers is not None and not request.is_write:
             self._readers.return_if_due(began_s)
-            nodes, follows_leader = self._readers, False
+            nodes = self._readers
+            follows_leader = False
         target = only or nodes.current
+
         while True:
             attempts += 1
             self._calls.get().count_attempt()
             left_s = deadline - self._scheduler.now()
             attempt, leader = await self._attempt(request, target, left_s)
             node = nodes.id_of(target)
+
             is_hidden = maybe_applied and hides_outcome(attempt.value, has_txn_id=request.has_txn_id)
             if attempt.outcome is AttemptOutcome.REPLY and not is_hidden:
                 if only is None:
                     nodes.current = leader if leader is not None and follows_leader else target
-                return (attempt._replace(follows_unknown=True) if maybe_applied else attempt), attempts, node
+                if maybe_applied:
+                    attempt = attempt._replace(follows_unknown=True)
+                return attempt, attempts, node
+
             failures = failures or Failures()
             failures.add(target, attempt, is_cut_short=left_s < self._attempt_timeout_s)
-            is_invalid = attempt.outcome is AttemptOutcome.INVALID or failures.need_https(
-                [only] if only else nodes.urls
-            )
+            urls = [only] if only else nodes.urls
+            is_invalid = attempt.outcome is AttemptOutcome.INVALID or failures.need_https(urls)
             if is_hidden or is_invalid:
                 break
-            maybe_applied = maybe_applied or attempt.outcome is AttemptOutcome.UNKNOWN
-            if attempt.wait_s:
-                if attempt.wait_s > deadline - self._scheduler.now() - ATTEMPT_MIN_S:
-                    break
-                await self._scheduler.sleep(attempt.wait_s)
-                if self._scheduler.now() < deadline:  # the sleep may have taken longer than requested
+            if attempt.outcome is AttemptOutcome.UNKNOWN:
+                maybe_applied = True
+
+            if attempt.wait_s:  # a rate limit: retry on the same node
+                if await self._wait_for_quota(attempt.wait_s, deadline):
                     continue
                 break
+
             if only is None:
                 failed_in_call.add(target)
                 target = nodes.current = nodes.after(target, leader if follows_leader else None, failed_in_call)
@@ -329,6 +340,13 @@ class RetryingClient:
             )
         reason = attempt.reason if attempt.wait_s else failures.reason
         raise NotDone(reason, summary, attempts=attempts, node=node, txn_id=request.txn_id, wait_s=attempt.wait_s)
+
+    async def _wait_for_quota(self, wait_s: int, deadline: float) -> bool:
+        """Wait as long as a node has asked, unless that is too long. Return whether time remains for an attempt."""
+        if wait_s > deadline - self._scheduler.now() - ATTEMPT_MIN_S:
+            return False
+        await self._scheduler.sleep(wait_s)
+        return self._scheduler.now() < deadline  # the sleep may have taken longer than requested
 
     async def _back_off(self, attempts: int, deadline: float) -> bool:
         """Sleep for a random time whose limit doubles with each attempt. Return False if no time is left to retry."""

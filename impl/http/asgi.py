@@ -92,7 +92,8 @@ class AsgiCall:
         except Exception:
             log.exception("request failed", method=self._head.method, target=redacted_target(self._head.target))
         if self._handover.run is not None and self._start is not None:
-            status, lines = self._start["status"], header_lines(self._start["headers"])
+            status = self._start["status"]
+            lines = header_lines(self._start["headers"])
             if self._head.minor_version and status != SWITCHING:
                 lines += CHUNKED_LINE
             head = self._connection.begin_response(self._head, status, lines)
@@ -152,7 +153,8 @@ class AsgiCall:
         if message["type"] == "http.response.start":
             self._start = message
             return
-        piece, more = message.get("body", b""), message.get("more_body", False)
+        piece = message.get("body", b"")
+        more = message.get("more_body", False)
         try:
             if self._has_begun:
                 await self._connection.stream.send(self._framed(piece, more))
@@ -168,7 +170,9 @@ class AsgiCall:
         """Send the response's status line and headers, together with the first piece of its body."""
         if self._start is None:
             raise InvalidResponse("the response body was sent before its head")
-        status, lines = self._start["status"], []
+
+        status = self._start["status"]
+        lines = []
         for name, value in self._start.get("headers", ()):
             known = name.lower()
             if known == b"connection":
@@ -182,6 +186,7 @@ class AsgiCall:
         head = header_lines(lines)
         if not is_text(head, len(lines)):
             raise InvalidResponse(f"a header has a line break or a control character: {lines}")
+
         self._has_no_body = self._head.method == "HEAD" or status in WITHOUT_BODY
         if self._bytes_left is None and not self._has_no_body:  # HEAD does not show how long a stream would be
             if not more:
@@ -191,6 +196,7 @@ class AsgiCall:
                 head += CHUNKED_LINE
             else:
                 self._connection.is_last = True  # closing the connection delimits the response
+
         framed = self._framed(piece, more)
         self._has_begun = True
         await self._connection.stream.send(self._connection.begin_response(self._head, status, head) + framed)

@@ -58,7 +58,9 @@ def _classify(text: str, proxies: frozenset[str]) -> tuple[str, bool]:
     if isinstance(address, IPv6Address):
         address = address.ipv4_mapped or address
     if isinstance(address, IPv4Address):
-        client, spellings = str(address), [address, IPv6Address(f"::ffff:{address}")]
+        client = str(address)
+        spellings = [address, IPv6Address(f"::ffff:{address}")]
     else:
-        client, spellings = str(IPv6Network((int(address), IPV6_CLIENT_BITS), strict=False)), [address]
+        client = str(IPv6Network((int(address), IPV6_CLIENT_BITS), strict=False))
+        spellings = [address]
     return client, any(one in network for network in map(ip_network, proxies) for one in spellings)

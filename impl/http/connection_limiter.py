@@ -180,7 +180,8 @@ class ConnectionLimiter:
     def _free_abandoned(self) -> bool:
         """Free the slots of requests whose clients have closed the connection, and return whether there were any.
         Looks at most once in half of ``POLL_S``, since each slot takes a system call."""
-        now, taken = trio.current_time(), len(self._taken)
+        now = trio.current_time()
+        taken = len(self._taken)
         if now >= self._swept_s + POLL_S / 2:
             self._swept_s = now
             for slot in [slot for slot in self._taken if not slot.is_idle and slot.stream.has_ended()]:

@@ -83,7 +83,8 @@ class Fields:
     def _combined(self) -> dict[bytes, bytes]:
         """Return the headers by name, joining repeated ones with commas. Drops a duplicate ``Content-Length``."""
         named: dict[bytes, bytes] = {}
-        headers, self.headers = self.headers, []
+        headers = self.headers
+        self.headers = []
         for name, value in headers:
             if name in named and name in SINGLE_VALUED:
                 if name != b"content-length" or value != named[name]:
@@ -185,7 +186,8 @@ class Body:
 
     def take(self) -> bytes:
         """Remove and return the data that has arrived since the last call."""
-        taken, self.buffer = bytes(self.buffer), bytearray()
+        taken = bytes(self.buffer)
+        self.buffer = bytearray()
         return taken
 
     def add(self, data: bytes) -> bytes:
@@ -212,7 +214,8 @@ class ChunkedBody(Body):
 
     def add(self, data: bytes) -> bytes:
         self.seen_bytes += len(data)
-        data, at = self._line + data, 0
+        data = self._line + data
+        at = 0
         self._line = b""
         while not self.is_complete:
             if self._left:

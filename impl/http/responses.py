@@ -64,7 +64,8 @@ def internal_error() -> CompleteResponse:
 def final_response(problem: Problem, request: bytes, wall_clock_s: Callable[[], float] = time.time) -> bytes:
     """Encode a complete error response with ``Connection: close``. ``request`` is as much of the request as has
     arrived, which may be invalid. If it begins as a HEAD request, the body is omitted (RFC 9110, section 9.3.2)."""
-    status, body = problem.kind.status, problem.body()
+    status = problem.kind.status
+    body = problem.body()
     own = header_lines(encoded([*problem.headers.items(), ("Connection", "close")]))
     head = status_line(status) + _PROBLEM_LINES + own + length_line(status, len(body)) + date_line(int(wall_clock_s()))
     return b"%b\r\n%b" % (head, b"" if request.lstrip().startswith(b"HEAD ") else body)

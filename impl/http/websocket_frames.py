@@ -29,7 +29,9 @@ class ServerFrames(FrameProtocol):
 
     def read(self, data: bytes) -> Iterator[str | Frame]:
         """Yield the text of each plain frame, and wsproto's ``Frame`` for the others. Raises ``ParseFailed``."""
-        data, at, self._head = self._head + data, 0, b""
+        data = self._head + data
+        at = 0
+        self._head = b""
         while at < len(data):
             if not self._left_bytes:
                 second = data[at + 1] if at + 1 < len(data) else 0
@@ -47,7 +49,8 @@ class ServerFrames(FrameProtocol):
                     continue
                 self._left_bytes = start + length - at
             piece = data[at : at + self._left_bytes]
-            at, self._left_bytes = at + len(piece), self._left_bytes - len(piece)
+            at += len(piece)
+            self._left_bytes -= len(piece)
             self.receive_bytes(piece)
             for frame in self.received_frames():
                 if not frame.opcode.iscontrol():

@@ -36,7 +36,8 @@ def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
     """Yield the ratios of parsing times. Raise ``BenchmarkError`` if the EDN and JSON histories differ."""
     shape = QUICK if quick else SHAPE
     with tempfile.TemporaryDirectory(prefix="telegraft-reading-") as folder:
-        as_json, as_edn = Path(folder) / "history.jsonl", Path(folder) / "history.edn"
+        as_json = Path(folder) / "history.jsonl"
+        as_edn = Path(folder) / "history.edn"
         for name, subject, size in (
             ("list-append", ListAppend(), TRANSACTIONS),
             ("cas-register", SUBJECTS["cas-register"](), SHAPE),
@@ -60,7 +61,8 @@ def _against_loads(model: str, operations: Sequence[Operation], path: Path, roun
     path.write_text("".join(json_lines(operations)), encoding="utf-8")
     read_s, loads_s = medians((_parse_s, _loads_s), lambda measure: measure(path), rounds).values()
     size = f"{len(operations):,} operations, {path.stat().st_size / 1e6:.0f} MB"
-    name, detail = f"{model}, parsing JSON Lines / json.loads", f"{size}: {read_s:.2f} s and {loads_s:.2f} s"
+    name = f"{model}, parsing JSON Lines / json.loads"
+    detail = f"{size}: {read_s:.2f} s and {loads_s:.2f} s"
     return Figure(name, read_s / loads_s, "", target=TARGET_RATIO_TO_LOADS, detail=detail)
 
 
@@ -90,7 +92,11 @@ def _edn_record(record: dict[str, Any]) -> str:
 def _edn_value(value: Any) -> str:
     if isinstance(value, list):
         return f"[{' '.join(map(_edn_value, value))}]"
-    return "nil" if value is None else f":{value}" if isinstance(value, str) else json.dumps(value)
+    if value is None:
+        return "nil"
+    if isinstance(value, str):
+        return f":{value}"
+    return json.dumps(value)
 
 
 def _parse_s(path: Path) -> float:

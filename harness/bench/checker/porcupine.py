@@ -134,7 +134,8 @@ class Porcupine:
 
     def check(self, tasks: Sequence[Task]) -> list[TimedVerdict]:
         """Check each history once, and return the verdicts and times."""
-        task_file, result_file = self._folder / "tasks", self._folder / "answers"
+        task_file = self._folder / "tasks"
+        result_file = self._folder / "answers"
         task_file.write_text("".join(f"{task.model}\t{task.path.resolve()}\n" for task in tasks), encoding="utf-8")
         result_file.unlink(missing_ok=True)
         command = [str(self._program), "-test.run", "^TestTelegraftTiming$", "-test.timeout", f"{RUN_TIMEOUT_S:.0f}s"]
@@ -193,21 +194,33 @@ def read_corpora(folder: Path, *, quick: bool) -> list[Corpus]:
     """
     expected = folder / "expected.json"
     known: dict[str, str] = json.loads(expected.read_text(encoding="utf-8")) if expected.is_file() else {}
+
+    corpora: list[Corpus] = []
+    for model, path in _corpus_files(folder, quick=quick):
+        verdict = known.get(f"{path.parent.name}/{path.name}")
+        name = f"{path.parent.name}/{path.stem}"
+        if model == "kv-whole":
+            name += ", not split"
+        operations = formats.read(path).operations
+        corpora.append(Corpus(Task(model, path), name, operations, None if verdict is None else Verdict(verdict)))
+    if not corpora:
+        raise InputError(NO_HISTORIES)
+    return corpora
+
+
+def _corpus_files(folder: Path, *, quick: bool) -> list[tuple[str, Path]]:
+    """Return the model and the file of each history to check."""
     logs = [path for path in sorted((folder / "jepsen").glob("*.log")) if re.fullmatch(r"etcd_\d+", path.stem)]
     logs = [path for path in logs if path.stat().st_size]
+    if quick:
+        logs = logs[:10]
     stores = sorted((folder / "kv").glob("c*.txt"))
-    files = [("cas-register", path) for path in (logs[:10] if quick else logs)]
+    unsplit_prefix = "c01" if quick else "c10"
+
+    files = [("cas-register", path) for path in logs]
     files += [("kv", path) for path in stores]
-    files += [("kv-whole", path) for path in stores if path.stem.startswith("c01" if quick else "c10")]
-    found: list[Corpus] = []
-    for model, path in files:
-        verdict = known.get(f"{path.parent.name}/{path.name}")
-        name = f"{path.parent.name}/{path.stem}" + (", not split" if model == "kv-whole" else "")
-        operations = formats.read(path).operations
-        found.append(Corpus(Task(model, path), name, operations, None if verdict is None else Verdict(verdict)))
-    if not found:
-        raise InputError(NO_HISTORIES)
-    return found
+    files += [("kv-whole", path) for path in stores if path.stem.startswith(unsplit_prefix)]
+    return files
 
 
 def measure(corpora: Sequence[Corpus], checkout: Path | None, *, rounds: int, log: Log) -> list[Row]:
@@ -228,7 +241,8 @@ def measure(corpora: Sequence[Corpus], checkout: Path | None, *, rounds: int, lo
             samples = interleave(checkers, check_all, rounds)
     finally:
         gc.unfreeze()
-    ours, theirs = samples["our checker"], samples.get("Porcupine", [])
+    ours = samples["our checker"]
+    theirs = samples.get("Porcupine", [])
     for pair in zip(ours, theirs, strict=False):
         require_same_verdicts(corpora, *pair)
     rows = []

@@ -105,14 +105,16 @@ def figures(rows: Sequence[Row]) -> Iterator[Figure]:
         detail = f"{row.us_per_operation:.1f} us/operation; {row.grown_bytes / 2**20:.0f} MiB RSS growth"
         yield Figure(describe(row.case), row.seconds, "s", target=target, detail=detail)
     for model in ("chat", "log"):
-        short, long = by_case.get(Case(model, 10_000)), by_case.get(Case(model, 1_000_000))
+        short = by_case.get(Case(model, 10_000))
+        long = by_case.get(Case(model, 1_000_000))
         if short is not None and long is not None:
             growth = long.us_per_operation / short.us_per_operation
             yield Figure(f"{model}, time per operation, 10^6 / 10^4", growth, "", target=TARGET_GROWTH)
             if model == "chat":
                 yield Figure("chat, 10^6, RSS growth", long.grown_bytes / 2**30, "GiB", target=TARGET_GIB)
     for model in COLLECTIONS:
-        short, long = by_case.get(collection_case(model, 1_000)), by_case.get(collection_case(model, 100_000))
+        short = by_case.get(collection_case(model, 1_000))
+        long = by_case.get(collection_case(model, 100_000))
         if short is not None and long is not None:
             growth = long.us_per_operation / short.us_per_operation
             yield Figure(f"{model}, time per operation, 10^5 / 10^3", growth, "", target=COLLECTION_TARGET_GROWTH)
@@ -169,7 +171,8 @@ def plot(rows: Sequence[Row]) -> str:
     if not lines:
         raise ValueError("nothing to plot: no kind of history was measured at two lengths")
     lengths, costs = zip(*(point for line in lines for point in line.points), strict=True)
-    x_axis, y_axis = log_axis(lengths, "operations"), log_axis(costs, "µs per operation", (1, 2, 5))
+    x_axis = log_axis(lengths, "operations")
+    y_axis = log_axis(costs, "µs per operation", (1, 2, 5))
     return svg_file("Microseconds per operation of a check, by the number of operations", lines, x_axis, y_axis)
 
 

@@ -100,7 +100,8 @@ def follow_figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
     for model in QUICK_MODELS if quick else (*MODELS, *LOG_MODELS):
         log(f"following a history: {model}")
         times = [_follow_delay_s(model, replace(shape, seed=shape.seed + n)) for n in range(rounds)]
-        name, detail = f"{model}, time from violation to exit", f"maximum of {rounds} runs: {max(times):.2f} s"
+        name = f"{model}, time from violation to exit"
+        detail = f"maximum of {rounds} runs: {max(times):.2f} s"
         yield Figure(name, statistics.median(times), "s", target=TARGET_FOLLOW_S, detail=detail)
 
 

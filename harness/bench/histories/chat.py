@@ -79,7 +79,8 @@ class _Chat(Subject):
             reply = self._call_alone(client, "create_user", username=f"user-{client}", txn_id=self._new_txn_id())
             self.users.append(reply["user_id"])
         for number in range(max(MIN_CHATS, self.shape.clients // CLIENTS_PER_CHAT)):
-            owner, name = number % self.shape.clients, f"chat-{number}"
+            owner = number % self.shape.clients
+            name = f"chat-{number}"
             reply = self._call_alone(
                 owner, "create_chat", actor=self.users[owner], txn_id=self._new_txn_id(), name=name
             )
@@ -98,8 +99,11 @@ class _Chat(Subject):
 
     def _call_alone(self, client: int, f: str, **request: Any) -> dict[str, Any]:
         """Execute and record a call that overlaps no other."""
-        simulation, reply = self.simulation, self.apply(client, (f, request))
-        index, process, call = len(simulation.operations), simulation.process[client], simulation.now
+        simulation = self.simulation
+        reply = self.apply(client, (f, request))
+        index = len(simulation.operations)
+        process = simulation.process[client]
+        call = simulation.now
         simulation.operations.append(Operation(index, process, call, call + STEP_NS, (f, request), reply))
         simulation.now += NS_PER_MS
         return reply
@@ -108,7 +112,8 @@ class _Chat(Subject):
         return f in WRITES
 
     def next_request(self, client: int, rng: random.Random) -> Request:
-        kind, chat = next(self.kinds), rng.choice(self.homes[client])
+        kind = next(self.kinds)
+        chat = rng.choice(self.homes[client])
         if kind in ("join", "leave", "send_anywhere"):
             chat = rng.choice(self.chats)
             if kind == "leave" and len(self.homes[client]) == len(self.chats):
@@ -125,11 +130,14 @@ class _Chat(Subject):
             return kind, {**request, "txn_id": self._new_txn_id()}
         if kind == "list_members":
             return kind, request
-        after, limit = self.seen[client].get(chat, 0), READ_LIMIT
+        after = self.seen[client].get(chat, 0)
+        limit = READ_LIMIT
         if kind == "read_back":
-            after, limit = max(0, after - rng.randrange(2 * READ_LIMIT)), 1 + rng.randrange(READ_LIMIT)
+            after = max(0, after - rng.randrange(2 * READ_LIMIT))
+            limit = 1 + rng.randrange(READ_LIMIT)
         elif kind == "read_all":
-            after, limit = 0, FROM_START_LIMIT
+            after = 0
+            limit = FROM_START_LIMIT
         return "read", {**request, "after": after, "limit": limit}
 
     def apply(self, client: int, request: Request) -> dict[str, Any]:
@@ -143,7 +151,8 @@ class _Chat(Subject):
             self.messages.setdefault(str(made.log), []).append(message)
         if not isinstance(reply, spec.Messages):
             return reply_record(reply)
-        chat, after = arguments["chat"], arguments["after"]
+        chat = arguments["chat"]
+        after = arguments["after"]
         if reply.items:
             self.seen[client][chat] = max(reply.items[-1].seq, self.seen[client].get(chat, 0))
         items = self.messages[chat][after : after + len(reply.items)]

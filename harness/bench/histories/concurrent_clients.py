@@ -65,7 +65,8 @@ class Simulation:
 
     def run(self, subject: Subject, calls: int) -> list[Operation]:
         """Simulate ``calls`` calls by concurrent clients. Return all operations so far, sorted by invocation."""
-        rng, clients = self.rng, self.shape.clients
+        rng = self.rng
+        clients = self.shape.clients
         # Each client's next event: time, tie breaker, client, and its open call as (start, request, result).
         due: list[tuple[int, int, int, Any]] = [
             (self.now + rng.randrange(NS_PER_MS), n, n, None) for n in range(clients)
@@ -98,9 +99,11 @@ class Simulation:
         return is_lost, subject.apply(client, request) if takes_effect else None
 
     def _record(self, subject: Subject, client: int, start: int, request: Request, result: tuple[bool, Any]) -> None:
-        index, process, (is_lost, output) = len(self.operations), self.process[client], result
+        index = len(self.operations)
+        process = self.process[client]
+        is_lost, output = result
         if is_lost:
-            self.operations.append(Operation(index, process, start, None, request, UNKNOWN, Outcome.UNKNOWN))
+            self.operations.append(Operation(index, process, start, None, request, UNKNOWN, outcome=Outcome.UNKNOWN))
             self.process[client] += self.shape.clients
             subject.response_lost(client, request)
         else:

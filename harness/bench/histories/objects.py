@@ -43,7 +43,10 @@ class Collection(Subject):
     """A queue, stack or priority queue of unique values. ``pick`` returns the index of the value to remove."""
 
     def __init__(self, insert_name: str, remove_name: str, pick: Callable[[Random, int], int], is_sorted: bool) -> None:
-        self.insert_name, self.remove_name, self.pick, self.is_sorted = insert_name, remove_name, pick, is_sorted
+        self.insert_name = insert_name
+        self.remove_name = remove_name
+        self.pick = pick
+        self.is_sorted = is_sorted
         self.items: Any = [] if is_sorted else deque()
         self.calls = 0
         self.rng = Random(0)
@@ -167,7 +170,8 @@ class TextStore(Subject):
         self.texts = dict.fromkeys(KEYS, "")
 
     def next_request(self, client: int, rng: Random) -> Request:
-        key, letter = rng.choice(KEYS), rng.choice("xyz")
+        key = rng.choice(KEYS)
+        letter = rng.choice("xyz")
         kind = rng.random()
         if kind < 0.5:
             return "get", key
@@ -189,7 +193,8 @@ class Map(Subject):
         self.values: dict[str, Any] = {}
 
     def next_request(self, client: int, rng: Random) -> Request:
-        key, value = rng.choice(KEYS), rng.randrange(VALUES)
+        key = rng.choice(KEYS)
+        value = rng.randrange(VALUES)
         f = rng.choice(("get", "get", "put", "delete", "cas", "put_if_absent"))
         if f in ("get", "delete"):
             return f, key

@@ -162,14 +162,15 @@ def _log_in(
     address: Address, account: Account, tls: ssl.SSLContext | None, durations_s: list[float], stop: threading.Event
 ) -> None:
     body = json.dumps(account._asdict() | {"label": "load"})
-    connection = (
-        http.client.HTTPConnection(*address, timeout=LOGIN_TIMEOUT_S)
-        if tls is None
-        else http.client.HTTPSConnection(*address, timeout=LOGIN_TIMEOUT_S, context=tls)
-    )
+    if tls is None:
+        connection = http.client.HTTPConnection(*address, timeout=LOGIN_TIMEOUT_S)
+    else:
+        connection = http.client.HTTPSConnection(*address, timeout=LOGIN_TIMEOUT_S, context=tls)
+
     for number in count():
         if stop.is_set():
             break
+        # Each login claims another address, so that the limit per address does not apply.
         client = f"10.{number >> 16 & 255}.{number >> 8 & 255}.{number & 255}"
         began_s = perf_counter()
         try:
@@ -182,6 +183,7 @@ def _log_in(
             connection.close()
             stop.wait(PAUSE_S)
             continue
+
         if response.status == 201:
             durations_s.append(perf_counter() - began_s)
         else:

@@ -27,7 +27,8 @@ class Codec:
 
     def send(self, request: bytes, client: Any) -> None:
         """Add a client's request to ``unsent``."""
-        self.unsent, self.waiting[0] = request, client
+        self.unsent = request
+        self.waiting[0] = client
 
     def receive(self, data: bytes) -> list[tuple[Any, bytes]]:
         """Return the responses that this data completes, each after its client. Raises ``ValueError``."""
@@ -68,15 +69,21 @@ class WebSocketCodec(Codec):
             self._held += frame
 
     def receive(self, data: bytes) -> list[tuple[Any, bytes]]:
-        data, at, responses = self._received + data, 0, []
+        data = self._received + data
+        at = 0
+        responses = []
         if self._held is not None and b"\r\n\r\n" in data:
             if not data.startswith(b"HTTP/1.1 101"):
                 raise ValueError("the handshake was refused")
-            at, self.unsent, self._held = data.index(b"\r\n\r\n") + 4, self._held, None
+            at = data.index(b"\r\n\r\n") + 4
+            self.unsent = self._held
+            self._held = None
         while self._held is None and at + 2 <= len(data):
-            start, length = at + 2, data[at + 1]
+            start = at + 2
+            length = data[at + 1]
             if length == 126:
-                start, length = at + 4, int.from_bytes(data[at + 2 : at + 4])
+                start = at + 4
+                length = int.from_bytes(data[at + 2 : at + 4])
             if start + length > len(data):
                 break
             if data[at] == 0x81:  # text; a ping needs no answer, and a close is followed by the end of the stream
@@ -90,7 +97,12 @@ class WebSocketCodec(Codec):
         return _error_kind(int(re.findall(rb'"status": ?([0-9]+)', response)[0]))
 
 
-_DATA, _HEADERS, _RST_STREAM, _SETTINGS, _PING, _WINDOW_UPDATE = 0, 1, 3, 4, 6, 8
+_DATA = 0
+_HEADERS = 1
+_RST_STREAM = 3
+_SETTINGS = 4
+_PING = 6
+_WINDOW_UPDATE = 8
 _END_STREAM = _ACK = 1
 _END_HEADERS = 4
 _FRAME_HEAD = struct.Struct(">IBI")  # the length and type, the flags, and the stream
@@ -129,13 +141,17 @@ class GrpcCodec(Codec):
         head = _frame(_HEADERS, _END_HEADERS, stream, b"\x83\x86" + self._headers)  # POST, http
         body = _frame(_DATA, _END_STREAM, stream, len(request).to_bytes(5) + request)
         self.unsent += self._acknowledgments + head + body
-        self._acknowledgments, self._headers = b"", b"\xc1\xc0\xbf\xbe"
+        self._acknowledgments = b""
+        self._headers = b"\xc1\xc0\xbf\xbe"
 
     def receive(self, data: bytes) -> list[tuple[Any, bytes]]:
-        data, at, responses = self._received + data, 0, []
+        data = self._received + data
+        at = 0
+        responses = []
         while (start := at + _FRAME_HEAD.size) <= len(data):
             word, flags, stream = _FRAME_HEAD.unpack_from(data, at)
-            kind, end = word & 0xFF, start + (word >> 8)
+            kind = word & 0xFF
+            end = start + (word >> 8)
             if end > len(data):
                 break
             if kind == _DATA:

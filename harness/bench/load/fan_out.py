@@ -69,7 +69,9 @@ class FanOutGenerator:
             warm_until_s = perf_counter() + warm_up_s
             while perf_counter() < warm_until_s:
                 self._send_and_wait()
-            began_s, began_waiting_s, began_working_s = perf_counter(), run_queue_wait_s(), process_time()
+            began_s = perf_counter()
+            began_waiting_s = run_queue_wait_s()
+            began_working_s = process_time()
             while (now_s := perf_counter()) < began_s + seconds:
                 stats.times.record(int(self._send_and_wait() * 1e6))
                 stats.over_time.append((now_s - began_s, stats.times.count))
@@ -91,12 +93,14 @@ class FanOutGenerator:
         if request.node not in self._senders:
             self._senders[request.node] = self._connect(request.node)
         sender = self._senders[request.node]
+
         sender.sendall(request.data)
         response = sender.recv(RECEIVE_BYTES)
         acknowledged_s = perf_counter()
         if not self.workload.is_success(response):
             raise ConnectionError(f"a send failed with {response[:12].decode('latin-1')!r}")
         self.stats.responses += 1
+
         missing = self.clients * self.workload.per_request
         while missing:
             ready = self._selector.select(TIMEOUT_S)

@@ -56,7 +56,8 @@ MAX_LAG = 0.1
 MAX_RUN_QUEUE_WAIT = 0.1
 """Above this fraction of time spent waiting for a CPU, the machine counts as busy."""
 
-READ, WRITE = selectors.EVENT_READ, selectors.EVENT_WRITE
+READ = selectors.EVENT_READ
+WRITE = selectors.EVENT_WRITE
 
 BUCKETS_PER_DOUBLING = 128
 """Histogram resolution: exact up to 256 µs, and within 0.4% above."""
@@ -241,7 +242,8 @@ class Generator:
             self._busy_s = self._lag_s = 0.0
             self._reads = 0
             waited_s = run_queue_wait_s()
-            self._measuring, self._measured_from_s = True, perf_counter()
+            self._measuring = True
+            self._measured_from_s = perf_counter()
             self._loop_until(self._measured_from_s + seconds, on_tick)
             self._finish(perf_counter(), run_queue_wait_s() - waited_s)
             self._loop_until(perf_counter() + DRAIN_S, on_tick)
@@ -262,13 +264,15 @@ class Generator:
         stats.waited = waited_s / stats.seconds
         stats.busy = self._busy_s / stats.seconds
         stats.lag_us = self._lag_s / max(self._reads, 1) * 1e6
-        self._measuring, self._draining = False, True
+        self._measuring = False
+        self._draining = True
 
     # --- the loop ------------------------------------------------------------------------------------------------
 
     def _loop_until(self, end_s: float, on_tick: Callable[[Stats], None]) -> None:
         """Send requests and read responses until ``end_s`` or, once the run is over, until none is in flight."""
-        select, stats = self._selector.select, self.stats
+        select = self._selector.select
+        stats = self.stats
         woke_s = perf_counter()
         tick_s = woke_s + TICK_S
         while woke_s < end_s:
@@ -280,6 +284,7 @@ class Generator:
                     on_tick(stats)
                 if self._draining and not any(client.in_use for client in self._clients):
                     return
+
             if self._interval_s and not self._draining:
                 self._start_due(woke_s)
             now_s = perf_counter()
@@ -289,6 +294,7 @@ class Generator:
                 until_s = min(until_s, self._due_s)
             events = select(max(0.0, until_s - now_s))
             woke_s = perf_counter()
+
             for key, event in events:
                 if key.data.socket.fileno() < 0:  # closed by an earlier event
                     continue
@@ -305,12 +311,14 @@ class Generator:
             return
         except OSError:
             data = b""
+
         now_s = perf_counter()
         self._lag_s += now_s - woke_s
         self._reads += 1
         if not data:
             self._abandon(connection, now_s, "broken connection")
             return
+
         try:
             responses = codec.receive(data)
         except (ValueError, KeyError):  # malformed, or the response to no request
@@ -318,6 +326,7 @@ class Generator:
             return
         if codec.is_ending:
             self._close(connection)
+
         connection.holds_requests = True
         for client, response in responses:
             client.in_use = None
@@ -328,7 +337,8 @@ class Generator:
 
     def _handle_response(self, client: _Client, codec: Codec, response: bytes, now_s: float) -> None:
         """Record a response, and let its client continue: at once after a success, otherwise after a pause."""
-        stats, is_success = self.stats, self._workload.is_success(response)
+        stats = self.stats
+        is_success = self._workload.is_success(response)
         stats.responses += 1
         if self._measuring:
             if is_success:
@@ -375,7 +385,8 @@ class Generator:
 
     def _write(self, connection: _Connection) -> None:
         """Send as much as the socket accepts, and wait to send the rest."""
-        codec, connection.holds_requests = connection.codec, False
+        codec = connection.codec
+        connection.holds_requests = False
         try:
             sent = connection.socket.send(codec.unsent)
         except BlockingIOError:
@@ -429,7 +440,8 @@ class Generator:
         for client in self._clients:
             if client.in_use is not None and now_s - client.began_s > self._timeout_s:
                 self._abandon(client.in_use, now_s, "timeout")
-        backing_off, self._backing_off = self._backing_off, []
+        backing_off = self._backing_off
+        self._backing_off = []
         for until_s, client in backing_off:
             if until_s <= now_s:
                 self._next(client, now_s)

@@ -59,7 +59,8 @@ def message_body(response: bytes) -> bytes:
     head, _, body = response.partition(b"\r\n\r\n")
     if _LENGTH.search(head):
         return body
-    parts, at = [], 0
+    parts = []
+    at = 0
     while size := int(body[at : body.index(b"\r\n", at)].partition(b";")[0], 16):
         start = body.index(b"\r\n", at) + 2
         parts.append(body[start : start + size])

@@ -64,7 +64,8 @@ class Noise(Workload):
     """The noisy user's requests. Each client repeats one kind of request on one node."""
 
     def __init__(self, endpoints: Endpoints, user: int, chat: int, token: str) -> None:
-        self._endpoints, self._chat = endpoints, chat
+        self._endpoints = endpoints
+        self._chat = chat
         self._credentials = {"Authorization": f"Bearer {token}"} if token else user_header(user)
         mentions = [" ".join(_mention() for _ in range(MAX_MENTIONS)) for _ in range(MESSAGES_WITH_MENTIONS)]
         self._kinds = (
@@ -96,7 +97,8 @@ class Noise(Workload):
 
     def abandon_subscriptions(self, node: int) -> None:
         """Open long polls, and streams from the first message on, and close them unread; until the process ends."""
-        address, tls = self._endpoints.addresses[node], self._endpoints.tls
+        address = self._endpoints.addresses[node]
+        tls = self._endpoints.tls
         while True:
             with ExitStack() as connections:
                 for path in (f"/v1/sync?since={2**62}&wait={SYNC_WAIT_MAX_S}", "/v1/events?since=0") * (ABANDONED // 2):

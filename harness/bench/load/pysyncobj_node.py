@@ -43,6 +43,7 @@ def main(arguments: list[str]) -> None:
     port, journal, own, *others = arguments
     values = Values(own, others, journal)
     received: dict[socket.socket, bytes] = {}
+
     with socket.create_server((HOST, int(port)), backlog=1024) as listener, selectors.DefaultSelector() as selector:
         selector.register(listener, selectors.EVENT_READ)
         while True:
@@ -54,6 +55,7 @@ def main(arguments: list[str]) -> None:
                     selector.register(connection, selectors.EVENT_READ)
                     received[connection] = b""
                     continue
+
                 try:
                     data = ready.recv(65536)
                 except OSError:

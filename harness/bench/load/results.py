@@ -6,7 +6,7 @@ None stands for a counter that a node did not report.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
@@ -138,7 +138,8 @@ def _node_usage(
     node_id: int, leads: bool, before: Counters, after: Counters, responses: int, elapsed_s: float
 ) -> NodeUsage:
     cpu_s = _increase(before.cpu_s, after.cpu_s)
-    syncs, commits = _increase(before.syncs, after.syncs), _increase(before.commits, after.commits)
+    syncs = _increase(before.syncs, after.syncs)
+    commits = _increase(before.commits, after.commits)
     return NodeUsage(
         node_id,
         leads,
@@ -170,7 +171,15 @@ def _ms(us: float) -> float:
 
 def summarize_loads(runs: Sequence[LoadRun]) -> list[Row]:
     """Return one row of medians per load, in order of first appearance."""
-    return [_row(load, [run for run in runs if run.step == load]) for load in dict.fromkeys(run.step for run in runs)]
+    by_load: dict[Load, list[LoadRun]] = {}
+    for run in runs:
+        by_load.setdefault(run.step, []).append(run)
+    return [_row(load, repetitions) for load, repetitions in by_load.items()]
+
+
+def _median_if_known(values: Iterable[float | None]) -> float | None:
+    known = [value for value in values if value is not None]
+    return median(known) if known else None
 
 
 def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
@@ -178,11 +187,11 @@ def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
     for run in runs:
         errors.update(run.errors)
     log_ins_ms = [ms for run in runs for ms in run.log_ins_ms]
-    quiet_ms = [run.quiet_p99_ms for run in runs if run.quiet_p99_ms is not None]
-    leaders, followers = (
-        [node.cpu_us for run in runs for node in run.nodes if node.leads is leads and node.cpu_us is not None]
-        for leads in (True, False)
-    )
+    nodes = [node for run in runs for node in run.nodes]
+    leaders_us = [node.cpu_us for node in nodes if node.leads]
+    followers_us = [node.cpu_us for node in nodes if not node.leads]
+    doubt = next((run.doubt for run in runs if run.doubt), "")
+
     return Row(
         workload=load.workload,
         clients=load.clients,
@@ -191,11 +200,11 @@ def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
         **{name: median(getattr(run, name) for run in runs) for name in MEDIAN_FIELDS},
         errors=dict(errors),
         late=sum(run.late for run in runs),
-        leader_cpu_us=median(leaders) if leaders else None,
-        follower_cpu_us=median(followers) if followers else None,
-        doubt=next((run.doubt for run in runs if run.doubt), ""),
-        log_in_ms=median(log_ins_ms) if log_ins_ms else None,
-        quiet_p99_ms=median(quiet_ms) if quiet_ms else None,
+        leader_cpu_us=_median_if_known(leaders_us),
+        follower_cpu_us=_median_if_known(followers_us),
+        doubt=doubt,
+        log_in_ms=_median_if_known(log_ins_ms),
+        quiet_p99_ms=_median_if_known(run.quiet_p99_ms for run in runs),
         leader_changes=sum(run.leader_changes or 0 for run in runs),
     )
 

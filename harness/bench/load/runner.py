@@ -102,12 +102,14 @@ def run_loads(
 
 def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progress: Progress) -> LoadRun:
     """Run one load once on one system."""
-    endpoints, workload = system.endpoints(), system.workloads[load.workload]
+    endpoints = system.endpoints()
+    workload = system.workloads[load.workload]
     workload.leader = endpoints.leader
     open_file_limit(load.clients * len(endpoints.ids) + RESERVED_FILES)
     use_tls = endpoints.tls is not None
     before = [fetch_counters(address, use_tls=use_tls) for address in endpoints.addresses]
     began_s = perf_counter()
+
     quiet = None
     background: AbstractContextManager[list[float] | None] = nullcontext()
     generator: Generator | FanOutGenerator
@@ -118,19 +120,22 @@ def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progr
     elif isinstance(workload, NoisyNeighbor):
         warm_up_s *= noisy_neighbor.QUIET_WARM_UPS
         quiet = noisy_neighbor.other_user(endpoints, workload, load.rate).run(seconds, warm_up_s=warm_up_s)
-        generator, warm_up_s = noisy_neighbor.other_user(endpoints, workload, load.rate), 0.0  # the onset counts
+        generator = noisy_neighbor.other_user(endpoints, workload, load.rate)
+        warm_up_s = 0.0  # the onset counts
         background = noisy_neighbor.running(endpoints, workload, load.clients, seconds)
     else:
         generator = Generator(endpoints.addresses, workload, load.clients, rate=load.rate, tls=endpoints.tls)
     if isinstance(workload, SendDuringLogins):
         background = background_logins(endpoints.addresses[endpoints.leader], workload.account, endpoints.tls)
+
     with background as logins_s:
         stats = generator.run(seconds, warm_up_s=warm_up_s, on_tick=lambda stats: progress(system.name, load, stats))
     elapsed_s = perf_counter() - began_s
+
     after = [fetch_counters(address, use_tls=use_tls) for address in endpoints.addresses]
     leads = [number == endpoints.leader for number in range(len(endpoints.ids))]
     nodes = list(zip(endpoints.ids, leads, before, after, strict=True))
-    return summarize_run(load, stats, per_request, elapsed_s, nodes, logins_s or (), quiet)
+    return summarize_run(load, stats, per_request, elapsed_s, nodes, logins_s=logins_s or (), quiet=quiet)
 
 
 # --- the checked load (--check) -----------------------------------------------------------------------------------
@@ -223,13 +228,16 @@ async def _read_everything(endpoints: Endpoints, recorder: Recorder, workload: R
         free = _recorded_callers(client, recorder)
 
         async def read(user: int, chat: int) -> None:
-            lane, after, length = free.pop(), 0, 1
+            lane = free.pop()
+            after = 0
+            length = 1
             while after < length:
                 request = {"actor": str(user), "chat": str(chat), "after": after, "limit": PAGE_MAX_ITEMS}
                 reply = (await lane.call("read", request, timeout_s=CALL_TIMEOUT_S)).reply
                 if not reply.get("items"):
                     break
-                after, length = reply["items"][-1]["seq"], reply["as_of"]
+                after = reply["items"][-1]["seq"]
+                length = reply["as_of"]
             free.append(lane)
 
         owned = zip(workload.users, workload.chats, strict=True)

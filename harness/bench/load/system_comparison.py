@@ -216,7 +216,8 @@ def running_pysyncobj(directory: Path) -> AbstractContextManager[Endpoints]:
     peers = [f"{HOST}:{port}" for port in ports[NODES:]]
 
     def commands(node: int) -> list[list[str]]:
-        own, journal = peers[node - 1], str(directory / f"journal-{node}")
+        own = peers[node - 1]
+        journal = str(directory / f"journal-{node}")
         others = [peer for peer in peers if peer != own]
         return [python("-m", "harness.bench.load.pysyncobj_node", str(ports[node - 1]), journal, own, *others)]
 

@@ -303,7 +303,8 @@ class RandomReadsAndSends(ChatWorkload):
         self._reads = [False] * clients
 
     def next_request(self, client: int) -> RawRequest:
-        user, chat = self.users[client], self._random.choice(self.chats[client])
+        user = self.users[client]
+        chat = self._random.choice(self.chats[client])
         node = self._random.randrange(self._nodes)
         reads = self._reads[client] = not self._reads[client]
         if reads:

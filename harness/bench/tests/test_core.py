@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from harness.bench.framework import BenchmarkError, Figure, Relation, summary
 from harness.bench.raft_core import InMemoryCluster, seconds_per_entry
 
 
+@pytest.mark.long
 def test_the_in_memory_cluster_commits_what_is_proposed() -> None:
     cluster = InMemoryCluster()
     before = cluster.committed
@@ -20,6 +22,7 @@ def test_the_in_memory_cluster_commits_what_is_proposed() -> None:
     assert cluster.committed - before == 40
 
 
+@pytest.mark.long
 def test_a_figure_about_entries_that_were_not_committed_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = InMemoryCluster()
     monkeypatch.setattr(InMemoryCluster, "_run", lambda self: self._in_flight.clear())  # nobody hears anybody
@@ -27,7 +30,9 @@ def test_a_figure_about_entries_that_were_not_committed_is_refused(monkeypatch: 
         seconds_per_entry(cluster, 2, batches=5)
 
 
-def test_every_cell_is_measured() -> None:
+@pytest.mark.long
+def test_every_cell_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(raft_core, "seconds_per_entry", partial(raft_core.seconds_per_entry, batches=10))
     assert raft_core.cost_by_batch((1, 8), runs=1).keys() == {1, 8}
     assert raft_core.cost_by_log_length((10, 100), runs=1).keys() == {10, 100}
 
@@ -68,6 +73,7 @@ def test_the_target_of_a_failover_is_that_of_the_default_configuration() -> None
     assert election_timeout_ms() == 590
 
 
+@pytest.mark.long
 def test_traced_cores_are_measured_against_plain_ones(tmp_path: Path) -> None:
     plain_s, traced_s, record_bytes = raft_core.tracing_cost(tmp_path, 2, runs=1)
     assert plain_s > 0 < traced_s

@@ -20,6 +20,7 @@ def test_the_sizes_are_powers_of_ten_and_the_last(messages, sizes):
     assert growth.Plan(messages, 1, 1, 0, None, 1, quick=False).sizes == sizes
 
 
+@pytest.mark.long
 def test_a_fill_sends_distinct_messages_up_to_the_size_or_the_deadline(monkeypatch):
     sent = []
 
@@ -49,7 +50,7 @@ def test_a_node_that_does_not_respond_is_not_idle(monkeypatch):
         growth._cpu_s_once_idle(nodes)
 
 
-def test_what_the_system_does_not_report_is_not_zero(monkeypatch):
+def test_unavailable_measurement_is_not_reported_as_zero(monkeypatch):
     monkeypatch.setattr(growth, "fetch_counters", lambda _: Counters(commits=1))
     node = SimpleNamespace(http=None, process=SimpleNamespace(pid=0))
     assert math.isnan(growth._cpu_s_once_idle([node]))

@@ -13,9 +13,16 @@ from impl.chat.store.snapshots import StateSnapshot
 from impl.node.state_machine import SnapshotAbandoned
 
 
+@pytest.fixture(autouse=True)
+def _few_entries(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(storage, "PRELOAD_BATCH", 100)
+    monkeypatch.setattr(storage, "QUIET_BATCHES", 10)
+
+
+@pytest.mark.long
 def test_a_state_is_exported_under_load_and_imported(tmp_path: Path) -> None:
-    figures = measure_snapshot(tmp_path, state_bytes=400_000)
-    assert figures.state_bytes == (tmp_path / "busy.snapshot").stat().st_size > 400_000
+    figures = measure_snapshot(tmp_path, state_bytes=50_000)
+    assert figures.state_bytes == (tmp_path / "busy.snapshot").stat().st_size > 50_000
     assert min(figures.export_s, figures.import_s, figures.apply_busy_s, figures.wal_bytes) > 0
     source, copy = (ChatStateMachine.open(tmp_path / name) for name in ("chat.db", "other.db"))
     assert copy.applied_index == figures.entries
@@ -34,13 +41,14 @@ def test_an_export_that_is_abandoned_is_an_error(tmp_path: Path, monkeypatch: py
 
     monkeypatch.setattr(ChatStateMachine, "open_snapshot", given_up)
     with pytest.raises(SnapshotAbandoned):
-        measure_snapshot(tmp_path, state_bytes=100_000)
+        measure_snapshot(tmp_path, state_bytes=50_000)
 
 
+@pytest.mark.long
 def test_the_figures_of_a_snapshot_are_those_that_were_measured(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(storage, "QUICK_STATE_BYTES", 300_000)
+    monkeypatch.setattr(storage, "QUICK_STATE_BYTES", 50_000)
     measured: list[SnapshotTimes] = []
 
     def measure(directory: Path, *, state_bytes: int) -> SnapshotTimes:

@@ -122,21 +122,23 @@ class Split(NamedTuple):
 def guessable_pieces(password: str, *names: str) -> tuple[str, ...]:
     """Return the pieces that make a password easy to guess, or () if it is not. ``names`` count as common words."""
     text = normalize_password(password).casefold()[:CHECKED_CHARACTERS]
-    best = [Split(0.0, ())]
+    best = [Split(0.0, ())]  # for each prefix, by its length
     for end in range(1, len(text) + 1):
         splits = []
         for begin in range(max(0, end - PIECE_MAX_CHARACTERS), end):
             piece = text[begin:end]
             log_guesses = _log_guesses(piece, text[:begin], names)
-            if log_guesses is not None:
-                before = best[begin]
-                splits.append(
-                    Split(
-                        before.log_guesses + log_guesses, (*before.pieces, piece) if len(piece) > 1 else before.pieces
-                    )
-                )
+            if log_guesses is None:
+                continue
+            before = best[begin]
+            pieces = (*before.pieces, piece) if len(piece) > 1 else before.pieces
+            splits.append(Split(before.log_guesses + log_guesses, pieces))
         best.append(min(splits))
-    return best[-1].pieces if best[-1].log_guesses < log10(GUESSES_MIN) else ()
+
+    whole = best[-1]
+    if whole.log_guesses < log10(GUESSES_MIN):
+        return whole.pieces
+    return ()
 
 
 def _log_guesses(piece: str, before: str, names: tuple[str, ...]) -> float | None:
@@ -148,6 +150,11 @@ def _log_guesses(piece: str, before: str, names: tuple[str, ...]) -> float | Non
     rank = _ranks().get(piece) or _ranks().get(piece.translate(SUBSTITUTIONS))
     if rank is not None:
         return log10(rank)
+    return _log_guesses_of_pattern(piece)
+
+
+def _log_guesses_of_pattern(piece: str) -> float | None:
+    """Estimate log10 of the guesses for a repeated character, a run of keys or a year; None for anything else."""
     if len(set(piece)) == 1:
         return 1.5
     if len(piece) > 2 and any(piece in row for row in _key_sequences()):

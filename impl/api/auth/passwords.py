@@ -20,6 +20,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import trio
 
 from impl.chat.text import normalize_password, password_forms
+from impl.node import reasons
 from impl.node.environment import Environment
 from impl.node.service import NotDone
 from impl.runtime.formats import CHAT_VERSIONS
@@ -52,7 +53,8 @@ class Passwords:
 
     async def hashed(self, password: str) -> str:
         """Return the password's argon2id hash, with its parameters and a new salt. Raises ``NotDone`` if overloaded."""
-        password = normalize_password(password) if self._is_upgraded() else password
+        if self._is_upgraded():
+            password = normalize_password(password)
         return await self._run(_hash, password, self._environment.entropy.randbytes(SALT_BYTES))
 
     async def is_right(self, password: str, hashed: str) -> bool:
@@ -62,7 +64,7 @@ class Passwords:
     async def _run(self, function: Callable[..., T], *arguments: str | bytes) -> T:
         """Call a function in the low-priority password-hashing thread. Raises ``NotDone`` if too many calls wait."""
         if self._limiter.statistics().tasks_waiting >= MAX_WAITING:
-            raise NotDone("overloaded", "too many concurrent logins")
+            raise NotDone(reasons.OVERLOADED, "too many concurrent logins")
         async with self._limiter:
             return await self._environment.low_priority_thread(function, *arguments, self._environment.password_cost)
 
@@ -71,7 +73,8 @@ class Passwords:
 def _hasher(cost: Cost = None):  # type: ignore[no-untyped-def]
     from argon2 import PasswordHasher, Type  # takes 10 ms, and most nodes never need it
 
-    return PasswordHasher(*(cost or (TIME_COST, MEMORY_KIB)), PARALLELISM, type=Type.ID)
+    time_cost, memory_kib = cost or (TIME_COST, MEMORY_KIB)
+    return PasswordHasher(time_cost, memory_kib, PARALLELISM, type=Type.ID)
 
 
 @cache

@@ -19,6 +19,7 @@ from typing import NamedTuple, cast
 import trio
 
 from impl.api.error_mapping import rejection
+from impl.api.quotas import quota_key
 from impl.chat.commands import (
     Command,
     FindSession,
@@ -41,6 +42,7 @@ from impl.chat.secrets import digest_of
 from impl.chat.service import ChatService, Outcome, execute_many, search
 from impl.http.header_formats import read_token
 from impl.http.problems import Problem, unauthenticated
+from impl.node import reasons
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
@@ -52,6 +54,7 @@ class Caller(NamedTuple):
 
     user_id: int
     service: SessionService
+    quota_key: int
     scope: str = ""  # of an API token; empty for a login
     only_chat: int = 0  # the chat to which an API token is restricted, if any
 
@@ -71,17 +74,21 @@ class Authenticator:
 
     async def authenticate(self, authorization: Sequence[bytes]) -> Caller:
         """Return the caller that the ``Authorization`` header identifies. Raises ``Problem`` (401) and ``NotDone``."""
-        found = _BEARER.fullmatch(authorization[0]) if len(authorization) == 1 else None
-        if found is None:
+        bearer = _BEARER.fullmatch(authorization[0]) if len(authorization) == 1 else None
+        if bearer is None:
             raise unauthenticated("Send one header 'Authorization: Bearer <token>'; POST /v1/sessions creates a token.")
+
         value = authorization[0]
         caller = self.cached(value)
-        if caller is None:
-            caller = await self._authenticate(found[1].decode("ascii"))
-            self._cache.pop(value, None)
-            self._cache[value] = caller, trio.current_time() + self._limits.token_cache_ttl_s
-            if len(self._cache) > self._limits.token_cache_size:
-                del self._cache[next(iter(self._cache))]
+        if caller is not None:
+            return caller
+
+        caller = await self._authenticate(bearer[1].decode("ascii"))
+        self._cache.pop(value, None)  # so that it becomes the newest entry
+        self._cache[value] = caller, trio.current_time() + self._limits.token_cache_ttl_s
+        if len(self._cache) > self._limits.token_cache_size:
+            oldest = next(iter(self._cache))
+            del self._cache[oldest]
         return caller
 
     async def authenticate_webhook(self, token: str) -> Caller:
@@ -110,14 +117,18 @@ class Authenticator:
         if caller is None and status.membership == "waiting":
             if changes:  # now, because the node may be a member by the time the body has arrived
                 raise NotDone(
-                    "no-place", f"node {status.node_id} is waiting, not a member: ask a member of the cluster"
+                    reasons.NO_PLACE, f"node {status.node_id} is waiting, not a member: ask a member of the cluster"
                 )
             return  # it has no state to show
-        is_member = status.membership in ("voter", "learner")  # other nodes reject changes anyway
-        is_trusted = caller is None and not status.needs_sessions and not (changes and is_member)
-        service, user_id = (self._service, 0) if caller is None else (caller.service, caller.user_id)
-        consistency: Consistency = "stale" if is_trusted else "linearizable"
-        reply = await service.execute(MayOperate(user_id), timeout_s=self._request_timeout_s, consistency=consistency)
+
+        timeout_s = self._request_timeout_s
+        if caller is not None:
+            reply = await caller.service.execute(MayOperate(caller.user_id), timeout_s=timeout_s)
+        else:
+            is_member = status.membership in ("voter", "learner")  # other nodes reject changes anyway
+            must_be_current = status.needs_sessions or (changes and is_member)
+            consistency: Consistency = "linearizable" if must_be_current else "stale"
+            reply = await self._service.execute(MayOperate(0), timeout_s=timeout_s, consistency=consistency)
         if isinstance(reply, Rejected):
             raise rejection(reply, None)
 
@@ -126,16 +137,22 @@ class Authenticator:
             session_id, secret = read_token(token)
         except ValueError:
             raise _session_ended() from None
+
         reply = await self._service.execute(FindSession(session_id), timeout_s=self._request_timeout_s)
         assert isinstance(reply, Sessions)
         session = reply.items[0] if reply.items else None
         if session is None or not compare_digest(session.secret, digest_of(secret)):
             raise _session_ended()
+
         if reply.time_ms - session.used_ms > USE_STEP_MS:
             with suppress(NotDone, OutcomeUnknown):  # not the request's own outcome; the next lookup tries again
                 await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
         return Caller(
-            session.user_id, SessionService(self._service, session.session_id), session.scope, session.only_chat
+            user_id=session.user_id,
+            service=SessionService(self._service, session.session_id),
+            quota_key=quota_key(session.user_id, has_token=True),
+            scope=session.scope,
+            only_chat=session.only_chat,
         )
 
 
@@ -152,8 +169,9 @@ class SessionService:
         self._service = service
 
     async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
-        upgraded: Consistency = "linearizable" if consistency == "stale" else consistency
-        return await self._service.execute(self._wrap(command), timeout_s=timeout_s, consistency=upgraded)
+        if consistency == "stale":  # an older state may not know that the session has ended
+            consistency = "linearizable"
+        return await self._service.execute(self._wrap(command), timeout_s=timeout_s, consistency=consistency)
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
         wrapped = [self._wrap_write(command) for command in commands]

@@ -37,6 +37,7 @@ class AccountEndpoints(EndpointGroup):
             reject_weak_password(body.password, "password", body.username)
             hashed = await self._context.passwords.hashed(body.password)
             command = commands.Register(txn_id, body.username, hashed)
+
         try:
             reply = await self._execute(command, commands.UserCreated)
         except Problem as problem:
@@ -56,10 +57,13 @@ class AccountEndpoints(EndpointGroup):
         """Log in: open a session and return its token."""
         self._context.address_logins.count(address)
         self._context.account_logins.count(body.username)
-        found = await self._service.execute(commands.FindAccount(body.username), timeout_s=self._request_timeout_s)
-        account = found if isinstance(found, commands.Account) else commands.Account(0, "")
+
+        account = await self._service.execute(commands.FindAccount(body.username), timeout_s=self._request_timeout_s)
+        if not isinstance(account, commands.Account):
+            account = commands.Account(0, "")  # is checked all the same, so that the delay reveals nothing
         if not await self._context.passwords.is_right(body.password, account.password):
             raise Problem(problems.WRONG_CREDENTIALS, "The username or password is wrong.")
+
         secret = new_secret(self._context.environment.entropy)
         command = commands.LogIn(account.user_id, account.password, digest_of(secret), body.label)
         opened = await self._execute(command, commands.SessionOpened)
@@ -74,6 +78,7 @@ class AccountEndpoints(EndpointGroup):
         only_chat = 0 if body.chat_id is None else schemas.parse_id(body.chat_id)
         if only_chat is None:
             raise problems.unknown_chat(str(body.chat_id))
+
         secret = new_secret(self._context.environment.entropy)
         command = commands.MakeToken(
             actor,

@@ -21,6 +21,7 @@ from impl.chat.service import ChatService
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS
 from impl.http.problems import Problem
+from impl.node import reasons
 from impl.node.disk_io import RunBlocking
 from impl.node.environment import Environment
 from impl.node.service import ClusterService, Consistency, NotDone, OutcomeUnknown
@@ -92,7 +93,9 @@ class EndpointGroup:
     ) -> Expected:
         """Execute a command whose reply must have the expected type. Raises ``Problem`` for a rejection."""
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
-        return expect(command, await self._finish(command, reply) if type(reply) is DoneInPart else reply, expected)
+        if type(reply) is DoneInPart:
+            reply = await self._finish(command, reply)
+        return expect(command, reply, expected)
 
     async def _finish(self, command: Command, reply: Reply) -> Reply:
         """Repeat a command that runs in steps until it is done, and return the last reply.
@@ -102,7 +105,7 @@ class EndpointGroup:
         try:
             while isinstance(reply, DoneInPart):
                 if self._turn.has_ended():
-                    raise NotDone("overloaded", "the client closed the connection")
+                    raise NotDone(reasons.OVERLOADED, "the client closed the connection")
                 if isinstance(command, ForgetTexts):
                     command = msgspec.structs.replace(command, after=reply.next)
                 self._turn.release()
@@ -142,6 +145,8 @@ def cut(items: Sequence[Item], page: Page | None, id_of: Callable[[Item], int]) 
     selected items and the ``after`` cursor for the next page (None on the last page)."""
     if page is None:
         return items, None
-    left = [item for item in items if id_of(item) > page.after]
-    shown = left[: page.limit]
-    return shown, id_of(shown[-1]) if len(left) > page.limit else None
+    remaining = [item for item in items if id_of(item) > page.after]
+    if len(remaining) <= page.limit:
+        return remaining, None
+    selected = remaining[: page.limit]
+    return selected, id_of(selected[-1])

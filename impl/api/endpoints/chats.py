@@ -38,6 +38,7 @@ from impl.chat.service import Outcome, execute_many
 from impl.http import header_formats, problems
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
+from impl.node import reasons
 from impl.node.service import Consistency, NotDone, OutcomeUnknown
 from impl.runtime.event_loop import current_time
 
@@ -68,7 +69,8 @@ class ChatEndpoints(EndpointGroup):
     @Operation("GET", "/v1/users/me")
     async def me(self, actor: Caller, consistency: ConsistencyParameter) -> schemas.User:
         """Look up the caller."""
-        return schemas.Caller(**dict(await self.user(actor, actor, consistency)))
+        user = await self.user(actor, actor, consistency)
+        return schemas.Caller(**dict(user))
 
     @Operation("GET", "/v1/users/{user}")
     async def user(self, actor: Caller, user_id: UserId, consistency: ConsistencyParameter) -> schemas.User:
@@ -87,6 +89,7 @@ class ChatEndpoints(EndpointGroup):
             listed = await self._execute(commands.ListChats(actor), commands.Chats, consistency)
             empty = schemas.ChatList(items=(), as_of=listed.as_of)
             return await self._encode_list(empty, listed.items, schemas.listed_chat)
+
         extended = commands.Page(page.after, page.limit + 1)
         reply = await self._execute(commands.ListOwnChats(actor, extended), commands.OwnChats, consistency)
         items = tuple(map(schemas.own_chat, reply.items[: page.limit]))
@@ -115,9 +118,10 @@ class ChatEndpoints(EndpointGroup):
         """Get or create the direct chat between the caller and a user."""
         command = commands.OpenDirect(actor, txn_id, user_id)
         reply = await self._run(command)
-        created = isinstance(reply, commands.ChatCreated)
-        chat = reply if isinstance(reply, commands.ChatFound) else expect(command, reply, commands.ChatCreated)
-        return schemas.DirectChat(chat_id=str(chat.chat_id), created=created, as_of=chat.as_of)
+        if isinstance(reply, commands.ChatFound):
+            return schemas.DirectChat(chat_id=str(reply.chat_id), created=False, as_of=reply.as_of)
+        chat = expect(command, reply, commands.ChatCreated)
+        return schemas.DirectChat(chat_id=str(chat.chat_id), created=True, as_of=chat.as_of)
 
     @Operation("PUT", "/v1/chats/{chat}/name", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def rename(self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewName) -> ChatChange:
@@ -211,9 +215,10 @@ class ChatEndpoints(EndpointGroup):
     ) -> Annotated[bytes, schemas.MemberList, schemas.MemberPage]:
         """List the members of a chat."""
         reply = await self._execute(commands.ListMembers(actor, chat, one_more(page)), commands.Members, consistency)
-        user_ids = reply.user_ids if page is None else reply.user_ids[: page.limit]
+        user_ids = reply.user_ids
         empty = schemas.MemberList(items=(), as_of=reply.as_of)
         if page is not None:
+            user_ids = user_ids[: page.limit]
             cursor = str(user_ids[-1]) if len(reply.user_ids) > page.limit else None
             empty = schemas.MemberPage(**dict(empty), next=cursor)
         return await self._encode_list(empty, user_ids, schemas.listed_id)
@@ -316,9 +321,12 @@ class ChatEndpoints(EndpointGroup):
         self, actor: Caller, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage
     ) -> Annotated[bytes, schemas.Sent]:
         """Send a message. A retry with the same transaction id has no effect and returns the same response."""
-        if (body.kind == "text") != (body.about is None):
+        needs_about = body.kind != "text"
+        has_about = body.about is not None
+        if needs_about != has_about:
             rule = "is required for the kinds reply, edit and react, and not allowed otherwise"
             raise problems.invalid([("about", rule)])
+
         self._turn.raise_to(costs.text_cost(body.text))
         command: commands.Send | commands.SendAbout = commands.Send(actor, chat, txn_id, body.text)
         if body.about is not None:
@@ -346,10 +354,12 @@ class ChatEndpoints(EndpointGroup):
         if max(chats) > header_formats.ID_MAX:
             field = f"messages.{chats.index(max(chats))}.chat_id"
             raise problems.invalid([(field, "too large for a chat id")])
+
         sends = [
             commands.Send(actor, chat, message.txn_id, message.text)
             for chat, message in zip(chats, body.messages, strict=True)
         ]
+
         cost = costs.batch_cost(list(map(attrgetter("text"), sends)))
         if cost > self._turn.units:
             self._turn.raise_to(cost)
@@ -357,6 +367,7 @@ class ChatEndpoints(EndpointGroup):
             outcomes = await execute_many(self._service, sends, timeout_s=self._request_timeout_s)
         else:
             outcomes = await self._execute_in_slices(sends)
+
         if isinstance(outcomes[0], NotDone) and all(isinstance(outcome, NotDone) for outcome in outcomes):
             raise outcomes[0]  # cheaper under overload than encoding each error
         return schemas.sent_batch(map(_outcome, sends, outcomes))
@@ -367,26 +378,36 @@ class ChatEndpoints(EndpointGroup):
         After a failure, the remaining messages are not done: they must not overtake one that may still commit. Nor
         does a slice begin so late that the client may give up before it learns of the progress.
         """
-        quotas, began_s = self._context.quotas, current_time() - self._turn.waited_s
+        quotas = self._context.quotas
+        began_s = current_time() - self._turn.waited_s
         totals = list(accumulate([costs.text_cost(send.text) for send in sends], initial=0))
         outcomes: list[Outcome] = []
         timeout_s = self._request_timeout_s
-        while (begin := len(outcomes)) < len(sends):
-            end = max(bisect_right(totals, totals[begin] + quotas.max_entry_cost) - 1, begin + 1)
+
+        while len(outcomes) < len(sends):
+            begin = len(outcomes)
+            affordable_end = bisect_right(totals, totals[begin] + quotas.max_entry_cost) - 1
+            end = max(affordable_end, begin + 1)  # a single message may exceed the limit
             outcomes += await execute_many(self._service, sends[begin:end], timeout_s=timeout_s)
             if end == len(sends):
                 break
+
             taken_s = current_time() - began_s
             timeout_s = self._context.request_timeout_s - taken_s
-            failure = next((one for one in outcomes[begin:] if isinstance(one, Exception)), None)
+            failure = next((outcome for outcome in outcomes[begin:] if isinstance(outcome, Exception)), None)
             if failure is not None or taken_s > quotas.wait_s:
-                late = NotDone("overloaded", "earlier messages of the batch took too long; send this one again")
-                outcomes += [failure if isinstance(failure, NotDone) else late] * (len(sends) - end)
+                if not isinstance(failure, NotDone):
+                    failure = NotDone(
+                        reasons.OVERLOADED, "earlier messages of the batch took too long; send this one again"
+                    )
+                outcomes += [failure] * (len(sends) - end)
         return outcomes
 
     async def _change(self, command: commands.WriteOnChat) -> commands.Posted | commands.Unchanged:
         reply = await self._run(command)
-        return reply if isinstance(reply, commands.Unchanged) else expect(command, reply, commands.Posted)
+        if isinstance(reply, commands.Unchanged):
+            return reply
+        return expect(command, reply, commands.Posted)
 
 
 def _outcome(send: commands.Send, outcome: Outcome) -> bytes:

@@ -9,7 +9,8 @@ from impl.api.endpoints.base import EndpointGroup, cut
 from impl.api.parameters import Caller, ConsistencyParameter, IdPage, NamePage
 from impl.api.routing import Operation
 from impl.chat import commands
-from impl.node.service import EARLIER_RELEASE, NotDone
+from impl.node import reasons
+from impl.node.service import NotDone
 
 
 class DirectoryEndpoints(EndpointGroup):
@@ -18,7 +19,7 @@ class DirectoryEndpoints(EndpointGroup):
         """List the chats that are open to all users."""
         if not self._context.supports_schema(commands.RULES_V6):
             problem = "a member runs an earlier release, whose private chats are open at first: upgrade all nodes"
-            raise NotDone(EARLIER_RELEASE, problem)
+            raise NotDone(reasons.EARLIER_RELEASE, problem)
         query = commands.ListOpenChats(actor, commands.Page(page.after, page.limit + 1))
         reply = await self._execute(query, commands.OpenChats, consistency)
         chats, cursor = cut(reply.items, page, lambda chat: chat.chat_id)

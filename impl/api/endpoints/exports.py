@@ -59,7 +59,9 @@ class ExportEndpoints(EndpointGroup):
             query = commands.ReadMessages(actor, chat.chat_id, after, min(PAGE_ITEMS, chat.as_of - after))
             messages = (await self._page(query, commands.Messages)).items
             if authors := {message.author for message in messages} - known:
-                known = authors | known if len(known) < MAX_KNOWN_AUTHORS else authors
+                if len(known) >= MAX_KNOWN_AUTHORS:
+                    known.clear()
+                known |= authors
                 users = await self._page(commands.LookUpUsers(actor, tuple(sorted(authors))), commands.Users)
                 await write((b"user", schemas.user_item(user)) for user in users.items)
             await write((b"message", schemas.event(chat.chat_id, message)) for message in messages)
@@ -71,19 +73,24 @@ class ExportEndpoints(EndpointGroup):
         users = await self._execute(commands.LookUpUsers(actor, (actor,)), commands.Users)
         head: list[Record] = [(b"user", schemas.user_item(user)) for user in users.items]
         current_id = session_id_of(self._service)
-        head += [(b"session", schemas.session_item(one, sessions.time_ms, current_id)) for one in sessions.items]
+        for session in sessions.items:
+            head.append((b"session", schemas.session_item(session, sessions.time_ms, current_id)))
         return _Export(f"user-{actor}", partial(self._write_account, actor, head), self._charge)
 
     async def _write_account(self, actor: int, head: list[Record], write: Write) -> None:
         await write(head)
-        page = first = commands.Page(0, PAGE_ITEMS)
+        first = commands.Page(0, PAGE_ITEMS)
+
+        page = first
         while invitations := (await self._page(commands.ListInvitations(actor, page), commands.Invitations)).items:
-            await write((b"invitation", schemas.invitation(one)) for one in invitations)
+            await write((b"invitation", schemas.invitation(invitation)) for invitation in invitations)
             page = commands.Page(invitations[-1].chat_id, PAGE_ITEMS)
+
         page = first
         while chats := (await self._page(commands.ListOwnChats(actor, page), commands.OwnChats)).items:
             await write((b"chat", schemas.own_chat(chat)) for chat in chats)
             page = commands.Page(chats[-1].chat_id, PAGE_ITEMS)
+
         page = first
         while texts := (await self._page(commands.ListOwnTexts(actor, page), commands.OwnTexts)).items:
             await write((b"message", schemas.event(found.chat_id, found.message)) for found in texts)
@@ -130,7 +137,8 @@ class _Export(Response):
             nonlocal count
             lines = [_line(*record) for record in records]
             count += len(lines)
-            self._charge(body := b"".join(lines))
+            body = b"".join(lines)
+            self._charge(body)
             await send({"type": "http.response.body", "body": body, "more_body": not is_last})
 
         await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})

@@ -16,6 +16,7 @@ from impl.api.routing import Operation
 from impl.api.schemas import Body
 from impl.chat import commands, markdown
 from impl.http import limits
+from impl.node import reasons
 from impl.node.service import NotDone
 
 STEPS_PER_UNIT: Final = 2
@@ -57,15 +58,17 @@ class MarkdownEndpoints(EndpointGroup):
                 self._turn.charge(len(parsed) + steps // STEPS_PER_UNIT)
                 trees += parsed
             return b'{"items":[%b]}' % b",".join(trees)
-        raise NotDone("overloaded", "parsing took too long; send fewer texts at once")
+        raise NotDone(reasons.OVERLOADED, "parsing took too long; send fewer texts at once")
 
 
 def _parse_some(texts: Sequence[str]) -> tuple[list[bytes], int]:
     """Parse texts until ``STEPS_PER_CALL`` are spent. Return their encoded trees and the steps."""
-    trees, spent = [], 0
+    trees = []
+    spent = 0
     for text in texts:
         blocks, steps = markdown.parse(text)
         trees.append(msgspec.json.encode(blocks))
-        if (spent := spent + steps) >= STEPS_PER_CALL:
+        spent += steps
+        if spent >= STEPS_PER_CALL:
             break
     return trees, spent

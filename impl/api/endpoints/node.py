@@ -61,9 +61,10 @@ class NodeEndpoints(EndpointGroup):
         if alarm := status.alarms.get(status.refuses_reads):
             detail = f"The node is out of service: {alarm}."
             raise Problem(problems.NOT_READY, detail, members={"reason": status.refuses_reads})
-        why = NOT_A_MEMBER.get(status.membership, "" if status.leader_id else NO_LEADER)
-        if why:
-            raise Problem(problems.NOT_READY, why.format(status=status))
+        if status.membership in NOT_A_MEMBER:
+            raise Problem(problems.NOT_READY, NOT_A_MEMBER[status.membership].format(status=status))
+        if not status.leader_id:
+            raise Problem(problems.NOT_READY, NO_LEADER)
         if status.refuses_users:
             raise Problem(problems.NOT_READY, NO_USERS, members={"reason": status.refuses_users})
         if status.refuses_reads:

@@ -38,6 +38,7 @@ from impl.http import problems
 from impl.http.asgi import HANDOVER, StreamHandler
 from impl.http.header_formats import ID_MAX
 from impl.http.problems import Problem
+from impl.node import reasons
 from impl.node.service import NotDone
 
 T = TypeVar("T")
@@ -152,12 +153,14 @@ class SubscriptionEndpoints(EndpointGroup):
                 await trio.lowlevel.checkpoint()  # or queries that never wait would never be in flight together
                 reply = await self._dispatcher().query(query, session_id, is_linearizable)
                 if isinstance(reply, Missed):
-                    turn.charge(sum([len(event.message.text) for event in reply.events]) // costs.BYTES_PER_UNIT)
+                    characters = sum([len(event.message.text) for event in reply.events])
+                    turn.charge(characters // costs.BYTES_PER_UNIT)
                     turn.charge(len(reply.chats) // costs.CHATS_PER_UNIT)
-                    turn.charge(costs.READ.units - cost.units if reply.is_all else 0)
+                    if reply.is_all:  # a refund: the last step costs only as much as a plain read
+                        turn.charge(costs.READ.units - cost.units)
                 return reply
         except Problem:  # a stream cannot respond with 429
-            raise NotDone("overloaded", "the caller has exceeded the rate limit for reads") from None
+            raise NotDone(reasons.OVERLOADED, "the caller has exceeded the rate limit for reads") from None
 
 
 async def _or_close(subscriber: Subscriber, first_read: Awaitable[T]) -> T:
@@ -204,9 +207,11 @@ class _Stream(Response):
                 self._subscriber.close()
                 await super().__call__(scope, receive, send)
                 return
-            reason = "This server does not support streams" if handover is None else handover.prepare()
+            reason = "This server does not support streams"
+            if handover is not None:
+                reason = handover.prepare()
             if reason:
-                raise NotDone("overloaded", f"{reason}: use GET /v1/sync, or try another node")
+                raise NotDone(reasons.OVERLOADED, f"{reason}: use GET /v1/sync, or try another node")
             await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
         except BaseException:
             self._subscriber.close()

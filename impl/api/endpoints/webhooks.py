@@ -15,6 +15,7 @@ from impl.api.slack.payload import SlackPayload, strict_json
 from impl.chat import commands
 from impl.http import problems
 from impl.http.limits import BATCH_MAX_BYTES
+from impl.node import reasons
 from impl.node.service import NotDone
 
 MARKERS_PER_UNIT: Final = 4
@@ -40,7 +41,8 @@ class WebhookEndpoints(EndpointGroup):
         text = await self._translate(body)
         if not text:
             raise problems.invalid([("text", "the message is empty: send text, blocks or attachments")])
-        self._turn.raise_to(costs.text_cost(text) + sum(map(text.count, "*_~")) // MARKERS_PER_UNIT)
+        markers = sum(map(text.count, "*_~"))
+        self._turn.raise_to(costs.text_cost(text) + markers // MARKERS_PER_UNIT)
 
         actor, chat = webhook
         await self._execute(commands.Send(actor, chat, txn_id, text), commands.Posted)
@@ -54,4 +56,4 @@ class WebhookEndpoints(EndpointGroup):
             self._request_timeout_s -= trio.current_time() - began_s
             if self._request_timeout_s > 0:
                 return text
-        raise NotDone("overloaded", "the node is busy formatting other texts")
+        raise NotDone(reasons.OVERLOADED, "the node is busy formatting other texts")

@@ -116,8 +116,10 @@ def user_item(user: commands.User) -> UserItem:
     return UserItem(**msgspec.structs.asdict(user) | {"user_id": str(user.user_id)})
 
 
-def invitation(one: commands.Invitation) -> Invitation:
-    return Invitation(chat_id=str(one.chat_id), name=one.name, private=one.private, invited_by=str(one.invited_by))
+def invitation(pending: commands.Invitation) -> Invitation:
+    return Invitation(
+        chat_id=str(pending.chat_id), name=pending.name, private=pending.private, invited_by=str(pending.invited_by)
+    )
 
 
 def session_item(session: commands.Session, now_ms: int, current_id: int) -> SessionItem:
@@ -151,12 +153,16 @@ def sent_batch_item(reply: commands.Posted) -> bytes:
 def message_page(reply: commands.Messages) -> bytes:
     """Encode a page of one chat's messages as JSON (schema ``MessagePage``)."""
     cached = _pages.get(id(reply.items))
-    if cached is not None and cached[0].items is reply.items and cached[0].as_of == reply.as_of:
-        return cached[1]
+    if cached is not None:
+        cached_reply, cached_page = cached
+        if cached_reply.items is reply.items and cached_reply.as_of == reply.as_of:
+            return cached_page
+
     last_seq = reply.items[-1].seq if reply.items else 0
     cursor = b"%d" % last_seq if 0 < last_seq < reply.as_of else b"null"
     items = b",".join([_message_item(message) for message in reply.items])
     page = b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, cursor)
+
     if len(page) <= CACHED_PAGE_MAX_BYTES:
         if len(_pages) >= PAGE_CACHE_SIZE:
             _pages.clear()
@@ -184,7 +190,8 @@ def found_page(reply: commands.FoundMessages) -> bytes:
 @lru_cache(MESSAGE_CACHE_SIZE)
 def _message_item(message: commands.Message) -> bytes:
     """Encode one message as JSON (schema ``MessageItem``)."""
-    text, about = message.text, b""
+    text = message.text
+    about = b""
     if message.kind in commands.ABOUT:
         number, _, text = text.partition(" ")
         about = b'"about":%b,' % number.encode("ascii")

@@ -51,7 +51,9 @@ def _cut(text: str, limit: int) -> str:
     if len(text) <= limit:
         return text
     space = max(text.rfind(separator, 0, limit + 1) for separator in " \n")
-    return text[: max(space, 0) if limit - space <= MAX_WORD_CHARACTERS else limit]
+    if limit - space > MAX_WORD_CHARACTERS:
+        return text[:limit]
+    return text[: max(space, 0)]
 
 
 def _joined(separator: str, pieces: Iterable[str]) -> str:
@@ -114,8 +116,12 @@ class _Reader:
                 return self._list(block)
             case "rich_text_preformatted":
                 spans = self._elements(block.get("elements"))
-                return mrkdwn.code_block("".join(self._string(span.get("text") or span.get("url")) for span in spans))
+                code = "".join(self._string(span.get("text") or span.get("url")) for span in spans)
+                return mrkdwn.code_block(code)
+        return self._container(block, depth)
 
+    def _container(self, block: Element, depth: int) -> str:
+        """Translate a block of any other type by the fields that may hold text."""
         children = self._items([block[name] for name in _CHILDREN if name in block])
         text = _joined("\n", (self._block(child, depth + 1) for child in children))
         if block.get("type") == "header":
@@ -141,7 +147,9 @@ class _Reader:
         style = span["style"] if isinstance(span.get("style"), dict) else {}
         text = self._string(span.get("text"))
         is_code = style.get("code") and text and "`" not in text
-        text = mrkdwn.link(f"`{text}`" if is_code else mrkdwn.from_plain_text(text), self._string(span.get("url")))
+        label = f"`{text}`" if is_code else mrkdwn.from_plain_text(text)
+
+        text = mrkdwn.link(label, self._string(span.get("url")))
         for key, marker in _STYLES.items():
             if style.get(key):
                 text = mrkdwn.styled(text, marker)
@@ -170,7 +178,9 @@ class _Reader:
         return (item for item in self._items(value) if isinstance(item, dict))
 
     def _items(self, value: Any) -> Iterator[Any]:
-        for item in value if isinstance(value, list) else ():
+        if not isinstance(value, list):
+            return
+        for item in value:
             if not self._elements_left:
                 self.has_skipped = True
                 return

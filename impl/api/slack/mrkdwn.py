@@ -25,7 +25,7 @@ _BROADCASTS: Final = ("!here", "!channel", "!everyone")
 def from_mrkdwn(text: str) -> str:
     pieces = []
     for at, piece in enumerate(_CODE_BLOCK.split(text)):
-        if at % 2:
+        if at % 2:  # ``split`` puts the code between the other pieces
             pieces.append(code_block(piece))
         elif piece:
             pieces.append(_with_double_markers(_CODE_OR_REFERENCE.sub(_reference, piece)))
@@ -51,8 +51,11 @@ def code_block(code: str) -> str:
 def link(label: str, url: str) -> str:
     """Return a link, or as much of it as there is. A URL that clients would not open stays text."""
     if not SAFE_URL.match(url):
-        return f"{label} ({url})" if label and url else label or url
-    target = _URL_DELIMITER.sub(lambda found: quote(found[0]), url)
+        if label and url:
+            return f"{label} ({url})"
+        return label or url
+
+    target = _URL_DELIMITER.sub(lambda delimiter: quote(delimiter[0]), url)
     if _LABEL.fullmatch(label):
         return f"[{label}]({target})"
     return f"{label} <{target}>" if label else f"<{target}>"
@@ -63,15 +66,17 @@ def styled(text: str, marker: str) -> str:
     core = text.strip()
     marked = f"{marker}{core}{marker}"
     spans = [(opener.start(), closer.end()) for opener, closer in _pairs(marked, [marker])]
-    return text.replace(core, marked, 1) if spans == [(0, len(marked))] else text
+    if spans != [(0, len(marked))]:
+        return text
+    return text.replace(core, marked, 1)
 
 
-def _reference(found: re.Match[str]) -> str:
+def _reference(reference: re.Match[str]) -> str:
     """Translate ``<target|label>``. Code, and angle brackets that the sender forgot to escape, stay as they are."""
-    target = found["target"] or ""
-    label = found["label"] or ""
+    target = reference["target"] or ""
+    label = reference["label"] or ""
     if SAFE_URL.match(target):
-        needs_space = found.string.endswith(("!", "\\"), 0, found.start())  # or it is an image, or escaped
+        needs_space = reference.string.endswith(("!", "\\"), 0, reference.start())  # or it is an image, or escaped
         return (" " if needs_space else "") + link(label, target)
     if target.startswith(("@", "#")):
         return target[0] + (label or target).removeprefix(target[0])
@@ -79,7 +84,7 @@ def _reference(found: re.Match[str]) -> str:
         return "@" + target[1:]
     if target.startswith("!") and label:  # a date or a group
         return label
-    return found[0]
+    return reference[0]
 
 
 def _with_double_markers(text: str) -> str:
@@ -88,7 +93,7 @@ def _with_double_markers(text: str) -> str:
 
 
 def _pairs(text: str, markers: Collection[str]) -> Iterator[tuple[emphasis.Run, emphasis.Run]]:
-    runs = (found for found in _CODE_URL_OR_RUN.finditer(text) if found["run"])
+    runs = (match for match in _CODE_URL_OR_RUN.finditer(text) if match["run"])
     return (pair for pair in emphasis.pairs(runs, markers) if not emphasis.is_escaped(pair[0]))
 
 

@@ -113,3 +113,15 @@ async def subscription_server(limits=DEFAULT_LIMITS, quotas=None):
 
 def message(chat, text):
     return {"chat_id": str(chat), "txn_id": f"of-{text}", "text": text}
+
+
+HANDSHAKE = {
+    "Connection": "Upgrade",
+    "Upgrade": "websocket",
+    "Sec_WebSocket_Version": "13",
+    "Sec_WebSocket_Key": "dGhlIHNhbXBsZSBub25jZQ==",
+}
+
+
+async def heard(socket):
+    return json.loads(await socket.receive_text())

@@ -60,7 +60,8 @@ async def ann(app):
     return answer.json["user_id"]
 
 
-async def test_a_token_stands_for_its_user(app, ann):
+@pytest.mark.long
+async def test_token_authenticates_its_user(app, ann):
     token = await log_in(app)
     assert (await ask(app, token, "GET", "/v1/users/me")).json["user_id"] == ann
     chat = (await ask(app, token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]
@@ -88,7 +89,7 @@ async def test_a_user_without_a_password_cannot_log_in(app):
 @pytest.mark.parametrize(
     "token", ["", "x", "tgs_1_x", "tgs_99999999999999999999_" + "a" * 43, "tgs_1_" + "a" * 43, "tgs_1_" + "\N{BULLET}"]
 )
-async def test_what_is_no_token_is_refused(app, ann, token):
+async def test_malformed_token_is_refused(app, ann, token):
     await log_in(app)
     headers = {"Authorization": f"Bearer {token}".encode().decode("latin-1")}
     answer = await call(app, "GET", "/v1/users/me", user=ann, headers=headers)
@@ -135,7 +136,7 @@ async def test_a_read_succeeds_although_the_use_of_its_session_cannot_be_recorde
     assert len(refused) == 1
 
 
-async def test_the_fast_path_knows_the_tokens_that_the_application_has_met(service, ann, app):
+async def test_fast_path_accepts_tokens_cached_by_the_application(service, ann, app):
     authenticator = Authenticator(service, request_timeout_s=1.0)
     app, fast_path = create_app(service, authenticator=authenticator), FastPath(service, authenticator=authenticator)
     token = await log_in(app)
@@ -154,7 +155,7 @@ async def test_the_fast_path_knows_the_tokens_that_the_application_has_met(servi
     assert (answer.status, b"session has ended" in answer.body) == (401, True)
 
 
-async def test_who_sends_the_token_of_an_ended_session_can_log_in_anew(app, ann):
+async def test_login_succeeds_despite_the_token_of_an_ended_session(app, ann):
     token = await log_in(app)
     assert (await ask(app, token, "DELETE", f"/v1/sessions/{token.split('_')[1]}")).status == 200
     assert (await ask(app, token, "POST", "/v1/sessions", ANN)).status == 201
@@ -170,7 +171,8 @@ async def test_sessions_are_listed_and_ended(app, ann):
     assert len((await ask(app, desk, "GET", "/v1/sessions")).json["items"]) == 1
 
 
-async def test_the_token_of_a_program_serves_for_what_it_was_made_for(app, ann):
+@pytest.mark.long
+async def test_api_token_is_limited_to_its_scope(app, ann):
     token = await log_in(app)
     chats = [(await ask(app, token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"] for _ in range(2)]
 
@@ -234,7 +236,7 @@ async def test_a_new_password_ends_all_other_sessions(app, ann):
     await log_in(app, ANN.replace(PHRASES[0].encode(), PHRASES[1].encode()))
 
 
-async def test_from_the_first_administrator_on_everybody_has_to_log_in(app, ann):
+async def test_first_administrator_makes_login_mandatory(app, ann):
     await ask(app, "", "POST", "/v1/users", b'{"username":"bob","password":"correct horse"}')
     assert (await call(app, "GET", "/v1/users/me", user=ann)).status == 200
     assert (await call(app, "PUT", f"/v1/administrators/{ann}", user=ann)).status == 200
@@ -271,7 +273,8 @@ async def test_an_administrator_gives_a_user_another_password(app, ann):
     await log_in(app, b'{"username":"bob","password":"battery staple"}')
 
 
-async def test_of_a_closed_account_only_its_messages_stay(app, service, ann):
+@pytest.mark.long
+async def test_closing_an_account_keeps_only_its_messages(app, service, ann):
     bob = (await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", b"bob"))).json["user_id"]
     token, bobs = await log_in(app), await log_in(app, ANN.replace(b"ann", b"bob"))
     chat = (await ask(app, bobs, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]
@@ -298,6 +301,7 @@ async def test_of_a_closed_account_only_its_messages_stay(app, service, ann):
     assert (await ask(app, bobs, "PUT", "/v1/users/me/closed", b'{"password":"correct horse"}')).status == 409
 
 
+@pytest.mark.long
 async def test_a_chat_is_deleted_with_its_messages(app, service, ann, monkeypatch):
     monkeypatch.setattr(erasure, "DELETE_LIMIT", 2)
     await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", b"bob"))
@@ -318,7 +322,8 @@ async def test_a_chat_is_deleted_with_its_messages(app, service, ann, monkeypatc
     assert (await ask(app, token, "GET", "/v1/users/me/chats")).json["items"] == []
 
 
-async def test_all_that_a_user_has_written_is_deleted(app, service, ann, monkeypatch):
+@pytest.mark.long
+async def test_erasure_deletes_all_texts_of_a_user(app, service, ann, monkeypatch):
     monkeypatch.setattr(erasure, "ERASE_SCAN_LIMIT", 3)
     bob = (await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", b"bob"))).json["user_id"]
     token, bobs = await log_in(app), await log_in(app, ANN.replace(b"ann", b"bob"))
@@ -354,6 +359,7 @@ async def test_an_administrator_closes_the_account_of_another(app, ann):
     assert (await ask(app, bobs, "GET", "/v1/users/me")).status == 401
 
 
+@pytest.mark.long
 async def test_attempts_are_counted_for_each_account_and_each_address(app, ann, autojump_clock):
     at_once, pause_s = limits.LOGIN_LIMIT_PER_ACCOUNT
     wrong = ANN.replace(b"correct", b"another")
@@ -367,6 +373,7 @@ async def test_attempts_are_counted_for_each_account_and_each_address(app, ann, 
     await log_in(app)  # it has succeeded: what was before does not count any more
 
 
+@pytest.mark.long
 async def test_only_a_known_proxy_may_name_the_client(service, ann, autojump_clock):
     """``call`` comes from 127.0.0.1."""
     at_once, _ = limits.LOGIN_LIMIT_PER_ADDRESS
@@ -386,6 +393,7 @@ async def test_only_a_known_proxy_may_name_the_client(service, ann, autojump_clo
     assert await status_of_last(("127.0.0.1",), "") == 429
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("method", "path", "body", "limit"),
     [
@@ -398,7 +406,7 @@ async def test_only_a_known_proxy_may_name_the_client(service, ann, autojump_clo
         ("POST", "/v1/administrators", b'{"claim":"guessed"}', limits.LOGIN_LIMIT_PER_ACCOUNT),
     ],
 )
-async def test_no_secret_can_be_guessed_at_will(app, ann, method, path, body, limit, autojump_clock):
+async def test_guessing_secrets_is_rate_limited(app, ann, method, path, body, limit, autojump_clock):
     token = await log_in(app)
     autojump_clock.jump(60.0)
     for number in range(limit[0]):
@@ -407,6 +415,7 @@ async def test_no_secret_can_be_guessed_at_will(app, ann, method, path, body, li
     assert (await ask(app, token, method, path, body.replace(b"%d", b"x"))).status == 429
 
 
+@pytest.mark.long
 async def test_login_under_a_name_that_equals_a_user_id_does_not_refill_that_users_attempts(app, ann, autojump_clock):
     token = await log_in(app)
     namesake = ANN.replace(b"ann", ann.encode())
@@ -418,7 +427,7 @@ async def test_login_under_a_name_that_equals_a_user_id_does_not_refill_that_use
     assert (await ask(app, token, *guess)).status == 429
 
 
-async def test_a_password_is_checked_for_names_that_nobody_has(app, ann, monkeypatch):
+async def test_password_is_verified_even_for_an_unknown_username(app, ann, monkeypatch):
     """The response would come sooner otherwise."""
     hasher, checked = passwords._hasher(), []
     verify = type(hasher).verify
@@ -428,7 +437,8 @@ async def test_a_password_is_checked_for_names_that_nobody_has(app, ann, monkeyp
     assert [one.split("$")[1:4] for one in checked] == [checked[0].split("$")[1:4]] * 2
 
 
-async def test_a_session_in_which_is_only_read_stays_alive(app, service, ann, autojump_clock):
+@pytest.mark.long
+async def test_reads_keep_a_session_alive(app, service, ann, autojump_clock):
     token = await log_in(app)
 
     async def idle_s():
@@ -446,7 +456,7 @@ async def test_a_session_in_which_is_only_read_stays_alive(app, service, ann, au
     assert await idle_s() == 0
 
 
-async def test_keys_that_were_not_used_for_longest_are_forgotten(monkeypatch, autojump_clock):
+async def test_rate_limiter_evicts_the_least_recently_used_key(monkeypatch, autojump_clock):
     monkeypatch.setattr(rate_limiter, "MAX_KEYS", 2)
     counted = rate_limiter.RateLimiter(1, 1.0)
     for key in "abc":
@@ -482,7 +492,7 @@ async def test_a_common_password_is_refused_with_the_reason(app, ann, password, 
 @pytest.mark.parametrize(
     "password", ["correct horse", "correcthorsebatterystaple", "a password for a run", "x7Kp0vQ2m4", "+491711234567"]
 )
-def test_other_passwords_are_not(password):
+def test_strong_passwords_are_accepted(password):
     assert guessable_pieces(password) == ()
 
 
@@ -492,6 +502,7 @@ async def test_a_password_out_of_bounds_is_refused(app, password):
     assert (await ask(app, "", "POST", "/v1/users", body)).status == 422
 
 
+@pytest.mark.long
 async def test_an_interrupted_deletion_has_an_unknown_outcome_and_a_retry_finishes_it(app, service, ann):
     token = await log_in(app)
     chat = "/v1/chats/" + (await ask(app, token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]

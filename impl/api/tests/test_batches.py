@@ -89,7 +89,7 @@ async def test_an_invalid_field_refuses_the_whole_request(messages, field):
     assert (answer.status, fields, service.commands) == (422, [field], [])
 
 
-async def test_the_most_and_the_largest_that_one_request_may_have():
+async def test_batch_is_limited_in_count_and_size():
     service = FakeService()
     body = {"messages": [message(f"t{n}", str(n + 1)) for n in range(BATCH_MAX_MESSAGES)]}
     whole = json.dumps(body).encode().ljust(BATCH_MAX_BYTES)

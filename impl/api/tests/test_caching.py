@@ -12,6 +12,8 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import WEBHOOK_TOKEN, FakeCluster, FakeService
 from impl.api.tests.subscription_server import SubscribableService, subscription_server
 
+pytestmark = pytest.mark.long
+
 PASSWORD = "correct horse"
 
 MEMBER = {"node_id": 1, "incarnation": "1"}
@@ -149,7 +151,7 @@ async def test_a_response_has_cache_headers(app, name, path, body, caching, has_
 
 
 @pytest.mark.parametrize("name", LISTENING)
-async def test_so_does_a_response_to_a_subscriber(name):
+async def test_subscription_response_has_cache_headers(name):
     method, path, has_etag = LISTENING[name]
     service = SubscribableService()
     await service.begin()
@@ -158,7 +160,7 @@ async def test_so_does_a_response_to_a_subscriber(name):
     assert (answer.headers["cache-control"], "etag" in answer.headers) == ("no-store", has_etag)
 
 
-async def test_so_does_the_response_to_a_handshake():
+async def test_websocket_handshake_has_cache_headers():
     async with subscription_server() as (service, connect):
         await (socket := Socket(connect())).open(service.ann)
         assert [one for one in socket.headers if one[0] in (b"cache-control", b"etag")] == [
@@ -173,6 +175,6 @@ async def test_an_error_is_never_cached(app, path):
     assert (answer.headers["cache-control"], "etag" in answer.headers) == ("no-store", False)
 
 
-def test_no_route_is_missing_here():
+def test_cache_tests_cover_every_route():
     routes = {f"{operation.method} {openapi.template(operation.path)}" for operation in openapi.OPERATIONS}
     assert {row[0] for row in TABLE} | LISTENING.keys() == routes - {"GET /v1/socket"} | {"GET /", "GET /page/main.js"}

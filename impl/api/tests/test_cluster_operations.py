@@ -71,7 +71,7 @@ async def test_a_change_is_forced_only_on_request(field, forced):
         (OutcomeUnknown("words"), 504, "outcome-unknown"),
     ],
 )
-async def test_how_a_change_can_end_otherwise(error, status, type_):
+async def test_failed_membership_change_maps_to_its_problem(error, status, type_):
     cluster = FakeCluster()
     cluster.error = error
     app = create_app(FakeService(), cluster=cluster)
@@ -89,7 +89,7 @@ async def test_leadership_is_handed_over():
 
 
 @pytest.mark.parametrize("target", ["false", "true", '"0"', "0.0", "2.0", "null", "[2]", "1e0"])
-async def test_leadership_is_handed_to_a_number_and_to_nothing_like_it(target):
+async def test_transfer_target_must_be_an_integer(target):
     cluster = FakeCluster()
     body = b'{"target": %s}' % target.encode()
     answer = await call(create_app(FakeService(), cluster=cluster), "POST", "/v1/cluster/transfer", body, user=None)
@@ -132,14 +132,14 @@ async def test_a_snapshot_is_downloaded_complete():
     assert (answer.status, answer.body) == (200, b"")
 
 
-async def test_a_snapshot_that_is_not_to_be_had_is_a_problem():
+async def test_unavailable_snapshot_gets_a_problem():
     cluster = FakeCluster()
     cluster.error = NotDone("no-snapshot", "words")
     answer = await call(create_app(FakeService(), cluster=cluster), "GET", "/v1/cluster/snapshot", user=None)
     assert (answer.status, answer.json["reason"]) == (503, "no-snapshot")
 
 
-async def test_a_snapshot_that_goes_away_meanwhile_is_cut_short_and_not_made_up_for():
+async def test_snapshot_lost_during_download_truncates_the_response():
     cluster = FakeCluster()
     cluster.gone_at = 300_000
     with capture_logs() as logged:
@@ -148,7 +148,7 @@ async def test_a_snapshot_that_goes_away_meanwhile_is_cut_short_and_not_made_up_
     assert [line["log_level"] for line in logged] == ["warning"]
 
 
-async def test_a_snapshot_that_goes_away_before_its_first_byte_gets_503():
+async def test_snapshot_lost_before_its_first_byte_gets_503():
     cluster = FakeCluster()
     cluster.gone_at = 0
     answer = await call(create_app(FakeService(), cluster=cluster), "GET", "/v1/cluster/snapshot", user=None)
@@ -161,5 +161,5 @@ async def test_metrics_are_text():
 
 
 @pytest.mark.parametrize("path", ["/v1/cluster", "/v1/cluster/snapshot", "/metrics"])
-async def test_a_service_that_is_no_cluster_reports_it(path):
+async def test_service_without_a_cluster_reports_that(path):
     assert (await call(create_app(FakeService()), "GET", path, user=None)).status == 404

@@ -6,9 +6,10 @@ import pytest
 import trio
 
 from impl.api.openapi import OPERATIONS, template
-from impl.api.tests.subscription_server import Events, subscription_server
-from impl.api.tests.test_websocket import HANDSHAKE
+from impl.api.tests.subscription_server import HANDSHAKE, Events, subscription_server
 from impl.http.tests.memory_net import PlainClient, request_bytes
+
+pytestmark = pytest.mark.long
 
 LIVE = request_bytes("GET", "/livez")
 TEXT = b'{"text":"hi"}'
@@ -128,7 +129,7 @@ async def test_http_1_0_gets_no_interim_response(autojump_clock):
 
 
 @pytest.mark.parametrize("path", ["/v1/chats/{chat}/messages", "/v1/chats/{chat}/members", "/"])
-async def test_conditions_of_a_read(path, autojump_clock):
+async def test_conditional_read_follows_its_preconditions(path, autojump_clock):
     async with subscription_server() as (service, connect):
         client = PlainClient(connect())
         tag = (await client.ask(request(service, "GET", path))).headers["etag"]
@@ -151,7 +152,7 @@ async def test_conditions_of_a_read(path, autojump_clock):
 
 
 @pytest.mark.parametrize(("headers", "status"), [({"If_Match": '"a"'}, 412), ({"If_None_Match": "*"}, 304)])
-async def test_conditions_of_a_read_without_a_tag(headers, status, autojump_clock):
+async def test_conditional_read_without_an_etag_follows_its_preconditions(headers, status, autojump_clock):
     async with subscription_server() as (service, connect):
         head = await head_of_response(connect(), request(service, "GET", "/v1/events", **headers))
         assert int(head.split()[1]) == status

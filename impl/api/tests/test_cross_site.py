@@ -74,7 +74,7 @@ async def test_a_page_of_another_site_changes_nothing(headers):
         {"Sec-Fetch-Mode": "cors"},  # Node.js
     ],
 )
-async def test_programs_and_pages_of_ones_own_are_served(headers):
+async def test_programs_and_same_origin_pages_are_served(headers):
     cluster = FakeCluster()
     answer = await transfer(headers, cluster)
     assert (answer.status, cluster.asked) == (200, [0])
@@ -102,6 +102,7 @@ async def test_a_refusal_names_the_remedy(headers, is_host_enough):
         assert (await transfer(passed_on, FakeCluster())).status == 200
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("headers", [headers for headers, _ in BEHIND_A_PROXY])
 async def test_an_allowed_origin_may_write_and_no_other(headers):
     origin = headers["Origin"]
@@ -138,6 +139,7 @@ async def test_other_origins_get_no_cors_headers(origin):
     assert not [name for name in answer.headers if name.startswith("access-control")]
 
 
+@pytest.mark.long
 async def test_every_write_is_guarded_and_every_read_can_be_linked_to():
     service = FakeService()
     elsewhere = {"Host": HERE, "Origin": "http://elsewhere.example", "Sec-Fetch-Site": "cross-site"}

@@ -138,6 +138,7 @@ REFUSED = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("method", "path", "body", "status", "type_", "words"), [r[1:] for r in REFUSED], ids=[r[0] for r in REFUSED]
 )
@@ -149,7 +150,7 @@ async def test_an_invalid_request_gets_its_problem(method, path, body, status, t
     assert "as_of" not in answer.json  # that would make it a reply of the state machine
 
 
-async def test_a_byte_order_mark_is_no_part_of_the_text():
+async def test_byte_order_mark_is_stripped_from_the_body():
     service = FakeService()
     assert (await call(create_app(service), "PUT", SEND, JSON_TEXT.encode("utf-8-sig"))).status == 201
     assert service.commands == [commands.Send(7, 9, "t", "hello")]
@@ -163,13 +164,13 @@ async def test_a_byte_order_mark_is_no_part_of_the_text():
         ({"Content-Type": "application/json; charset=ISO-8859-1"}, '{"text":"é"}'.encode("latin-1"), "ISO-8859-1"),
     ],
 )
-async def test_headers_that_tell_why_a_body_is_no_json_are_quoted(headers, body, word):
+async def test_malformed_json_error_quotes_the_relevant_headers(headers, body, word):
     answer = await failing("PUT", SEND, body, headers=headers)
     assert (answer.status, answer.json["type"]) == (400, "urn:telegraft:problem:malformed-json")
     assert word in answer.json["detail"]
 
 
-async def test_json_is_taken_whatever_its_headers_say():
+async def test_json_is_accepted_regardless_of_content_headers():
     wrong = {"Content-Type": "text/plain; charset=utf-16", "Content-Encoding": "gzip"}
     assert (await call(create_app(FakeService()), "PUT", SEND, JSON_TEXT.encode(), headers=wrong)).status == 201
 
@@ -208,6 +209,7 @@ async def test_a_repeated_user_header_is_rejected():
     assert "2 times" in answer.json["detail"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("txn_id", ["", "a b", "t" * 129, "\xe9"])
 async def test_a_bad_idempotency_key_is_named(txn_id):
     answer = await failing("POST", "/v1/users", b'{"username":"ann"}', headers={"Idempotency-Key": txn_id})
@@ -315,7 +317,7 @@ async def test_not_done_is_503_with_a_reason_and_a_time_to_retry(method):
     assert "as_of" not in answer.json
 
 
-async def test_outcome_unknown_is_504_and_says_how_to_find_out():
+async def test_unknown_outcome_is_504_with_retry_advice():
     service = FakeService()
     service.raises(OutcomeUnknown("the leader was lost"))
     answer = await call(create_app(service), "PUT", SEND, b'{"text":"a"}')
@@ -390,7 +392,7 @@ async def test_not_ready_unless_a_member_of_the_cluster(membership, words):
         ("/v1/chats/9/messages?after=1&after=2", "after"),
     ],
 )
-async def test_a_parameter_that_is_not_known_or_there_twice_is_named(path, named):
+async def test_unknown_or_repeated_parameter_is_named(path, named):
     service = FakeService()
     answer = await call(create_app(service), "GET", path)
     assert (answer.status, answer.json["type"]) == (400, "urn:telegraft:problem:unknown-parameter")
@@ -398,7 +400,7 @@ async def test_a_parameter_that_is_not_known_or_there_twice_is_named(path, named
     assert service.commands == []
 
 
-async def test_a_name_that_is_there_twice_in_a_body_is_refused():
+async def test_duplicate_json_key_is_refused():
     service = FakeService()
     body = b'{"text": "one", "text": "other"}'
     answer = await call(create_app(service), "PUT", "/v1/chats/9/messages/t", body)
@@ -419,6 +421,7 @@ BODILESS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("method", "path"), BODILESS)
 @pytest.mark.parametrize("body", [b'{"role":"admin"}', b"[]", b"0", b"role=admin", b"\0", b" " * 65_537])
 async def test_a_body_where_none_is_expected_is_refused(method, path, body):

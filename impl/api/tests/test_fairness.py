@@ -14,13 +14,12 @@ from impl.api.fast_path import FastPath
 from impl.api.quotas import LONG_WAIT_S, REJECTION_PAUSE_S, Quotas
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService, default_reply
-from impl.api.tests.subscription_server import Events, subscription_server
-from impl.api.tests.test_subscriptions import heard
-from impl.api.tests.test_write_rate_limit import ANN, BOB, SEND, TEXT, limited, via_fast_path
+from impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited, via_fast_path
+from impl.api.tests.subscription_server import Events, heard, subscription_server
 from impl.chat.commands import Done, DoneInPart
 from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.test_sockets import connect as connect_to
-from impl.http.tests.test_sockets import serve
+from impl.http.tests.real_sockets import connect as connect_to
+from impl.http.tests.real_sockets import serve
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.runtime.config import DEFAULT_WRITES_PER_S as RATE
 from impl.runtime.limits import DEFAULT_LIMITS as LIMITS
@@ -139,12 +138,13 @@ async def test_a_batch_is_split_into_entries_of_bounded_cost(count, text, entrie
     ],
     ids=["unknown", "not done", "slow"],
 )
-async def test_nothing_follows_a_slice_that_failed_or_was_late(service, statuses, autojump_clock):
+async def test_batch_stops_after_a_failed_or_late_slice(service, statuses, autojump_clock):
     answer = await call(create_app(service := service(), quotas=Quotas(RATE)), "POST", "/v1/messages", batch(300))
     assert [outcome["status"] for outcome in answer.json["outcomes"]] == [one for one in statuses for _ in range(100)]
     assert len(service.entries) == 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("writes_per_s", [0, 10**6])
 async def test_without_a_low_rate_limit_plain_batches_neither_wait_nor_are_split(writes_per_s, autojump_clock):
     app = create_app(service := Log(1.0), quotas=Quotas(writes_per_s))
@@ -190,6 +190,7 @@ async def test_catching_up_is_paced_and_skips_nothing(autojump_clock):
         assert trio.current_time() > 1
 
 
+@pytest.mark.long
 async def test_waiting_long_polls_hold_no_turn_and_end_when_their_clients_close(autojump_clock):
     async with subscription_server(LIMITS, quotas := Quotas(RATE)) as (service, connect):
         streams = [connect() for _ in range(20)]
@@ -249,6 +250,7 @@ async def test_a_deletion_stops_after_the_step_during_which_its_client_closes(nu
         assert ((await client.answer()).status, len(service.commands)) == (504, 1)
 
 
+@pytest.mark.long
 async def test_a_subscriber_pays_for_the_chats_that_it_follows(monkeypatch, autojump_clock):
     debts_s = []
     for chats_per_unit in 1000, 1:

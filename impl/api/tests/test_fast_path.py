@@ -72,6 +72,7 @@ class BothPaths:
         return sorted(asked, key=lambda one: one[0].chat_id)  # messages to different chats have no order
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("reply", REPLIES, ids=repr)
 @pytest.mark.parametrize(("method", "target", "body"), PLAIN)
 async def test_the_plain_form_is_answered_as_the_application_answers_it(method, target, body, reply):
@@ -94,7 +95,7 @@ WAYS = BothPaths()
         *((b"content-encoding", b"gzip"), (b"content-type", b"text/plain; charset=latin-1"), HOST),
     ],
 )
-async def test_a_header_means_the_same_on_both_ways(header):
+async def test_headers_mean_the_same_on_both_paths(header):
     for method, target, body in PLAIN:
         for headers in ([HOST, ANN, header], [HOST, header]):
             both = await WAYS.ask(method, target, headers, body)
@@ -117,8 +118,9 @@ def variants(whole, pieces):
     return [whole[:at] + piece + whole[at + n :] for piece in pieces for at in range(len(whole) + 1) for n in (0, 1)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("method", "target", "body"), PLAIN)
-async def test_both_ways_answer_alike_when_a_piece_is_put_in_anywhere(method, target, body):
+async def test_both_paths_respond_alike_to_any_insertion(method, target, body):
     """At each place every piece, in front of what is there or instead of it."""
     odd = [(changed, body) for changed in variants(target, IN_TARGETS)]
     odd += [(target, changed) for changed in variants(body, IN_BODIES)]
@@ -132,7 +134,7 @@ async def test_both_ways_answer_alike_when_a_piece_is_put_in_anywhere(method, ta
 
 
 @pytest.mark.parametrize("text", rb"a a\\ \" \\\" \",\"text\":\" \\\\".split(), ids=bytes.decode)
-async def test_a_name_that_is_there_twice_is_left_to_the_application(text):
+async def test_duplicate_key_is_left_to_the_application(text):
     for times in range(2, 7):
         body = b"{%b}" % b",".join([b'"text":"%b"' % text] * times)
         assert await WAYS.ask("PUT", SEND, [HOST, ANN], body) is None
@@ -143,7 +145,7 @@ async def test_a_name_that_is_there_twice_is_left_to_the_application(text):
 
 
 @pytest.mark.parametrize("character", [b"x", "\N{GRINNING FACE}".encode(), rb"\ud83d\ude00"])
-async def test_the_length_of_a_text_is_counted_in_characters_on_both_ways(character):
+async def test_both_paths_count_text_length_in_characters(character):
     def text_of(length):
         return b'{"text":"%b"}' % (character * length)
 
@@ -154,7 +156,7 @@ async def test_the_length_of_a_text_is_counted_in_characters_on_both_ways(charac
         assert await WAYS.ask("PUT", SEND, [HOST, ANN], text_of(length)) is None
 
 
-async def test_a_header_that_is_there_twice_and_a_body_that_is_too_large_are_left_to_the_application():
+async def test_repeated_header_or_oversized_body_is_left_to_the_application():
     for header in (HOST, ANN, (b"telegraft-user", b"8")):
         assert await WAYS.ask("PUT", SEND, [HOST, ANN, header], TEXT) is None
     assert await WAYS.ask("PUT", SEND, [HOST, ANN], TEXT.ljust(BODY_MAX_BYTES)) is not None
@@ -188,7 +190,7 @@ class Together(FakeService):
 
 
 @pytest.mark.parametrize(("request_", "most_calls"), OF_CLIENTS)
-async def test_what_the_client_library_sends_is_answered_the_fast_path_with_few_calls(request_, most_calls):
+async def test_client_requests_take_the_fast_path_with_few_calls(request_, most_calls):
     """The bounds are a fifth above what is needed."""
     headers = [(name.lower().encode(), value.encode()) for name, value in request_.headers.items()]
     head, body = head_of(request_.method, request_.path.encode(), [HOST, ANN, *headers]), request_.body or b""

@@ -23,7 +23,7 @@ async def names_within_a_second(events):
 
 
 @pytest.mark.parametrize("end", ["join", "decline", "uninvite", "ban", "delete", "snapshot"])
-async def test_only_the_invited_user_is_told_of_each_change(end, virtual_clock):
+async def test_only_the_invited_user_is_notified_of_each_change(end, virtual_clock):
     async with subscription_server() as (service, connect):
         ann, bob = service.ann, service.bob
         chat = (await service.do(commands.CreateChat(ann, "c", "secret", private=True))).chat_id
@@ -43,7 +43,7 @@ async def test_only_the_invited_user_is_told_of_each_change(end, virtual_clock):
         assert "invitations" in await names_within_a_second(invited)
 
 
-async def test_a_web_socket_is_told_without_credits(virtual_clock):
+async def test_websocket_gets_invitation_notices_without_credits(virtual_clock):
     async with subscription_server() as (service, connect):
         chat = (await service.do(commands.CreateChat(service.ann, "c", "other"))).chat_id
         await (socket := Socket(connect())).open(service.bob, "/v1/socket?since=0&invitations=true")

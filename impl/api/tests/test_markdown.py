@@ -10,7 +10,7 @@ from impl.api.app import create_app
 from impl.api.endpoints.markdown import MarkdownTrees
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService
-from impl.api.tests.test_write_rate_limit import limited
+from impl.api.tests.limited_api import limited
 from impl.chat import markdown
 from impl.http import limits
 from impl.node.environment import Environment

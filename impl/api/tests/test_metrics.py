@@ -20,7 +20,8 @@ from impl.storage.disk import RealDisk
 from impl.transport.tcp import LinkStatistics, NetworkStatistics
 
 
-async def test_a_leader_counts(tmp_path, virtual_clock):
+@pytest.mark.long
+async def test_leader_reports_its_metrics(tmp_path, virtual_clock):
     network = NetworkStatistics({2: LinkStatistics(True, 1, 7, 700, 3, 0)}, {2: 900}, 0)
     http = HttpCounters(5, 6, 2, 1, 0, 3, {200: 40, 503: 4}, 7, 4, 1024, 512)
     async with chatting(tmp_path, snapshot_entries=20) as chat:
@@ -68,6 +69,7 @@ async def test_a_leader_counts(tmp_path, virtual_clock):
     assert samples["telegraft_http_requests_total", "503"] == 4
 
 
+@pytest.mark.long
 async def test_every_part_of_a_node_counts_its_requests(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         leader = chat.leader
@@ -87,6 +89,7 @@ async def test_every_part_of_a_node_counts_its_requests(tmp_path, virtual_clock)
     assert after.membership == MembershipStatistics(waiting=0, completed=1, refused=1, overtaken=0)
 
 
+@pytest.mark.long
 async def test_a_leader_that_is_cut_off_counts_what_it_cannot_answer(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         leader = chat.leader
@@ -125,6 +128,7 @@ def proposals(node):
     return [counters[f"telegraft_server_proposals_{which}_total", "0"] for which in ("committed", "applied")]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("loses_state", [False, True])
 async def test_counters_start_at_zero_and_do_not_count_the_replay_of_the_log(tmp_path, virtual_clock, loses_state):
     async with chatting(tmp_path) as chat:
@@ -147,6 +151,7 @@ async def test_counters_start_at_zero_and_do_not_count_the_replay_of_the_log(tmp
         assert gauges["telegraft_server_commit_index", "0"] == gauges["telegraft_server_applied_index", "0"] == 26
 
 
+@pytest.mark.long
 async def test_no_counter_falls_at_a_leader_change_or_a_snapshot_install(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster, node = chat.cluster, chat.leader
@@ -172,6 +177,7 @@ async def test_no_counter_falls_at_a_leader_change_or_a_snapshot_install(tmp_pat
     assert [key for old, new in pairwise(seen) for key in old if new[key] < old[key]] == []
 
 
+@pytest.mark.long
 async def test_only_the_leader_reports_which_members_are_reachable(tmp_path, virtual_clock):
     def reachable(node):
         gauges = scrape(node)["gauge"].items()

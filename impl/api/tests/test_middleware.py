@@ -50,7 +50,7 @@ async def test_no_failure_may_be_stored(error):
     assert (answer.headers["cache-control"], answer.headers["vary"]) == ("no-store", "Authorization, Telegraft-User")
 
 
-async def test_an_endpoint_may_state_otherwise():
+async def test_endpoint_can_override_the_cache_headers():
     async def cacheable(scope, receive, send):
         headers = [(b"Cache-Control", b"max-age=60"), (b"vary", b"accept")]
         await send({"type": "http.response.start", "status": 200, "headers": headers})

@@ -5,6 +5,8 @@ import re
 from itertools import combinations
 from typing import get_origin
 
+import pytest
+
 from impl.api import openapi
 from impl.api.app import create_app
 from impl.api.cross_site import UNSAFE_GET_PATHS
@@ -17,18 +19,19 @@ from impl.http import header_formats, problems
 DOCUMENT = json.loads(openapi.document())
 
 
+@pytest.mark.long
 async def test_the_document_is_served():
     answer = await call(create_app(FakeService()), "GET", openapi.PATH, user=None)
     assert answer.json == DOCUMENT
     assert answer.json["openapi"] == "3.1.0"
 
 
-def test_it_knows_every_kind_of_message():
+def test_document_lists_every_message_kind():
     kinds = json.dumps(DOCUMENT["components"]["schemas"]["MessageItem"]["properties"]["kind"])
     assert [kind for kind in (*ABOUT, *MANAGE, *DESCRIBE) if f'"{kind}"' not in kinds] == []
 
 
-def test_every_reference_leads_somewhere():
+def test_every_reference_resolves():
     references = []
 
     def collect(value):
@@ -108,7 +111,7 @@ def test_rare_rejections_are_declared():
     assert problems.CHANGE_REFUSED in declared["cluster"]  # on a node that is not a member
 
 
-def test_every_get_that_rejects_foreign_pages_says_so():
+def test_get_routes_that_reject_cross_site_requests_declare_it():
     declaring = {one.path for one in OPERATIONS if one.method == "GET" and problems.FOREIGN_PAGE in one.problems}
     assert declaring == UNSAFE_GET_PATHS
 
@@ -159,7 +162,7 @@ def test_responses_may_gain_fields_and_integers_have_64_bits():
     assert sent["properties"]["seq"]["format"] == query_schemas(DESCRIBED["read"])["after"]["format"] == "int64"
 
 
-def test_misnamed_delete_route_is_deprecated_and_says_what_it_takes():
+def test_misnamed_delete_route_is_deprecated_and_documents_its_parameter():
     assert [name for name, operation in DESCRIBED.items() if operation.get("deprecated")] == ["delete"]
     assert "sequence number" in DESCRIBED["delete"]["parameters"][1]["description"]
 

@@ -104,7 +104,7 @@ async def test_next_is_the_last_seq_of_a_page_that_is_not_the_last(items, as_of,
 
 
 @pytest.mark.parametrize(("query", "page"), [("after=0&limit=1", (0, 2)), ("limit=1", (0, 2)), ("after=9", (9, 101))])
-async def test_a_page_of_a_list_says_where_the_next_begins(query, page):
+async def test_page_of_a_list_has_the_next_cursor(query, page):
     """The service is asked for one item more than is shown."""
     limit = page[1] - 1
     chats = (commands.OwnChat(9, "a", 5, 3, 1, 1, "b", 8, True, True), commands.OwnChat(BIG, "b", 1, 0, 0, 0))
@@ -139,6 +139,7 @@ async def test_creating_a_user_and_finding_one_by_name_need_no_caller():
         assert (await call(app, "GET", path, user=None)).status == 401
 
 
+@pytest.mark.long
 @settings(max_examples=60, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=50), st.booleans())
 @example("\N{GRINNING FACE}" * TEXT_MAX_CHARACTERS, True)
@@ -165,13 +166,13 @@ async def test_status_reports_all_that_the_node_knows():
     assert answer.json == fields | as_text | {"epoch": "0"}
 
 
-async def test_health():
+async def test_health_checks_succeed_on_a_ready_node():
     service = FakeService()
     assert (await call(create_app(service), "GET", "/livez", user=None)).json == {"status": "alive"}
     assert (await call(create_app(service), "GET", "/readyz", user=None)).json == {"status": "ready"}
 
 
-async def test_every_response_says_where_the_leader_is():
+async def test_every_response_names_the_leader():
     for path, status in (("/livez", 200), ("/nowhere", 404), ("/v1/chats/x/members", 404)):
         answer = await call(create_app(FakeService()), "GET", path)
         assert answer.status == status
@@ -181,7 +182,7 @@ async def test_every_response_says_where_the_leader_is():
         assert answer.headers["telegraft-leader-id"] == "3"
 
 
-async def test_no_leader_no_leader_headers():
+async def test_leader_headers_are_omitted_without_a_leader():
     service = FakeService()
     service.current = msgspec.structs.replace(STATUS, role="candidate", leader_id=0, leader_url="")
     answer = await call(create_app(service), "GET", "/livez")
@@ -209,14 +210,14 @@ QUERIES = [asked.removeprefix("GET ") for asked, *_ in REQUESTS if asked.startsw
 
 @pytest.mark.parametrize("path", QUERIES)
 @pytest.mark.parametrize("consistency", ["linearizable", "lease", "stale"])
-async def test_a_read_says_how_recent_it_must_be(path, consistency):
+async def test_read_passes_on_its_consistency(path, consistency):
     service = FakeService()
     answer = await call(create_app(service), "GET", f"{path}{'&' if '?' in path else '?'}consistency={consistency}")
     assert (answer.status, service.consistencies) == (200, [consistency])
 
 
 @pytest.mark.parametrize("path", QUERIES)
-async def test_a_read_is_linearizable_unless_it_says_otherwise(path):
+async def test_read_is_linearizable_by_default(path):
     service = FakeService()
     await call(create_app(service), "GET", path)
     assert service.consistencies == ["linearizable"]

@@ -21,7 +21,7 @@ LISTS = {
 
 @pytest.mark.parametrize("limit", [1, 2, 3, 4])
 @pytest.mark.parametrize("path", LISTS)
-async def test_pages_one_after_the_other_are_the_whole_list(path, limit):
+async def test_consecutive_pages_equal_the_whole_list(path, limit):
     name, reply = LISTS[path]
     app = create_app(FakeService(lambda command: reply))
     whole = (await call(app, "GET", path)).json

@@ -16,7 +16,7 @@ from impl.node.service import NotDone
 
 
 @pytest.mark.parametrize("ask", [lambda room: room.hashed("x"), lambda room: room.is_right("x", "")])
-async def test_a_crowd_is_refused_and_one_is_served_at_a_time(monkeypatch, ask):
+async def test_hashes_run_one_at_a_time_and_excess_requests_are_refused(monkeypatch, ask):
     go_on, at_work, together = threading.Event(), set(), []
 
     def work(*_arguments):

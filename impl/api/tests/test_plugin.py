@@ -50,7 +50,7 @@ async def test_requests_become_commands_as_json():
         (QUERIES, b'{"query": %b}' % (b"9" * 5000), 400, "number"),
     ],
 )
-async def test_what_no_program_gets_to_see(path, body, status, words):
+async def test_invalid_request_does_not_reach_the_plugin(path, body, status, words):
     found, problem, sent, _ = await asked(path, body)
     assert (found, sent) == (status, [])
     assert words in problem["detail"]
@@ -73,7 +73,8 @@ def service():
     service.machine.close()
 
 
-async def test_the_client_and_the_example(service):
+@pytest.mark.long
+async def test_client_works_with_the_example_plugin(service):
     transport = httpx2.ASGITransport(create_app(service))
     async with Client(["http://node"], transport=transport) as client:
         assert await client.command({"put": "a", "value": {"x": 1}}, txn_id="t")
@@ -90,7 +91,8 @@ async def test_the_client_and_the_example(service):
     assert [item["command"] for item in answer.json["items"]] == ['{"put":"a","value":{"x":1}}', '{"delete":"b"}']
 
 
-async def test_a_token_of_a_program_that_reads_asks_and_changes_nothing(service):
+@pytest.mark.long
+async def test_read_token_can_query_but_not_command(service):
     user = (await service.execute(commands.CreateUser("t", "ann"), timeout_s=1)).user_id
     token = commands.MakeToken(user, "secret", "bot", False, 0, 0)
     session = (await service.execute(token, timeout_s=1)).session_id

@@ -23,6 +23,7 @@ def cheap_hashes(monkeypatch):
     passwords._hasher.cache_clear()
 
 
+@pytest.mark.long
 async def test_passwords_are_hashed_slowly_and_each_with_its_own_salt():
     """With the least that OWASP's recommendations for argon2id allow."""
     one, two = [await passwords.Passwords(Environment()).hashed("correct horse") for _ in range(2)]

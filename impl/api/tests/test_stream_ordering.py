@@ -21,6 +21,8 @@ from impl.http.limits import CREDITS_MAX
 from impl.http.parser import ChunkedBody
 from impl.http.tests.memory_net import request_bytes
 
+pytestmark = pytest.mark.long
+
 TEXTS = st.lists(
     st.text(st.characters(codec="utf-8"), min_size=1, max_size=9)
     | st.sampled_from(["\n\nevent: end\ndata: {}\n\n", "\r\r", "\u2028data:", "</script>", "\0", '"}]}', ":"]),
@@ -117,10 +119,9 @@ async def chat_over_websocket(steps, cuts):
     return wanted, answers, log, told, credits_given
 
 
-@pytest.mark.long
 @settings(max_examples=40)
 @given(STEPS, CUTS)
-def test_a_web_socket_answers_in_order_and_reports_as_much_as_it_may(steps, cuts):
+def test_websocket_responds_in_order_and_delivers_within_its_credits(steps, cuts):
     wanted, answers, log, told, credits_given = run(chat_over_websocket, steps, cuts)
     assert [len(answer.get("outcomes", ())) for answer in answers] == wanted
     assert all(outcome["status"] == 201 for answer in answers for outcome in answer.get("outcomes", ()))
@@ -158,7 +159,7 @@ async def garbage(data, cuts):
 
 @settings(max_examples=40)
 @given(st.binary(max_size=60), CUTS)
-def test_bytes_that_are_no_frames_hurt_nobody_else(data, cuts):
+def test_invalid_frames_do_not_affect_other_clients(data, cuts):
     assert run(garbage, data, cuts) == "still here"
 
 
@@ -208,7 +209,7 @@ def test_texts_stay_texts_in_a_stream_of_events(texts, cuts):
 
 
 @pytest.mark.parametrize("last", [CloseConnection(1000), BytesMessage(b"{}")])
-def test_a_client_that_says_goodbye_or_sends_bytes_gets_a_response_and_nothing_else(last):
+def test_close_or_binary_frame_gets_only_a_closing_response(last):
     """Also if the node has had more to say, and the client has not read it."""
 
     async def heard_at_last():

@@ -10,18 +10,19 @@ from wsproto.events import CloseConnection, Ping, TextMessage
 
 from harness.chat.workloads.websocket_client import Socket
 from impl.api.app import create_app
-from impl.api.tests.subscription_server import Events, SubscribableService, message, subscription_server
+from impl.api.tests.subscription_server import Events, SubscribableService, heard, message, subscription_server
 from impl.chat import commands
 from impl.chat.subscriptions import subscriber
 from impl.http.https import Https
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.server import parse_bind, serve
 from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.test_https import encrypted
+from impl.http.tests.tls import encrypted
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.transport.tls.tests.authority import files
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("secure", [False, True])
 async def test_a_client_gets_each_message_once_wherever_it_breaks_off(secure, tmp_path):
     service = SubscribableService()
@@ -74,6 +75,7 @@ async def test_an_owner_whose_account_is_closed_gets_the_departure_but_not_the_t
         assert (await ann.next())[2]["kind"] == "leave"
 
 
+@pytest.mark.long
 async def test_an_idle_stream_is_kept_alive_and_ends_with_the_node(autojump_clock):
     async with subscription_server() as (service, connect):
         events = Events(connect())
@@ -94,7 +96,7 @@ async def test_an_idle_stream_is_kept_alive_and_ends_with_the_node(autojump_cloc
         assert await Events(connect()).listen("/v1/events", service.bob) == 503
 
 
-async def test_a_client_that_stops_reading_holds_up_nobody(autojump_clock):
+async def test_stalled_reader_does_not_block_other_subscribers(autojump_clock):
     async with subscription_server(Limits(send_timeout_s=7.0)) as (service, connect):
         slow, fast_path = Events(connect()), Events(connect())
         for events in (slow, fast_path):
@@ -117,7 +119,8 @@ async def test_a_subscriber_far_behind_is_notified_of_a_gap(autojump_clock):
         assert await events.texts(1) == ["i"]
 
 
-async def test_what_a_session_or_a_membership_may_see_ends_with_it(autojump_clock):
+@pytest.mark.long
+async def test_delivery_ends_with_the_session_or_membership(autojump_clock):
     async with subscription_server() as (service, connect):
         await service.do(commands.SetPassword(service.bob, "", "hash"))
         session = (await service.do(commands.LogIn(service.bob, "hash", "secret", ""))).session_id
@@ -179,7 +182,7 @@ async def test_streams_have_slots_of_their_own(autojump_clock):
 
 
 @pytest.mark.parametrize("query", ["since=x", "since=-1", f"since={2**63}", "chat=x", "chat=0"])
-async def test_what_is_no_position_and_no_chat_is_refused(query, autojump_clock):
+async def test_invalid_position_or_chat_is_refused(query, autojump_clock):
     async with subscription_server() as (service, connect):
         for path in ("/v1/events", "/v1/sync"):
             assert await Events(connect()).listen(f"{path}?{query}", service.bob) == 422
@@ -222,10 +225,7 @@ async def test_members_learn_who_is_present_and_who_is_typing(autojump_clock):
 # --- the WebSocket ---------------------------------------------------------------------------------------------------
 
 
-async def heard(socket):
-    return json.loads(await socket.receive_text())
-
-
+@pytest.mark.long
 async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_for(autojump_clock):
     async with subscription_server() as (service, connect):
         socket = Socket(connect())
@@ -266,7 +266,7 @@ async def test_a_web_socket_reports_who_is_present_if_it_was_asked_to(autojump_c
         ({"else": 1}, "messages: missing; else: unknown field; remove it"),
     ],
 )
-async def test_a_frame_that_is_refused_learns_what_is_wrong_with_it(frame, detail, autojump_clock):
+async def test_refused_frame_gets_a_specific_error(frame, detail, autojump_clock):
     async with subscription_server() as (service, connect):
         socket = Socket(connect())
         await socket.open(service.ann)
@@ -296,7 +296,7 @@ async def test_a_frame_that_is_refused_leaves_the_web_socket_open(frame, status,
         assert (await heard(socket))["items"][0]["text"] == "still here"
 
 
-async def test_a_frame_without_an_end_and_bytes_that_are_no_frame_end_the_web_socket(autojump_clock):
+async def test_endless_or_invalid_frame_closes_the_websocket(autojump_clock):
     async with subscription_server() as (service, connect):
         for data in (TextMessage("x" * (BATCH_MAX_BYTES + 1), message_finished=False), b"GET / HTTP/1.1\r\n\r\n"):
             stream = connect()

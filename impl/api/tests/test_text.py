@@ -81,12 +81,12 @@ async def test_stored_names_are_cleaned_in_responses(ann):
         ("PUT {}/messages/r", {"kind": "react", "about": 2, "text": "x" * 33}, "at most 32 characters, this has 33"),
     ],
 )
-async def test_refusals(ann, request_line, body, error):
+async def test_invalid_texts_are_refused(ann, request_line, body, error):
     answer = await ann.ask(*request_line.format(ann.chat).split(), **body)
     assert (answer.status, error in answer.body.decode()) == (422, True), answer
 
 
-async def test_what_earlier_releases_accepted_is_accepted(ann):
+async def test_texts_that_earlier_releases_accepted_stay_valid(ann):
     assert (await ann.ask("POST", "/v1/users", username="ann-")).status == 201
     await ann.ask("PUT", f"{ann.chat}/name", name="\u200b\u202e")
     await ann.ask("PUT", f"{ann.chat}/messages/r", kind="react", about=2, text=" \u200d")

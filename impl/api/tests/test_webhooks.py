@@ -49,6 +49,7 @@ async def team():
     return await Team().create()
 
 
+@pytest.mark.long
 async def test_bodies_as_tools_encode_them_are_posted(team):
     texts = {
         b'{"text":"up","channel":"#other","username":"bob","blocks":null,"kind":"edit","about":1}': "up",

@@ -8,24 +8,18 @@ import trio
 
 from harness.chat.workloads.websocket_client import Socket, SocketClosed
 from impl.api.app import create_app
-from impl.api.tests.subscription_server import SubscribableService, message, subscription_server
+from impl.api.tests.subscription_server import HANDSHAKE, SubscribableService, message, subscription_server
 from impl.chat import commands
 from impl.chat.secrets import digest_of
 from impl.http.header_formats import token_of
 from impl.http.https import Https
 from impl.http.server import parse_bind, serve
 from impl.http.tests.memory_net import request_bytes
-from impl.http.tests.test_https import encrypted
+from impl.http.tests.tls import encrypted
 from impl.transport.tls.tests.authority import files
 
-HANDSHAKE = {
-    "Connection": "Upgrade",
-    "Upgrade": "websocket",
-    "Sec_WebSocket_Version": "13",
-    "Sec_WebSocket_Key": "dGhlIHNhbXBsZSBub25jZQ==",
-}
 
-
+@pytest.mark.long
 async def test_a_web_socket_is_encrypted_where_requests_are(tmp_path):
     service = SubscribableService()
     await service.begin()

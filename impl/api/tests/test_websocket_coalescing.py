@@ -85,6 +85,7 @@ async def test_every_frame_of_a_failed_batch_gets_the_error(autojump_clock):
         assert (await statuses(socket, 3), sizes) == ([503] * 3, [3])
 
 
+@pytest.mark.long
 async def test_one_bounded_batch_is_in_flight_at_a_time(autojump_clock):
     released = trio.Event()
 

@@ -9,11 +9,11 @@ from impl.api.app import create_app
 from impl.api.fast_path import FastPath
 from impl.api.openapi import OPERATIONS
 from impl.api.quotas import Quotas
-from impl.api.rate_limiter import RateLimiter
-from impl.api.tests.asgi import call, head_of
+from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster, FakeService
+from impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited, via_fast_path
+from impl.api.tests.minimal_requests import minimal_request
 from impl.api.tests.subscription_server import SubscribableService, message
-from impl.api.tests.test_login_required import minimal_request
 from impl.chat import commands
 from impl.chat.secrets import digest_of
 from impl.http import limits
@@ -21,26 +21,10 @@ from impl.http.header_formats import token_of
 from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES
 from impl.runtime.config import DEFAULT_WRITES_PER_S
 
-SEND, TEXT = "/v1/chats/9/messages/t", b'{"text":"a"}'
 LIMITED = [operation for operation in OPERATIONS if {TOO_MANY_WRITES, TOO_MANY_REQUESTS} & {*operation.problems}]
-ANN, BOB = "7", "8"
 
 
-def limited(burst, refill_s, *, reads=(0, 0.0)):
-    quotas = Quotas(DEFAULT_WRITES_PER_S)
-    quotas.writes.rate = RateLimiter(burst, refill_s, TOO_MANY_WRITES)
-    quotas.reads.rate = RateLimiter(*reads, TOO_MANY_REQUESTS)
-    return quotas
-
-
-async def via_fast_path(fast_path, user, method="PUT", target=SEND, body=TEXT):
-    answer = await fast_path(
-        head_of(method, target.encode(), [(b"host", b"a"), (b"telegraft-user", user.encode())]), body
-    )
-    return answer.status, answer.headers
-
-
-async def test_both_ways_share_one_limit_for_each_user(autojump_clock):
+async def test_both_paths_share_one_limit_per_user(autojump_clock):
     service, quotas = FakeService(), limited(2, 2.0)
     app, fast_path = create_app(service, quotas=quotas), FastPath(service, quotas=quotas)
     assert (await call(app, "PUT", SEND, TEXT, user=ANN)).status == 201
@@ -66,12 +50,13 @@ async def test_each_message_of_a_batch_counts(autojump_clock):
     assert (await via_fast_path(fast_path, ANN))[0] == 201
 
 
-@pytest.mark.parametrize("operation", LIMITED, ids=lambda operation: operation.endpoint)
-async def test_every_operation_that_is_described_as_limited_counts(operation, autojump_clock):
+@pytest.mark.long
+async def test_every_operation_that_is_described_as_limited_counts(autojump_clock):
     service = FakeService()
     app = create_app(service, cluster=FakeCluster(), quotas=limited(0, 1.0, reads=(0, 60.0)))
-    target, body, headers = minimal_request(operation, 8, 9)
-    assert (await call(app, operation.method, target, body, headers=headers)).status == 429
+    for operation in LIMITED:
+        target, body, headers = minimal_request(operation, 8, 9)
+        assert (await call(app, operation.method, target, body, headers=headers)).status == 429, operation.endpoint
     assert {type(command) for command in service.commands} <= {commands.MayOperate, commands.FindSession}
 
 
@@ -79,7 +64,7 @@ def test_only_health_checks_are_not_limited():
     assert {one.endpoint for one in OPERATIONS if one not in LIMITED} == {"status", "livez", "readyz"}
 
 
-async def test_any_batch_is_taken_in_time_and_no_rate_is_no_limit(autojump_clock):
+async def test_any_batch_is_eventually_admitted_and_rate_zero_is_unlimited(autojump_clock):
     await Quotas(1).writes.enter(7, limits.BATCH_MAX_MESSAGES, 1, 1.0)
     free = Quotas(0)
     for quota in (free.writes, free.reads) * 3:
@@ -92,6 +77,7 @@ async def test_a_full_bucket_admits_a_whole_burst_at_any_time(autojump_clock):
         assert Quotas(3).writes.try_enter(user, limits.BATCH_MAX_MESSAGES, 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("text", "requests"), [("hello @ann", 52), ("x" * 4000, 13), ("@a " * 50, 2)], ids=["short", "long", "mentions"]
 )
@@ -117,6 +103,7 @@ async def test_a_large_page_delays_the_next_read(is_fast, autojump_clock):
     assert trio.current_time() == pytest.approx(0.41, abs=0.02)  # 40 KiB at 100 units per second
 
 
+@pytest.mark.long
 async def test_a_client_that_reads_long_lists_one_at_a_time_is_delayed_but_not_rejected(autojump_clock):
     chats = tuple(commands.ChatSummary(n, "\N{BELL}" * 50, 1) for n in range(1, 5001))  # almost 2 MB
     app = create_app(FakeService(lambda _: commands.Chats(chats, 1)), quotas=Quotas(DEFAULT_WRITES_PER_S))

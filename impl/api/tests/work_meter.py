@@ -7,15 +7,22 @@ A *turn* is what the loop does between two polls for I/O, including the queries 
 import sqlite3
 import sys
 import threading
-from collections import Counter
+from collections import Counter, defaultdict
 from contextlib import contextmanager
 from pathlib import Path
 
 from impl.node.tests.counting import SOURCES
 from impl.node.worker_thread import WorkerThread
 
-INSTRUCTIONS_PER_COUNT = 8
+INSTRUCTIONS_PER_COUNT = 25
+"""Counting more often only costs time: each count is a call into Python, which the profiler then sees too."""
+
 POLLS = ("poll", "control")  # of epoll and kqueue
+
+
+class _ThreadState(threading.local):
+    def __init__(self):
+        self.counts = defaultdict(int)  # outside ``Meter.counting``, nothing reads them
 
 
 class Meter:
@@ -23,7 +30,8 @@ class Meter:
 
     def __init__(self):
         self._found = Counter()
-        self._local = threading.local()
+        self._local = _ThreadState()
+        self._is_product = {}  # by file
 
     def take(self):
         found, self._found = self._found, Counter()
@@ -32,8 +40,8 @@ class Meter:
     @contextmanager
     def counting(self, span):
         """Count the work of this thread. ``span`` names the unit; None adds only to the total."""
-        counts = self._local.counts = Counter()
-        is_product = {}
+        counts = self._local.counts = defaultdict(int)
+        is_product = self._is_product
 
         def finish():
             self._found["instructions in total"] += counts["instructions"]
@@ -57,11 +65,10 @@ class Meter:
         finally:
             sys.setprofile(None)
             finish()
-            self._local.counts = None
 
-    def _count(self, name, count):
-        if (counts := getattr(self._local, "counts", None)) is not None:
-            counts[name] += count
+    def _count_row(self, _cursor, row):
+        self._local.counts["rows"] += 1
+        return row
 
     def watch(self, connection, handler=None, period=0):
         """Count a connection's rows and instructions. Call the product's progress ``handler`` every ``period``."""
@@ -69,11 +76,11 @@ class Meter:
 
         def on_progress():
             nonlocal instructions
-            self._count("instructions", INSTRUCTIONS_PER_COUNT)
+            self._local.counts["instructions"] += INSTRUCTIONS_PER_COUNT
             instructions += INSTRUCTIONS_PER_COUNT
             return handler is not None and instructions % period < INSTRUCTIONS_PER_COUNT and handler()
 
-        connection.row_factory = lambda _, row: self._count("rows", 1) or row
+        connection.row_factory = self._count_row
         sqlite3.Connection.set_progress_handler(connection, on_progress, INSTRUCTIONS_PER_COUNT)
 
     def connect(self, *arguments, **options):

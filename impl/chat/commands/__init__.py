@@ -108,12 +108,16 @@ def with_step_limit(command: Write, step_limit: int, rules_version: int = 0) -> 
     session_id, request = in_session(command)
     is_deletion = type(request) is SendAbout and request.kind == "delete"
     is_ban = type(request) is Manage and request.kind == "ban"
+
     if rules_version >= RULES_V7 and (is_deletion or is_ban or type(request) in _CHANGED_IN_V7):
         return WriteInSteps(session_id, request, step_limit, RULES_V7)
     if rules_version >= RULES_V6 and (is_deletion or type(request) in _CHANGED_IN_V6):
         return WriteInSteps(session_id, request, step_limit, RULES_V6)
+
     is_unbounded = is_deletion or type(request) in (CloseAccount, DeleteChat, ForgetTexts, MakePrivate)
-    return WriteInSteps(session_id, request, step_limit) if is_unbounded and step_limit else command
+    if is_unbounded and step_limit:
+        return WriteInSteps(session_id, request, step_limit)
+    return command
 
 
 class UnknownSchema(ValueError):
@@ -140,15 +144,22 @@ def schema_of(command: Command) -> int:
     version = _VERSION_BY_TYPE.get(type(command))
     if version is not None:
         return version
+
     if isinstance(command, IN_SESSION):
-        since = max(STEPS_SINCE, command.rules_version) if type(command) is WriteInSteps else _SESSIONS_SINCE
+        wrapper_version = _SESSIONS_SINCE
+        if type(command) is WriteInSteps:
+            wrapper_version = max(STEPS_SINCE, command.rules_version)
         version = schema_of(command.command)
-        return version if version > since else since
+        return version if version > wrapper_version else wrapper_version  # faster than ``max``
+
     declared = DECLARATIONS.get(type(command))
     if declared is None:
         return UNKNOWN
-    held = [values.since.get(getattr(command, name), values.others) for name, values in declared.values.items()]
-    return max([declared.since, *held])
+    version = declared.since
+    for field, values in declared.values.items():
+        value = getattr(command, field)
+        version = max(version, values.since.get(value, values.others))
+    return version
 
 
 def encode_command(command: Command) -> bytes:
@@ -159,9 +170,9 @@ def encode_command(command: Command) -> bytes:
 def decode_command(payload: bytes) -> Command:
     """Decode the payload of a log entry. Raises ``UnknownSchema``, or ``msgspec.DecodeError`` for invalid bytes."""
     if not payload or not 1 <= payload[0] <= SCHEMA_VERSION:
-        found = payload[0] if payload else "none"
+        version = payload[0] if payload else "none"
         raise UnknownSchema(
-            f"log entry has schema version {found}, but this release supports versions up to {SCHEMA_VERSION}: "
+            f"log entry has schema version {version}, but this release supports versions up to {SCHEMA_VERSION}: "
             "run the release that wrote it, or a newer one"
         )
     return _command_decoder.decode(payload[1:])

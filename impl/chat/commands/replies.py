@@ -27,11 +27,11 @@ class Message(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, 
     """One message in a chat. ``seq`` numbers the messages of a chat from 1, without gaps."""
 
     seq: int
-    message_id: int
-    kind: str  # a ``MessageKind``
-    author: int
-    txn_id: str
-    text: str
+    message_id: int  # unique in the cluster, and greater for later messages
+    kind: str  # "text", "reply", "edit", "delete", "react", or an event such as "join"
+    author: int  # a user id
+    txn_id: str  # with which it was sent
+    text: str  # empty once it is deleted
     id_ahead_ms: int = 0  # how far the time in the id is ahead; not 0 only after the cluster's clock was set back
 
     @property
@@ -42,23 +42,33 @@ class Message(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, 
     @property
     def about(self) -> int:
         """The sequence number of the message that this one refers to; 0 if there is none."""
-        return int(self.text.partition(" ")[0]) if self.kind in ABOUT else 0
+        if self.kind not in ABOUT:
+            return 0
+        seq, _, _ = self.text.partition(" ")
+        return int(seq)
 
     @property
     def remark(self) -> str:
         """The text of the message. For a reply, edit or reaction, the leading sequence number is removed."""
-        return self.text.partition(" ")[2] if self.kind in ABOUT else self.text
+        if self.kind not in ABOUT:
+            return self.text
+        _, _, remark = self.text.partition(" ")
+        return remark
 
 
 class ChatSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """One of the user's chats."""
+
     chat_id: int
-    name: str
-    as_of: int
+    name: str  # empty for a direct chat
+    as_of: int  # the sequence number of its last message
     topic: str = ""
     user_id: int = 0  # of a direct chat: the other user
 
 
 class User(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A user and the user's profile."""
+
     user_id: int
     username: str
     name: str = ""  # the display name
@@ -67,17 +77,21 @@ class User(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class UserCreated(msgspec.Struct, frozen=True, array_like=True, tag=1):
+    """The new user."""
+
     user_id: int
-    as_of: int
+    as_of: int  # the number of users
 
 
 class ChatCreated(msgspec.Struct, frozen=True, array_like=True, tag=2):
+    """The new chat."""
+
     chat_id: int
     as_of: int
 
 
 class ChatFound(msgspec.Struct, frozen=True, array_like=True, tag=60):
-    """The reply to ``OpenDirect`` if the two users already have a direct chat."""
+    """The direct chat that the two users already had."""
 
     chat_id: int
     as_of: int  # of the directory
@@ -86,34 +100,40 @@ class ChatFound(msgspec.Struct, frozen=True, array_like=True, tag=60):
 class Posted(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """The reply to a command that appended a message to a chat: a send, or a join or leave that changed membership."""
 
-    seq: int
-    message_id: int
-    as_of: int
+    seq: int  # the message's position in its chat, by which replies, edits and reactions refer to it
+    message_id: int  # unique in the cluster; a subscription can resume from it
+    as_of: int  # the same as ``seq``
 
 
 class Unchanged(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """The reply to a command that had nothing to change, such as ``Join`` from a user who is already a member."""
+    """The request had nothing to change, as when a member joins again."""
 
     as_of: int
 
 
 class Messages(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    items: tuple[Message, ...]
-    as_of: int
+    """A page of a chat's log, in which edits, deletions and reactions are messages of their own."""
+
+    items: tuple[Message, ...]  # the oldest first
+    as_of: int  # the sequence number of the chat's last message
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    user_ids: tuple[int, ...]
+    """The members of a chat, its invited or banned users, or the administrators."""
+
+    user_ids: tuple[int, ...]  # ascending
     as_of: int
 
 
 class Chats(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    items: tuple[ChatSummary, ...]
+    """The user's chats, or a page of them."""
+
+    items: tuple[ChatSummary, ...]  # ascending by chat id
     as_of: int
 
 
 class Rejected(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """The command had no effect and never will. ``reason`` is one of ``REASONS``."""
+    """The request had no effect and never will. ``reason`` is a stable code, such as ``not-a-member``."""
 
     reason: str
     as_of: int
@@ -183,7 +203,7 @@ class Registration(msgspec.Struct, frozen=True, array_like=True, tag=80):
 
 
 class MarkerMoved(msgspec.Struct, frozen=True, array_like=True, tag=50):
-    """The reply to ``MoveMarker``: the chat is now marked as read at least up to the requested message."""
+    """The chat is now marked as read at least up to the requested message."""
 
     read: int  # the marker's sequence number
     as_of: int  # of the chat
@@ -250,6 +270,8 @@ class ReactionEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class ReactionEntries(msgspec.Struct, frozen=True, array_like=True, tag=111):
+    """A page of the entries that gave or took back reactions to one message."""
+
     items: tuple[ReactionEntry, ...]  # the oldest first
     as_of: int
 
@@ -268,6 +290,8 @@ class Activity(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=81):
+    """One of the user's chats, with the user's read marker, counts and settings."""
+
     chat_id: int
     name: str
     as_of: int  # of that chat
@@ -282,6 +306,8 @@ class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=81):
 
 
 class OpenChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A chat that needs no invitation."""
+
     chat_id: int
     name: str
     topic: str
@@ -289,11 +315,15 @@ class OpenChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class OpenChats(msgspec.Struct, frozen=True, array_like=True, tag=82):
+    """A page of the chats that need no invitation, ascending by id."""
+
     items: tuple[OpenChat, ...]
     as_of: int
 
 
 class Roles(msgspec.Struct, frozen=True, array_like=True, tag=57):
+    """The user ids of a chat's owner and moderators."""
+
     owner: int  # 0: nobody
     moderators: tuple[int, ...]  # ascending
     as_of: int  # of the chat
@@ -309,6 +339,8 @@ class Invitation(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Invitations(msgspec.Struct, frozen=True, array_like=True, tag=63):
+    """A page of the user's pending invitations."""
+
     items: tuple[Invitation, ...]  # ascending by chat id
     as_of: int  # of the directory
 
@@ -321,6 +353,8 @@ class Found(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class FoundMessages(msgspec.Struct, frozen=True, array_like=True, tag=52):
+    """A page of search results or mentions. More may follow a short or empty page, unless ``next`` is 0."""
+
     items: tuple[Found, ...]  # the newest first
     next: int  # the ``before`` of the next page; 0: there is none
     as_of: int  # of the directory
@@ -331,6 +365,8 @@ class OwnTexts(msgspec.Struct, frozen=True, array_like=True, tag=83):
 
 
 class OwnChats(msgspec.Struct, frozen=True, array_like=True, tag=51):
+    """A page of the user's chats with their unread counts, ascending by id."""
+
     items: tuple[OwnChat, ...]
     as_of: int
 

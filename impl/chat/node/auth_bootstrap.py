@@ -35,9 +35,10 @@ from impl.chat.commands import (
 from impl.chat.commands.batch_entry import BatchEntry
 from impl.chat.node.claims import Claims
 from impl.chat.secrets import digest_of
+from impl.node import reasons
 from impl.node.node import Node
 from impl.node.reads import ANY_INDEX
-from impl.node.service import EARLIER_RELEASE, NotDone, OutcomeUnknown
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import Entry
 from impl.runtime.config import is_reachable
 from impl.storage.disk import Disk
@@ -89,14 +90,17 @@ class AuthBootstrap:
         self._snapshots = snapshots
         self.is_reachable: Final = is_reachable(node.config)
         self._may_be_new = self.is_reachable
-        raft_log, commit_index = node.driver.core.log, node.driver.core.commit_index
+
+        raft_log = node.driver.core.log
+        commit_index = node.driver.core.commit_index
         may_require_login = commit_index < raft_log.evicted or any(
             map(_may_require_login, raft_log.slice(commit_index + 1, raft_log.last_index))
         )
         self.confirms_trust = self.is_reachable or (may_require_login and not self._machine.needs_sessions)
         """Whether stale reads without a session must use ``stale_index``. On loopback that is only until the log is
         replayed, if a crash may have rolled the database back to before login became mandatory."""
-        self._recent = ANY_INDEX, -math.inf  # a read index, and when it was requested
+        self._confirmed_index = ANY_INDEX  # the last read index
+        self._confirmed_at = -math.inf  # when it was requested
 
     @property
     def has_accounts(self) -> bool:
@@ -119,21 +123,23 @@ class AuthBootstrap:
         """
         if self._machine.needs_sessions:
             return ANY_INDEX  # the state machine rejects the caller
+
         now = trio.current_time()
-        if now - self._recent[1] > MAX_TRUST_S:
+        if now - self._confirmed_at > MAX_TRUST_S:
             try:
-                self._recent = await self._node.reads.read_index(deadline), now
+                self._confirmed_index = await self._node.reads.read_index(deadline)
             except NotDone as refusal:
                 problem = (
                     f"this node cannot confirm with the cluster that login is still not required: {refusal.detail}"
                 )
                 raise NotDone(refusal.reason, problem) from None
-        return self._recent[0]
+            self._confirmed_at = now
+        return self._confirmed_index
 
     def check(self, command: Write | BatchEntry) -> None:
         """Raise ``NotDone`` for a write that arrives before a new, reachable cluster has made login mandatory."""
         if self._may_be_new and self._is_new and not isinstance(command, AskForSessions | CorrectClock):
-            raise NotDone("not-ready", "the cluster is being bootstrapped; retry shortly")
+            raise NotDone(reasons.NOT_READY, "the cluster is being bootstrapped; retry shortly")
 
     def refuses_users(self, *, is_forwarded: bool = False, if_empty: bool = False) -> bool:
         """Return whether to refuse users because login is not required, yet other hosts or a proxy reach the node.
@@ -155,11 +161,13 @@ class AuthBootstrap:
     async def run(self) -> None:
         """Background task: make login mandatory if this node leads a new cluster, log whether it is required, and then
         keep the node's claim secret."""
-        core, recovered_index = self._node.driver.core, self._node.driver.core.log.last_index
+        core = self._node.driver.core
+        recovered_index = core.log.last_index
         while self._is_new or not self._has_applied(recovered_index):  # a crash rolls the database back
             if self._is_new and core.role == "leader" and self._has_applied(core.log.last_index):
                 await self._require_login()
             await trio.sleep(POLL_S)
+
         self.confirms_trust = self.is_reachable
         if self.refuses_users():
             log.error(EXPOSED_PROBLEM, do=EXPOSED_REMEDY)
@@ -176,6 +184,6 @@ class AuthBootstrap:
         try:
             await self._node.execute(AskForSessions(digest_of(secret)), trio.current_time() + BOOTSTRAP_TIMEOUT_S)
         except NotDone as refused:
-            self._may_be_new = refused.reason != EARLIER_RELEASE
+            self._may_be_new = refused.reason != reasons.EARLIER_RELEASE
         except OutcomeUnknown:
             pass  # the next attempt has the same secret, so it changes nothing if this one succeeds

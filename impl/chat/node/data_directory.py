@@ -104,6 +104,7 @@ def open_chat_directory(
         limits,
         partial(open_stored_state, database),
     )
+
     with ExitStack() as on_failure:
         on_failure.callback(opened.close)
         if problems := _check_database(disk, config, opened, limits):
@@ -114,6 +115,7 @@ def open_chat_directory(
             machine = open_machine(opened.identity, opened.base or Base(), opened.entries, lambda: blocks)
             opened = msgspec.structs.replace(opened, machine=machine, was_state_replaced=True)
         on_failure.pop_all()
+
     opened.snapshots.has_accounts = file is not None and file.has_accounts
     return opened
 
@@ -146,11 +148,12 @@ def open_configured(
     from impl.chat.out_of_process.proxy import Process, StateMachineProxy  # deferred: rarely used
 
     path = Path(database)
-    process = new_process(path) if new_process else Process(path, is_child=config.chat_process == "child")
-    machine = StateMachineProxy(path, process, config.state_machine)
+    new_process = new_process or partial(Process, is_child=config.chat_process == "child")
+    machine = StateMachineProxy(path, new_process(path), config.state_machine)
+
     with ExitStack() as on_failure:
         on_failure.callback(machine.close)
-        machine.acquire()
+        machine.acquire()  # the process closes the file, so that this node can check or rebuild it
         opened = open_chat_directory(disk, config, database, limits)
         on_failure.callback(opened.close)
         opened.machine.close()
@@ -181,7 +184,9 @@ def is_disk_full(error: Exception, database: Path | None = None) -> bool:
     if isinstance(error, OSError):
         return is_out_of_space(error)
     code = getattr(error, "sqlite_errorcode", None)
-    return code in FULL_CODES or (code in UNCLEAR_CODES and database is not None and not _can_grow(database))
+    if code in FULL_CODES:
+        return True
+    return code in UNCLEAR_CODES and database is not None and not _can_grow(database)
 
 
 def _can_grow(database: Path) -> bool:

@@ -26,6 +26,7 @@ from impl.chat.node.version_gate import VersionGate
 from impl.chat.snowflake import EPOCH_MS, TIME_MAX_MS, TIME_SHIFT
 from impl.chat.state_machine import writes_of
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS
+from impl.node import reasons
 from impl.node.cluster_clock import CHECK_INTERVAL_MS, MAX_SKEW_MS
 from impl.node.futures import LeaderChanged
 from impl.node.node import Node
@@ -52,7 +53,7 @@ def unapplied_commands(node: Node[AnyMachine], applied_index: int) -> list[Entry
     """Return the entries with commands after ``applied_index``. Raises ``NotDone`` unless they are all in memory."""
     raft_log = node.driver.core.log
     if applied_index < raft_log.evicted:
-        raise NotDone("not-ready", "the leader is still loading a snapshot or replaying its log; retry shortly")
+        raise NotDone(reasons.NOT_READY, "the leader is still loading a snapshot or replaying its log; retry shortly")
     entries = raft_log.slice(applied_index + 1, raft_log.last_index)
     return [entry for entry in entries if entry.payload and entry.kind == NORMAL]
 
@@ -113,7 +114,7 @@ class IdClock:
                 return now_ms
             if may_skip or not correction.skip_to_ms:
                 self._needs_correction.set()
-        raise NotDone("not-ready", "the leader is correcting the cluster's time; retry shortly")
+        raise NotDone(reasons.NOT_READY, "the leader is correcting the cluster's time; retry shortly")
 
     def _leader_now_ms(self) -> int:
         if self._term != self._core.term:
@@ -162,11 +163,14 @@ class IdClock:
         fits_ids = 0 <= now_ms < LAST_MS and expected_ms < LAST_MS
         if not fits_ids or not self._versions.supports(CORRECTIONS_SINCE):
             return None
-        if now_ms <= expected_ms:
+
+        if now_ms <= expected_ms:  # id time must run ahead of the clock
             return CorrectClock(expected_ms - now_ms, proposed_id=expected_ms << TIME_SHIFT)
-        if self._base_ms is not None:
+        if self._base_ms is not None:  # this leader saw the clock jump forward
             return CorrectClock(0, skip_to_ms=now_ms, proposed_id=expected_ms << TIME_SHIFT)
-        return CorrectClock(0, proposed_id=now_ms << TIME_SHIFT) if self._ahead_ms else None
+        if self._ahead_ms:  # the clock has caught up with the ids
+            return CorrectClock(0, proposed_id=now_ms << TIME_SHIFT)
+        return None
 
     async def run(self) -> None:
         """Background task: commit each correction that a check asks for. After a failure, the next check asks again."""

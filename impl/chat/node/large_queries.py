@@ -17,6 +17,7 @@ from impl.chat.commands import Query, Reply
 from impl.chat.node.maintenance import try_commit
 from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
 from impl.chat.state_machine import ChatStateMachine, query_reader
+from impl.node import reasons
 from impl.node.disk_io import RunBlocking
 from impl.node.node import Node
 from impl.node.reads import StaleIndex
@@ -57,9 +58,12 @@ class LargeQueries:
             return reply
         with trio.move_on_at(deadline), suppress(sqlite3.Error, OSError):
             async with self._lock:  # so that the -wal file can restart between two views
-                if await self._raft.applier.between_batches(try_commit) is None:
+                commit_error = await self._raft.applier.between_batches(try_commit)  # a view shows only commits
+                if commit_error is None:
                     return await self._run_blocking(_query, self._raft.machine, query)
-        raise NotDone("read-timeout", "this node could not read the whole list in time; retry, or ask for a page of it")
+        raise NotDone(
+            reasons.READ_TIMEOUT, "this node could not read the whole list in time; retry, or ask for a page of it"
+        )
 
 
 def _query(machine: AnyMachine, query: Query) -> Reply:

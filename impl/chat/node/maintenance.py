@@ -15,6 +15,7 @@ from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import writes_of
 from impl.chat.store.epochs import current_epoch
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS, NEVER_AN_ID
+from impl.node import reasons
 from impl.node.node import Node
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import NORMAL
@@ -86,7 +87,7 @@ async def begin_epoch(node: Node[AnyMachine]) -> None:
                 await node.execute(UseSession(NEVER_AN_ID), trio.current_time() + PROPOSAL_TIMEOUT_S)
             await trio.sleep(EPOCH_RETRY_S)  # a follower applies the entry after the leader has replied
         return
-    raise NotDone("not-ready", "the restored cluster has not committed its first entry yet; retry shortly")
+    raise NotDone(reasons.NOT_READY, "the restored cluster has not committed its first entry yet; retry shortly")
 
 
 async def announce_restore(node: Node[AnyMachine]) -> None:
@@ -111,7 +112,8 @@ class LogEraser:
 
     def __init__(self, node: Node[AnyMachine], id_time_ms: Callable[[], int], on_check: Callable[[int], None]) -> None:
         """Each check passes ``on_check`` the leader timestamp before which other files must be erased too."""
-        self._node, self._on_check = node, on_check
+        self._node = node
+        self._on_check = on_check
         self._limit_s = min(node.config.erase_hours * HOUR_MS / 1000, node.limits.max_erase_s)  # 0: no limit
         self._interval_s = min(self._limit_s / 16, HOUR_MS / 1000)
         self._id_time_ms = id_time_ms
@@ -152,17 +154,25 @@ class LogEraser:
         core = self._node.driver.core
         applied = range(core.log.base.index + 1, core.released_index + 1)
         oldest_kept = self._expired_ms() << TIME_SHIFT
-        expired, kept = applied.start - 1, applied.stop
+
+        # A binary search, because stamps grow with the index and reading one may need the disk.
+        expired = applied.start - 1
+        kept = applied.stop
         while expired + 1 < kept:
             middle = (expired + kept) // 2
-            expired, kept = (middle, kept) if await self._stamp(middle, applied) < oldest_kept else (expired, middle)
+            if await self._stamp(middle, applied) < oldest_kept:
+                expired = middle
+            else:
+                kept = middle
         return expired
 
     async def _stamp(self, index: int, applied: range) -> int:
         """Return the time-based id of the command at ``index``, or else of the nearest earlier (then later) command.
 
         A log without commands counts as expired if it spans segments, since the first may hold compacted commands."""
-        for near in chain(range(index, applied.start - 1, -1), range(index + 1, applied.stop)):
+        earlier = range(index, applied.start - 1, -1)
+        later = range(index + 1, applied.stop)
+        for near in chain(earlier, later):
             entries = await self._node.log_reader.read(near, near)
             if not entries:
                 return 0  # compacted meanwhile

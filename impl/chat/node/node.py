@@ -63,10 +63,11 @@ from impl.chat.service import Outcome, execute_each
 from impl.chat.state_machine import StateMachineStatistics
 from impl.chat.store.database import is_corruption
 from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
+from impl.node import reasons
 from impl.node.environment import Environment
 from impl.node.node import Network, Node, NodeStatistics
 from impl.node.request_routing import RequestKind
-from impl.node.service import EARLIER_RELEASE, Consistency, NodeStatus, NotDone, OutcomeUnknown
+from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.node.state_machine import Application
 from impl.raft.messages import NOBODY
 from impl.runtime.config import NodeConfig
@@ -114,6 +115,7 @@ class ChatNode:
         self.subscriptions = Dispatcher(machine, self._query_for_subscriber, limits)
         self.certificate_days: Callable[[], int | None] = lambda: None
         """Returns the days until this node's first certificate expires; None without TLS."""
+
         has_program = config.state_machine is not None
         application = Application(
             to_entry=self._to_entry,
@@ -138,7 +140,9 @@ class ChatNode:
             on_applied=self.subscriptions.applied,
             on_restored=self._on_restored,
         )
-        self.raft = raft = Node(config, environment, opened, application)
+
+        raft = Node(config, environment, opened, application)
+        self.raft = raft
         self._versions: VersionGate = VersionGate(raft.versions, config.node_id, has_program=has_program)
         self._id_clock = IdClock(raft, self._versions, environment.monotonic_ms)
         self._stamper = Stamper(raft, self._id_clock, environment.entropy)
@@ -157,6 +161,7 @@ class ChatNode:
             count=lambda batch: len(batch.commands),
             hides_outcome=lambda _, replies: masks_stored_response(replies),
         )
+
         raft.requests.register(self._batches)
         raft.alarms.on_change.append(self._on_alarms_changed)
         raft.on_broadcast[PRESENCE_KIND] = self.subscriptions.presence.receive_report
@@ -165,9 +170,12 @@ class ChatNode:
         # The rest of ``ChatService`` and ``ClusterService``, bound directly because some run for every request.
         self.cluster_time_ms = raft.clock.now_ms
         self.refuses_users = self._auth.refuses_users
-        self.leadership, self.overload = raft.leadership, raft.overload
-        self.cluster, self.reconfigure = raft.cluster, raft.reconfigure
-        self.transfer, self.backup = raft.transfer, raft.backup
+        self.leadership = raft.leadership
+        self.overload = raft.overload
+        self.cluster = raft.cluster
+        self.reconfigure = raft.reconfigure
+        self.transfer = raft.transfer
+        self.backup = raft.backup
         self.compare = raft.compare
 
     async def run(self, network: Network, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -187,6 +195,7 @@ class ChatNode:
         ]
         if awaits_epoch(raft.machine):
             tasks.append(partial(announce_restore, raft))
+
         try:
             await raft.run(network, tasks, task_status=task_status)
         except* sqlite3.DatabaseError as errors:
@@ -227,9 +236,11 @@ class ChatNode:
         deadline = current_time() + timeout_s
         if is_write(command):
             return self.raft.execute(command, deadline)
+
         query: Any = command
         in_session = isinstance(query, QueryInSession)
-        source = self._large_queries if type(query.command if in_session else query) in MAY_BE_LARGE else self.raft
+        request = query.command if in_session else query
+        source = self._large_queries if type(request) in MAY_BE_LARGE else self.raft
         if consistency == "stale" and self._auth.confirms_trust and not in_session:
             return source.query(query, consistency, deadline, self._auth.stale_index)
         return source.query(query, consistency, deadline)
@@ -244,7 +255,7 @@ class ChatNode:
             self._versions.check_schema(BATCH_SCHEMA)
             return [*await self.raft.requests.run_on_leader(self._batches, BatchEntry(tuple(commands)), deadline)]
         except (NotDone, OutcomeUnknown) as error:
-            if isinstance(error, NotDone) and error.reason == EARLIER_RELEASE:
+            if isinstance(error, NotDone) and error.reason == reasons.EARLIER_RELEASE:
                 return await execute_each(self, commands, timeout_s=timeout_s)
             return [error] * len(commands)
 
@@ -293,7 +304,9 @@ class ChatNode:
             return encode_command(stamped(command, proposed_id))
         payload = encode_batch(BatchEntry(command.commands, proposed_id))
         if len(payload) > MAX_ENTRY_BYTES:
-            raise NotDone("too-large", f"{len(payload)} bytes exceed the limit for one log entry; send a smaller batch")
+            raise NotDone(
+                reasons.TOO_LARGE, f"{len(payload)} bytes exceed the limit for one log entry; send a smaller batch"
+            )
         return payload
 
     def _decode_forwarded(self, payload: bytes) -> Write:
@@ -301,7 +314,7 @@ class ChatNode:
             command = decode_command(payload)
         except UnknownSchema:
             problem = f"node {self.config.node_id} is the leader and runs an earlier release without this command"
-            raise NotDone(EARLIER_RELEASE, f"{problem}: upgrade it") from None
+            raise NotDone(reasons.EARLIER_RELEASE, f"{problem}: upgrade it") from None
         if not isinstance(command, Write):
             raise ValueError("queries are never forwarded")
         return command

@@ -13,6 +13,7 @@ from impl.chat.commands import FoundMessages
 from impl.chat.node.maintenance import try_commit
 from impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery
 from impl.chat.state_machine import ChatStateMachine
+from impl.node import reasons
 from impl.node.applier import Applier
 from impl.node.environment import Environment
 from impl.node.service import NotDone
@@ -34,7 +35,8 @@ class SearchWorker:
     """
 
     def __init__(self, applier: Applier[AnyMachine], environment: Environment) -> None:
-        self._applier, self._limits = applier, environment.limits
+        self._applier = applier
+        self._limits = environment.limits
         self._run_blocking = environment.thread_pool(1)
         self._index = SearchIndex(applier.machine.path, self._limits, environment.connect_database, environment.timer_s)
         self._lock = trio.Lock()
@@ -61,13 +63,16 @@ class SearchWorker:
 
     async def run(self) -> None:
         """Background task: index what the state machine has committed, and erase deleted words when that is due."""
-        pause_s = period_s = self._limits.search_index_period_s
+        period_s = self._limits.search_index_period_s
+        pause_s = period_s
         while True:
             await trio.sleep(pause_s)
+
             self._changed = trio.Event()
             try:
                 if pause_s > period_s:
-                    await self._applier.between_batches(try_commit)  # reconnects to a restarted state-machine process
+                    # The last step failed. A commit reconnects to a restarted state-machine process.
+                    await self._applier.between_batches(try_commit)
                 await self._step(None)
                 while self.status.backlog or self.status.has_expired(self._expired_ms):
                     await self._step(None)
@@ -75,35 +80,39 @@ class SearchWorker:
                 pause_s = min(2 * pause_s, MAX_PAUSE_S)
                 log.warning("indexing for search failed", error=error.detail, retry_in_s=pause_s)
                 continue
-            pause_s, self._expired_ms = period_s, 0  # while stamps stand still, later deletions would count too
+
+            pause_s = period_s
+            self._expired_ms = 0  # while stamps stand still, later deletions would count too
             await self._changed.wait()
 
     async def search(self, query: SearchQuery, deadline: float) -> FoundMessages:
         """Return a page of search results that reflects all entries applied before the call. Raises ``NotDone``."""
         with trio.move_on_at(deadline):
             if error := await self._applier.between_batches(try_commit):
-                raise NotDone("search-failed", f"cannot open the state for searching: {error}")
-            while (found := await self._step(query)) is None:
+                raise NotDone(reasons.SEARCH_FAILED, f"cannot open the state for searching: {error}")
+            while True:
+                page = await self._step(query)
+                if page is not None:
+                    return page
                 if self.status.backlog > self._limits.search_max_backlog:
                     break
-            else:
-                return found
+
         if backlog := self.status.backlog:
             progress = f"{self.status.percent}% done, about {backlog:,} messages to go"
-            raise NotDone("indexing", f"the search index is being built ({progress}); try again shortly")
-        raise NotDone("indexing", "the search timed out behind other searches; try again")
+            raise NotDone(reasons.INDEXING, f"the search index is being built ({progress}); try again shortly")
+        raise NotDone(reasons.INDEXING, "the search timed out behind other searches; try again")
 
     async def _step(self, query: SearchQuery | None) -> FoundMessages | None:
         async with self._lock:
             try:
-                found, self.status = await self._run_blocking(self._step_on_thread, query, self._expired_ms)
+                page, self.status = await self._run_blocking(self._step_on_thread, query, self._expired_ms)
             except Exception as error:  # nothing in a derived file may stop the node
                 if not isinstance(error, sqlite3.Error | OSError):
                     log.exception("the search index failed; delete its file while the node is stopped")
-                raise NotDone("search-failed", f"the search index cannot be used now: {error}") from error
+                raise NotDone(reasons.SEARCH_FAILED, f"the search index cannot be used now: {error}") from error
         if self.status.is_old:
             self.notify()  # a node that only serves searches must replace its index too
-        return found
+        return page
 
     def _step_on_thread(self, query: SearchQuery | None, expired_ms: int) -> tuple[FoundMessages | None, IndexStatus]:
         machine = self._applier.machine

@@ -17,6 +17,7 @@ from impl.chat.commands.batch_entry import BatchEntry
 from impl.chat.node.id_clock import IdClock, unapplied_commands
 from impl.chat.snowflake import EPOCH_MS, GROUP_MAX, SEQUENCE_MAX, TIME_SHIFT, SnowflakeOutOfRange, Snowflakes, decode
 from impl.chat.state_machine import writes_of
+from impl.node import reasons
 from impl.node.node import Node
 from impl.node.service import NotDone
 
@@ -44,11 +45,15 @@ class Stamper:
             self._time_ms = self._clock.stamp_ms()
 
         term = self._core.term
-        after = 0 if term == self._term else self._begin_term()
+        after = 0
+        if term != self._term:
+            after = self._begin_term()
+
+        count = 1 if type(command) is Send else _most_ids(command)  # spares a plain message the call
         try:
-            stamp = self._snowflakes.next(after, 1 if type(command) is Send else _most_ids(command))
+            stamp = self._snowflakes.next(after, count)
         except SnowflakeOutOfRange as error:
-            raise NotDone("wrong-clock", f"the leader cannot generate an id: {error}") from error
+            raise NotDone(reasons.WRONG_CLOCK, f"the leader cannot generate an id: {error}") from error
         self._term = term
         return stamp
 
@@ -58,7 +63,7 @@ class Stamper:
         group = self._node.identity.group
         if epochs := self._node.machine.progress.epochs:
             group = decode(greatest_id).group
-            if greatest_id <= epochs[-1].after_id:
+            if greatest_id <= epochs[-1].after_id:  # this is the first leader since the restore
                 group = self._entropy.choice([other for other in range(1, GROUP_MAX + 1) if other != group])
         self._snowflakes = Snowflakes(lambda: EPOCH_MS + self._time_ms, group)
         return greatest_id | SEQUENCE_MAX
@@ -75,7 +80,8 @@ def _most_ids(command: Write | BatchEntry) -> int:
     """Return the most ids that a command can assign. Closing an account posts a message to each of its chats."""
     if isinstance(command, BatchEntry):
         return max(len(command.commands), 1)
-    match in_session(command)[1]:
+    _, request = in_session(command)
+    match request:
         case CloseAccount():
             return SEQUENCE_MAX + 1
         case CreateChat(private=True) | Manage(kind="ban"):

@@ -29,8 +29,10 @@ def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> li
         return []
     if machine.plugin is not None:
         return []  # its program may have changed since it applied the entries
+
     log_bytes = opened.wal.bytes_between(first, machine.applied_index)
-    if max(size_bytes(machine.database.conn), newest.size_bytes if newest else 0, log_bytes) > limit_bytes:
+    snapshot_bytes = newest.size_bytes if newest else 0
+    if max(size_bytes(machine.database.conn), snapshot_bytes, log_bytes) > limit_bytes:
         return []
 
     try:

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from impl.chat.commands import RULES_V6, RULES_V7, SCHEMA_VERSION, CustomCommand, Send, Write, in_session, schema_of
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry
+from impl.node import reasons
 from impl.node.member_versions import MemberVersions
-from impl.node.service import EARLIER_RELEASE, NotDone
+from impl.node.service import NotDone
 from impl.raft.messages import NodeId
 
 
@@ -30,7 +31,8 @@ class VersionGate:
                 self.check_schema(max([BATCH_SCHEMA, *map(schema_of, command.commands)]))
             return
         self.check_schema(schema_of(command))
-        if isinstance(in_session(command)[1], CustomCommand):
+        _, request = in_session(command)
+        if isinstance(request, CustomCommand):
             self._check_plugins()
 
     def _check_plugins(self) -> None:
@@ -39,7 +41,7 @@ class VersionGate:
             lacking.append(self._node_id)
         if lacking:
             problem = f"node {min(lacking)} has no state machine plug-in: set its option state_machine"
-            raise NotDone("no-state-machine", problem)
+            raise NotDone(reasons.NO_STATE_MACHINE, problem)
 
     def supports(self, schema: int) -> bool:
         """Return whether every member supports the schema version."""
@@ -55,10 +57,10 @@ class VersionGate:
     def check_schema(self, schema: int) -> None:
         """Raise ``NotDone`` if some member, or this release, does not support the schema version."""
         if schema > SCHEMA_VERSION:
-            raise NotDone(EARLIER_RELEASE, "this command has no schema version in impl.chat.commands")
+            raise NotDone(reasons.EARLIER_RELEASE, "this command has no schema version in impl.chat.commands")
         if (node_id := self._member_without(schema)) is not None:
             raise NotDone(
-                EARLIER_RELEASE,
+                reasons.EARLIER_RELEASE,
                 f"node {node_id} runs an earlier release, which does not support this command: upgrade all nodes "
                 "first, and remove any that is gone for good",
             )

@@ -93,17 +93,20 @@ class Process:
 
     def _start(self) -> None:
         """Start the state-machine child process unless it is running. The child is killed when this thread exits."""
-        status = None if self._child is None else self._child.poll()
-        if status is not None and status > 0:
-            raise StateUnusable(f"the state machine process exited with status {status}; see the log")
-        if self._child is None or status is not None:
-            # A new session, so that Ctrl-C reaches only the node, which then stops the process.
-            self._child = subprocess.Popen(
-                [*COMMAND, str(self._database.parent), "--parent-id", str(os.getpid())],
-                stdin=subprocess.DEVNULL,
-                stdout=STANDARD_ERROR,
-                start_new_session=True,
-            )
+        if self._child is not None:
+            status = self._child.poll()
+            if status is None:
+                return
+            if status > 0:  # one that a signal ended is restarted
+                raise StateUnusable(f"the state machine process exited with status {status}; see the log")
+
+        # A new session, so that Ctrl-C reaches only the node, which then stops the process.
+        self._child = subprocess.Popen(
+            [*COMMAND, str(self._database.parent), "--parent-id", str(os.getpid())],
+            stdin=subprocess.DEVNULL,
+            stdout=STANDARD_ERROR,
+            start_new_session=True,
+        )
 
     def set_timeout(self, delay_s: float, on_timeout: Callable[[], None]) -> Callable[[], None]:
         """Call ``on_timeout`` on another thread after a delay. Return a function that cancels the call."""
@@ -135,17 +138,21 @@ class StateMachineProxy(BaseStateMachine):
         self.auto_checkpoint = True
         self.needs_checkpoint: Final = False
         """The process makes the checkpoints."""
+
         self._process = process
         self._program = program
         self._channel: Channel[Response] | None = None
         self._side_channels: dict[type, Channel[Response]] = {}  # of the last ``_call_separately``, by type of request
         self._is_open = False  # the process has the database open
         self._credit_bytes = 0
-        self.progress = StateMachineStatistics(0, 0, 0, 0, 0, 0)  # this and the next three: see ``_cache_status``
+
+        # The process's last status; see ``_cache_status``.
+        self.progress = StateMachineStatistics(0, 0, 0, 0, 0, 0)
         self.uncommitted = 0
         self.needs_sessions = False
         self.claim = ""
         self.offered_claims: frozenset[str] = frozenset()
+
         self._committed_index: int | None = None  # None until the database is first opened
         self._entries: list[Entry] = []  # entries since the last commit
         self._applied = 0  # how many of them the current process has applied
@@ -173,7 +180,9 @@ class StateMachineProxy(BaseStateMachine):
         self._with_retries(lambda channel: None)
 
     def _disconnect(self) -> None:
-        channel, self._channel, self._is_open = self._channel, None, False
+        channel = self._channel
+        self._channel = None
+        self._is_open = False
         if channel is not None:
             channel.close()
 
@@ -185,8 +194,9 @@ class StateMachineProxy(BaseStateMachine):
             assert channel is not None
             try:
                 if not self._is_open:
-                    self._resume(channel.call(protocol.Open(protocol.VERSION, self.origin, str(self._program or ""))))
-                self._send(channel, self._replied)
+                    request = protocol.Open(protocol.VERSION, self.origin, str(self._program or ""))
+                    self._resume(channel.call(request))
+                self._send(channel, self._replied)  # what a restart of the process has lost
                 return work(channel)
             except Disconnected:
                 self._disconnect()
@@ -206,8 +216,10 @@ class StateMachineProxy(BaseStateMachine):
                 f"{self.path} has entries applied up to {reached}, and the node was at {begin + self._replied}: it was "
                 "replaced meanwhile. Restart the node to replay its log or rebuild the file"
             )
+
         self._credit_bytes = opened.credit_bytes
-        self._committed_index, self._applied = begin, reached - begin
+        self._committed_index = begin
+        self._applied = reached - begin
         self._remember_files()
         self._is_open = True
         self._cache_status(opened.status)
@@ -215,8 +227,10 @@ class StateMachineProxy(BaseStateMachine):
     def _cache_status(self, status: protocol.Status) -> None:
         """Cache the state-machine process's status, unless the process has restarted and not caught up yet."""
         if status.statistics.applied_index >= self.applied_index:
-            self.progress, self.uncommitted = status.statistics, status.uncommitted
-            self.needs_sessions, self.claim = status.needs_sessions, status.claim
+            self.progress = status.statistics
+            self.uncommitted = status.uncommitted
+            self.needs_sessions = status.needs_sessions
+            self.claim = status.claim
             self.offered_claims = status.offered_claims
 
     def abort(self) -> None:
@@ -255,13 +269,18 @@ class StateMachineProxy(BaseStateMachine):
             raise
         if commit:
             self.commit()  # if it fails, the replies stay for the retry
-        replies, self._replies = self._replies, []
+        replies = self._replies
+        self._replies = []
         return replies
 
     def _send(self, channel: Channel[Response], end: int) -> None:
         """Send the state-machine process those of the first ``end`` uncommitted entries that it lacks; keep replies."""
-        sent, credit_bytes, failed = self._applied, self._credit_bytes, None
+        sent = self._applied
+        credit_bytes = self._credit_bytes
+        failed = None
         in_flight: deque[int] = deque()  # sizes of unacknowledged frames
+
+        # After a failure nothing more is sent, but the outstanding responses must still be read.
         while in_flight or (sent < end and failed is None):
             if sent < end and failed is None:
                 frame, frame_bytes = self._next_frame(sent, end)
@@ -271,6 +290,7 @@ class StateMachineProxy(BaseStateMachine):
                     credit_bytes -= frame_bytes
                     sent += len(frame)
                     continue
+
             answer = channel.receive()
             credit_bytes += in_flight.popleft()
             if isinstance(answer, protocol.Applied):
@@ -278,6 +298,7 @@ class StateMachineProxy(BaseStateMachine):
             elif failed is None:
                 assert isinstance(answer, protocol.Failed)
                 failed = answer
+
         if failed is not None:
             raise protocol.decode_error(failed)
 
@@ -296,8 +317,10 @@ class StateMachineProxy(BaseStateMachine):
         for replies in applied.replies:
             if self._applied == self._replied:  # otherwise the reply was given before
                 payload = self._entries[self._applied].payload
-                one = replies[0] if replies else None
-                self._replies.append(tuple(replies) if payload and is_batch_entry(payload) else one)
+                if payload and is_batch_entry(payload):
+                    self._replies.append(tuple(replies))
+                else:
+                    self._replies.append(replies[0] if replies else None)
                 self._replied += 1
             self._applied += 1
         self.changes.add(applied.changes)
@@ -331,6 +354,7 @@ class StateMachineProxy(BaseStateMachine):
         if prepared.applied_index <= self.applied_index and not is_damaged:
             raise OutOfOrder(f"the snapshot of entry {prepared.applied_index} is not ahead of {self.applied_index}")
         assert prepared.path is not None
+
         if self._channel is not None:
             try:
                 self._channel.call(protocol.Release())
@@ -338,12 +362,16 @@ class StateMachineProxy(BaseStateMachine):
             except Disconnected:
                 self._disconnect()
         self.acquire()
+
         if is_damaged:
             set_aside(RealDisk(), self.path)
             self.progress = StateMachineStatistics(*prepared.progress)  # or ``_cache_status`` ignores the earlier state
         place_database(RealDisk(), prepared.path, self.path)
-        self._entries, self._replies = [], []
-        self._applied = self._replied = 0
+
+        self._entries = []
+        self._replies = []
+        self._applied = 0
+        self._replied = 0
         self._committed_index = prepared.applied_index
         self.open(self.origin)
 

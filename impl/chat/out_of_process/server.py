@@ -25,10 +25,11 @@ from typing import Final, NoReturn
 
 import structlog
 
+from impl.chat.commands import Reply
 from impl.chat.out_of_process import protocol
 from impl.chat.out_of_process.protocol import Channel, Disconnected, Request, Response
 from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import ChatStateMachine, query_reader
+from impl.chat.state_machine import ChatStateMachine, EntryReply, query_reader
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.snapshots import StateSnapshot
 from impl.runtime.accept import ACCEPT_RETRY_S
@@ -49,6 +50,15 @@ log = structlog.get_logger()
 
 def address_of(database: Path) -> str:
     return str(database.with_name(database.name + SOCKET_SUFFIX))
+
+
+def _as_list(reply: EntryReply) -> list[Reply]:
+    """Return an entry's reply in the form of the protocol: one item for each write."""
+    if reply is None:
+        return []
+    if isinstance(reply, tuple):
+        return list(reply)
+    return [reply]
 
 
 class StateMachineServer:
@@ -111,18 +121,17 @@ class StateMachineServer:
             return protocol.Done()
         if isinstance(request, protocol.Open):
             return self._open(request)
+
         machine = self.machine
         if machine is None:
             raise StateUnusable(f"{self._database} is not open")
+
         match request:
             case protocol.Apply(entries, wants_changes):
                 if machine.changes.is_enabled != wants_changes:
                     machine.changes.drop()
                     machine.changes.is_enabled = wants_changes
-                replies = [
-                    [] if reply is None else [*reply] if isinstance(reply, tuple) else [reply]
-                    for reply in machine.apply(entries, commit=False)
-                ]
+                replies = [_as_list(reply) for reply in machine.apply(entries, commit=False)]
                 return protocol.Applied(self._status(machine), replies, machine.changes.take())
             case protocol.RunQuery(query):
                 return protocol.QueryResult(machine.query(query))
@@ -171,18 +180,26 @@ class StateMachineServer:
 
     def _start_checkpoint(self, machine: ChatStateMachine) -> None:
         """Start a checkpoint if one is due and none is running. Re-raises the previous checkpoint's error."""
-        if self._checkpoint is None or self._checkpoint.done():
-            if self._checkpoint is not None:
-                self._checkpoint.result()
-            self._checkpoint = self._checkpointer.submit(machine.checkpoint) if machine.needs_checkpoint else None
+        if self._checkpoint is not None:
+            if not self._checkpoint.done():
+                return
+            self._checkpoint.result()
+            self._checkpoint = None
+
+        if machine.needs_checkpoint:
+            self._checkpoint = self._checkpointer.submit(machine.checkpoint)
 
     def _close(self) -> None:
-        machine, self.machine, self._checkpoint = self.machine, None, None
+        machine = self.machine
+        self.machine = None
+        self._checkpoint = None
         if machine is not None:
             with suppress(sqlite3.Error):
                 machine.database.conn.rollback()  # otherwise ``close`` would commit
             machine.close()
-        pinned, self._pinned = self._pinned, {}
+
+        pinned = self._pinned
+        self._pinned = {}
         for state in pinned.values():
             state.close()
         with self._index_lock:
@@ -210,6 +227,7 @@ def listen(database: Path) -> NoReturn:
         if other.connect_ex(address) == 0:
             raise StateUnusable(f"{address} is served by another process: stop that one first")
     Path(address).unlink(missing_ok=True)
+
     server = StateMachineServer(database)
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(address)

@@ -82,16 +82,18 @@ def check_caller(
     """Return the rejection for an unauthorized request, or None. ``session_id`` is 0 without a session."""
     if not session_id:
         auth = state.cache.auth or load_auth_mode(state)  # saves a call on the fast path
-        needed = auth.needs_sessions and type(request) not in SESSIONLESS
-        return Rejected("session-needed", 0) if needed else None
+        if auth.needs_sessions and type(request) not in SESSIONLESS:
+            return Rejected("session-needed", 0)
+        return None
+
     session = load_session(state, session_id)
-    if (
-        session is None
-        or not is_unexpired(session, now_ms)
-        or getattr(request, "actor", session.user_id) != session.user_id
-    ):
+    if session is None or not is_unexpired(session, now_ms):
         return Rejected("session-ended", 0)
-    return None if permits(session, request) else Rejected("out-of-scope", 0)
+    if getattr(request, "actor", session.user_id) != session.user_id:
+        return Rejected("session-ended", 0)
+    if not permits(session, request):
+        return Rejected("out-of-scope", 0)
+    return None
 
 
 def is_unexpired(session: Session, now_ms: int) -> bool:
@@ -113,8 +115,9 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
         return False
     if isinstance(request, commands.LookUpUsers | commands.FindUser):
         return True  # needed to display the authors of a chat's messages
-    chat_id = request.only_chat if isinstance(request, commands.CatchUp) else getattr(request, "chat_id", 0)
-    return session.only_chat in (0, chat_id)
+    if isinstance(request, commands.CatchUp):
+        return session.only_chat in (0, request.only_chat)
+    return session.only_chat in (0, getattr(request, "chat_id", 0))
 
 
 def _permits_write(scope: str, request: object) -> bool:
@@ -161,7 +164,7 @@ def load_auth_mode(state: State) -> AuthMode:
     if state.cache.auth is None:
         connection = state.database.conn
         administrators = frozenset(user_id for (user_id,) in connection.execute("SELECT user_id FROM administrators"))
-        claim = next((claim for (claim,) in connection.execute("SELECT claim FROM claims")), "")
+        (claim,) = connection.execute("SELECT claim FROM claims").fetchone() or ("",)
         offered = frozenset(claim for (claim,) in connection.execute("SELECT claim FROM offered_claims"))
         needs_sessions = bool(claim or offered or administrators)
         state.cache.auth = AuthMode(administrators, claim, offered, needs_sessions)
@@ -191,9 +194,11 @@ def log_in(state: State, progress: Progress, command: commands.LogIn, _session_i
         return Rejected("password-changed", 0)
     if existing := _existing_session(state, command.secret):
         return existing
+
     unexpired = _drop_expired(state, progress.time_ms, command.user_id)
     logins = sorted((session.used_ms, session.session_id) for session in unexpired if not session.scope)
-    for _, session_id in logins[: -(MAX_SESSIONS - 1)]:
+    kept = MAX_SESSIONS - 1  # the most recently used, which leaves room for the new one
+    for _, session_id in logins[:-kept]:
         delete_sessions(state, "session_id = ?", session_id)
     return _open_session(state, progress, command, command.user_id)
 
@@ -202,8 +207,10 @@ def make_token(state: State, progress: Progress, command: commands.MakeToken, _s
     if existing := _existing_session(state, command.secret):
         return existing
     unexpired = _drop_expired(state, progress.time_ms, command.actor)
-    if sum(1 for session in unexpired if session.scope) >= MAX_TOKENS:
+    tokens = [session for session in unexpired if session.scope]
+    if len(tokens) >= MAX_TOKENS:
         return Rejected("too-many-tokens", 0)
+
     opened = _open_session(state, progress, command, command.actor)
     ends_ms = min(progress.time_ms + command.lasts_ms, ID_MAX) if command.lasts_ms else 0
     only_chat = command.only_chat if abs(command.only_chat) <= ID_MAX else NO_CHAT
@@ -235,7 +242,8 @@ def _drop_expired(state: State, now_ms: int, user_id: int) -> tuple[Session, ...
 def _open_session(
     state: State, progress: Progress, command: commands.LogIn | commands.MakeToken, user_id: int
 ) -> SessionOpened:
-    progress.last_id = new_id = progress.next_id(command.proposed_id)
+    new_id = progress.next_id(command.proposed_id)
+    progress.last_id = new_id
     state.database.conn.execute(
         "INSERT INTO sessions (session_id, user_id, secret, label, opened_ms, used_ms) VALUES (?, ?, ?, ?, ?, ?)",
         (new_id, user_id, command.secret, command.label, progress.time_ms, progress.time_ms),
@@ -261,7 +269,7 @@ def correct_clock(state: State, progress: Progress, command: commands.CorrectClo
 
 def set_password(state: State, _progress: Progress, command: commands.SetPassword, session_id: int) -> Reply:
     current = password_hash(state, command.actor)
-    if current == command.password:
+    if current == command.password:  # a retry
         return Done()
     if current != command.before:
         return Rejected("password-changed", 0)
@@ -291,6 +299,7 @@ def issue_reset_code(state: State, progress: Progress, command: commands.IssueRe
 
 
 def redeem_reset_code(state: State, progress: Progress, command: commands.RedeemResetCode, _session_id: int) -> Reply:
+    # A node's claim secret also serves as the reset code of an administrator who is locked out.
     if command.secret in load_auth_mode(state).offered_claims:
         account = find_account(state, commands.FindAccount(command.username))
         if isinstance(account, commands.Account) and account.user_id in load_administrators(state):
@@ -366,17 +375,25 @@ def set_registration(state: State, _progress: Progress, command: commands.SetReg
 def is_registration_closed(state: State, session_id: int) -> bool:
     """Return whether registration is closed and the session does not belong to an administrator."""
     row = state.database.conn.execute("SELECT 1 FROM closed_names WHERE name = ?", (EVERY_NAME,)).fetchone()
-    session = load_session(state, session_id) if row is not None and session_id else None
-    return row is not None and (session is None or session.user_id not in load_administrators(state))
+    if row is None:
+        return False
+    if not session_id:
+        return True
+    session = load_session(state, session_id)
+    return session is None or session.user_id not in load_administrators(state)
 
 
 def ask_for_sessions(state: State, progress: Progress, command: commands.AskForSessions, _session_id: int) -> Reply:
     connection = state.database.conn
-    if command.claim and not progress.last_id and not load_auth_mode(state).needs_sessions:
+    is_new_cluster = not progress.last_id
+    if command.claim and is_new_cluster and not load_auth_mode(state).needs_sessions:
         connection.execute("INSERT INTO claims (claim) VALUES (?)", (command.claim,))
         update_user_version(connection)
         state.cache.auth = None
-    return Done() if load_auth_mode(state).claim == command.claim else Rejected("wrong-claim", 0)
+
+    if load_auth_mode(state).claim != command.claim:
+        return Rejected("wrong-claim", 0)
+    return Done()
 
 
 def offer_claim(state: State, _progress: Progress, command: commands.OfferClaim, _session_id: int) -> Reply:
@@ -418,7 +435,10 @@ def find_account(state: State, query: commands.FindAccount) -> Rejected | comman
         "SELECT user_id, password FROM users LEFT JOIN passwords USING (user_id) WHERE username = ?",
         (query.username,),
     ).fetchone()
-    return Rejected("unknown-user", 0) if row is None else commands.Account(row[0], row[1] or "")
+    if row is None:
+        return Rejected("unknown-user", 0)
+    user_id, password = row
+    return commands.Account(user_id, password or "")
 
 
 def find_session(state: State, query: commands.FindSession) -> commands.Sessions:
@@ -446,7 +466,9 @@ def find_registration(state: State, _query: commands.FindRegistration) -> comman
 
 
 def may_operate(state: State, query: commands.MayOperate) -> Reply:
-    return Done() if may_administer(state, query.actor) else Rejected("not-an-administrator", 0)
+    if not may_administer(state, query.actor):
+        return Rejected("not-an-administrator", 0)
+    return Done()
 
 
 HANDLERS: Final[Handlers] = {

@@ -87,10 +87,11 @@ def invitees_of(state: State, chat_id: int, inviter: int, limit: int) -> list[in
 def withdraw_invitation(state: State, chat_id: int, user_id: int, inviter: int, *, is_owner: bool) -> None:
     """Undo one inviter's invitation. The user keeps any other reason to be admitted."""
     earlier = _replaced_inviters(state, chat_id, user_id)
-    if inviter in earlier:
+    other_inviters = earlier - {OWN_RIGHT}
+    if inviter in earlier:  # a later invitation has replaced this one, and stays
         _forget_replaced(state, chat_id, user_id, inviter)
-    elif others := earlier - {OWN_RIGHT}:
-        add_invitation(state, chat_id, user_id, min(others))
+    elif other_inviters:
+        add_invitation(state, chat_id, user_id, min(other_inviters))
     elif OWN_RIGHT in earlier or is_owner:
         end_invitation(state, chat_id, user_id)
     else:
@@ -148,7 +149,7 @@ def list_invitations(state: State, query: commands.ListInvitations) -> commands.
         """,
         (query.actor, *bounds_of(query.page)),
     )
-    items = (commands.Invitation(chat_id, name, bool(private), by) for chat_id, name, private, by in rows)
+    items = (commands.Invitation(chat_id, name, bool(private), inviter) for chat_id, name, private, inviter in rows)
     return commands.Invitations(tuple(items), state.progress.users)
 
 

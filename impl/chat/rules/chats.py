@@ -29,6 +29,13 @@ EDITS_OF: Final = f"""
 """
 """SQL that selects the edits of a message, given its chat and sequence number, unless they have been erased."""
 
+# The ranks in a chat. A user may act on users of a lower rank.
+NO_ROLE: Final = 0
+MODERATOR: Final = 1
+OWNER: Final = 2
+
+RANKS: Final = {"member": NO_ROLE, "moderator": MODERATOR, "owner": OWNER}
+
 # --- users, chats and messages ----------------------------------------------------------------------------------
 
 
@@ -40,6 +47,7 @@ def create_user(state: State, progress: Progress, command: commands.CreateUser, 
     ).fetchone()
     if taken is not None:
         return Rejected("username-taken", progress.users)
+
     connection.execute("INSERT INTO users (user_id, username) VALUES (?, ?)", (new_id, command.username))
     progress.last_id = new_id
     progress.users += 1
@@ -53,10 +61,12 @@ def create_chat(state: State, progress: Progress, command: commands.CreateChat, 
     state.cache.add_message((new_id, new_id, 1, "create", command.actor, command.txn_id, command.name))
     progress.last_id = new_id
     _add_member(state, new_id, command.actor)
+
     if not command.private:
         return commands.ChatCreated(new_id, 1)
-    second = commands.MakePrivate(command.actor, new_id, command.txn_id)
-    make_private(state, progress, second, progress.next_id(new_id), Membership(True, 1, True))
+    second_message = commands.MakePrivate(command.actor, new_id, command.txn_id)
+    creator = Membership(user_exists=True, as_of=1, is_member=True)
+    make_private(state, progress, second_message, progress.next_id(new_id), creator)
     return commands.ChatCreated(new_id, 2)
 
 
@@ -65,16 +75,20 @@ def open_direct(state: State, progress: Progress, command: commands.OpenDirect, 
         return Rejected("unknown-user", progress.users)
     if not user_exists(state, command.user_id):
         return Rejected("no-such-user", progress.users)
-    connection, pair = state.database.conn, sorted((command.actor, command.user_id))
-    found = connection.execute("SELECT chat_id FROM direct_chats WHERE one = ? AND other = ?", pair).fetchone()
-    if found is not None:
-        return commands.ChatFound(found[0], progress.users)
+
+    connection = state.database.conn
+    pair = sorted((command.actor, command.user_id))
+    existing = connection.execute("SELECT chat_id FROM direct_chats WHERE one = ? AND other = ?", pair).fetchone()
+    if existing is not None:
+        return commands.ChatFound(existing[0], progress.users)
+
     connection.execute("INSERT INTO chats (chat_id, name) VALUES (?, '')", (new_id,))
     connection.execute("INSERT INTO private_chats (chat_id) VALUES (?)", (new_id,))
     text = str(command.user_id)
     state.cache.add_message((new_id, new_id, 1, "direct", command.actor, command.txn_id, text))
     progress.last_id = new_id
-    for user_id in dict.fromkeys(pair):
+
+    for user_id in dict.fromkeys(pair):  # both may be the same user
         _add_member(state, new_id, user_id)
     connection.execute("INSERT INTO direct_chats (chat_id, one, other) VALUES (?, ?, ?)", (new_id, *pair))
     update_user_version(connection)
@@ -82,21 +96,22 @@ def open_direct(state: State, progress: Progress, command: commands.OpenDirect, 
 
 
 def send(state: State, progress: Progress, command: commands.Send, new_id: int, membership: Membership) -> Reply:
-    return _post(state, progress, command, membership, new_id, "text", command.text)
+    return _post(state, progress, command, membership, new_id, kind="text", text=command.text)
 
 
 def send_about(
     state: State, progress: Progress, command: commands.SendAbout, new_id: int, membership: Membership
 ) -> Reply:
     state.cache.flush()
-    deletes_any = command.kind == "delete" and state.rules_version >= commands.RULES_V6
-    kinds = "('text', 'reply', 'react')" if deletes_any else "('text', 'reply')"
+    accepts_reaction = command.kind == "delete" and state.rules_version >= commands.RULES_V6
+    kinds = "('text', 'reply', 'react')" if accepts_reaction else "('text', 'reply')"
     about = state.database.conn.execute(
         f"SELECT author, {IS_EMPTY} FROM messages WHERE chat_id = ? AND seq = ? AND kind IN {kinds}",
         (command.chat_id, storable(command.seq)),
     ).fetchone()
     if about is None:
         return Rejected("no-such-message", membership.as_of)
+
     author, is_deleted = about
     is_own = author == command.actor
     if command.kind == "edit" and not is_own:
@@ -105,6 +120,7 @@ def send_about(
         return Rejected("no-such-message", membership.as_of)
     if command.kind == "delete" and not is_own and not _may_moderate(state, command.chat_id, command.actor, author):
         return Rejected("not-allowed", membership.as_of)
+
     if command.kind == "delete":
         key = command.chat_id, command.seq
         # The oldest edits go first, so the message reads the same until the last step.
@@ -114,21 +130,26 @@ def send_about(
             steps.record_erasure(state, progress)  # the last step may never come
             return commands.DoneInPart(0)
         state.cache.erase_texts("WHERE chat_id = ? AND seq = ?", *key)
-    return _post(state, progress, command, membership, new_id, command.kind, command.text)
+    return _post(state, progress, command, membership, new_id, kind=command.kind, text=command.text)
 
 
 def _may_moderate(state: State, chat_id: int, actor: int, author: int) -> bool:
     """Return whether the actor may delete another user's message."""
-    author_rank = _rank_of(state, chat_id, author) if state.rules_version >= commands.RULES_V7 else 0
+    author_rank = NO_ROLE  # the earlier rules ignore the author's role
+    if state.rules_version >= commands.RULES_V7:
+        author_rank = _rank_of(state, chat_id, author)
     return _rank_of(state, chat_id, actor) > author_rank
 
 
 def describe(
     state: State, progress: Progress, command: commands.Describe, new_id: int, membership: Membership
 ) -> Reply:
-    if not _rank_of(state, command.chat_id, command.actor):
+    if _rank_of(state, command.chat_id, command.actor) < MODERATOR:
         return Rejected("not-allowed", membership.as_of)
-    connection, row = state.database.conn, {"chat": command.chat_id, "text": command.text}
+
+    # Each statement changes a row only if the text differs.
+    connection = state.database.conn
+    row = {"chat": command.chat_id, "text": command.text}
     if command.kind == "name":
         update = "UPDATE chats SET name = :text WHERE chat_id = :chat AND name != :text"
     elif command.text:
@@ -138,7 +159,7 @@ def describe(
         update = "DELETE FROM topics WHERE chat_id = :chat AND topic != :text"
     if not connection.execute(update, row).rowcount:
         return Unchanged(membership.as_of)
-    return _post(state, progress, command, membership, new_id, command.kind, command.text)
+    return _post(state, progress, command, membership, new_id, kind=command.kind, text=command.text)
 
 
 def _post(
@@ -147,6 +168,7 @@ def _post(
     command: commands.WriteOnChat,
     membership: Membership,
     new_id: int,
+    *,
     kind: str,
     text: str,
 ) -> Posted:
@@ -163,15 +185,18 @@ def _post(
 def join(state: State, progress: Progress, command: commands.Join, new_id: int, membership: Membership) -> Reply:
     if membership.is_member:
         return Unchanged(membership.as_of)
-    row = command.chat_id, command.actor
-    if admission.is_banned(state, *row):
+    chat_id = command.chat_id
+    user_id = command.actor
+    if admission.is_banned(state, chat_id, user_id):
         return Rejected("banned", membership.as_of)
-    if not may_join(state, *row):
+    if not may_join(state, chat_id, user_id):
         return Rejected("not-invited", membership.as_of)
-    if admission.end_invitation(state, *row):
-        admission.add_guest(state, *row)  # the chat may have been open when the user was invited
-    _add_member(state, *row)
-    return _post(state, progress, command, membership, new_id, "join", "")
+
+    was_invited = admission.end_invitation(state, chat_id, user_id)
+    if was_invited:
+        admission.add_guest(state, chat_id, user_id)  # the chat may have been open when the user was invited
+    _add_member(state, chat_id, user_id)
+    return _post(state, progress, command, membership, new_id, kind="join", text="")
 
 
 def may_join(state: State, chat_id: int, user_id: int) -> bool:
@@ -181,92 +206,118 @@ def may_join(state: State, chat_id: int, user_id: int) -> bool:
 
 
 def decline(state: State, progress: Progress, command: commands.Decline, new_id: int, membership: Membership) -> Reply:
-    if not admission.end_invitation(state, command.chat_id, command.actor):
+    was_invited = admission.end_invitation(state, command.chat_id, command.actor)
+    if not was_invited:
         return Unchanged(membership.as_of)
     if command.actor != owner_of(state, command.chat_id):
         admission.revoke(state, command.chat_id, command.actor)
-    return _post(state, progress, command, membership, new_id, "decline", "")
+    return _post(state, progress, command, membership, new_id, kind="decline", text="")
 
 
 def leave(state: State, progress: Progress, command: commands.Leave, new_id: int, membership: Membership) -> Reply:
     if not membership.is_member:
         return Unchanged(membership.as_of)
-    if not owner_of(state, command.chat_id):
+    if is_direct(state, command.chat_id):
         return Rejected("not-allowed", membership.as_of)
+
     _end_membership(state, command.chat_id, command.actor)
+    # A member who was a guest only implicitly needs a row now, to be able to rejoin.
     state.database.conn.execute(
         "INSERT OR IGNORE INTO guests (chat_id, user_id) SELECT chat_id, ? FROM implicit_guests WHERE chat_id = ?",
         (command.actor, command.chat_id),
     )
-    return _post(state, progress, command, membership, new_id, "leave", "")
+    return _post(state, progress, command, membership, new_id, kind="leave", text="")
 
 
 def make_private(
     state: State, progress: Progress, command: commands.MakePrivate, new_id: int, membership: Membership
 ) -> Reply:
-    connection, chat_id = state.database.conn, command.chat_id
-    if not _rank_of(state, chat_id, command.actor):
+    connection = state.database.conn
+    chat_id = command.chat_id
+    if _rank_of(state, chat_id, command.actor) < MODERATOR:
         return Rejected("not-allowed", membership.as_of)
-    if not connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,)).rowcount:
+    was_open = connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,)).rowcount
+    if not was_open:
         return Unchanged(membership.as_of)
+
+    # The members become guests. If there are too many for one entry, a single row stands for all of them.
     if steps.exceeds_limit(state, "members WHERE chat_id = ?", chat_id):
         connection.execute("INSERT INTO implicit_guests (chat_id) VALUES (?)", (chat_id,))
     else:
         connection.execute("INSERT INTO guests SELECT chat_id, user_id FROM members WHERE chat_id = ?", (chat_id,))
     connection.execute("INSERT OR IGNORE INTO guests VALUES (?, ?)", (chat_id, owner_of(state, chat_id)))
     update_user_version(connection)
-    return _post(state, progress, command, membership, new_id, "private", "")
+    return _post(state, progress, command, membership, new_id, kind="private", text="")
 
 
 def invite(state: State, progress: Progress, command: commands.Invite, new_id: int, membership: Membership) -> Reply:
-    if not owner_of(state, command.chat_id):
+    if is_direct(state, command.chat_id):
         return Rejected("not-allowed", membership.as_of)
-    chat_id, user_id = command.chat_id, storable(command.user_id)
+    chat_id = command.chat_id
+    user_id = storable(command.user_id)
     if admission.is_banned(state, chat_id, user_id):
         return Rejected("banned", membership.as_of)
+
     if state.rules_version >= commands.RULES_V6 and user_id > 0 and not _is_member(state, chat_id, user_id):
         if state.rules_version >= commands.RULES_V7:
             admission.remember_admission(state, chat_id, user_id)
         admission.add_invitation(state, chat_id, user_id, command.actor)
     if user_id == command.user_id:  # any other id cannot belong to a user
         admission.add_guest(state, chat_id, user_id)
-    return _post(state, progress, command, membership, new_id, "invite", str(command.user_id))
+    return _post(state, progress, command, membership, new_id, kind="invite", text=str(command.user_id))
 
 
 def manage(state: State, progress: Progress, command: commands.Manage, new_id: int, membership: Membership) -> Reply:
-    kind, row = command.kind, (command.chat_id, storable(command.user_id))
-    rank, other = _rank_of(state, command.chat_id, command.actor), _rank_of(state, *row)
-    if rank <= other or (kind in commands.ROLES and rank < 2):
+    kind = command.kind
+    chat_id = command.chat_id
+    user_id = storable(command.user_id)
+
+    actor_rank = _rank_of(state, chat_id, command.actor)
+    user_rank = _rank_of(state, chat_id, user_id)
+    if actor_rank <= user_rank:
         return Rejected("not-allowed", membership.as_of)
-    is_member = _is_member(state, *row)
+    if kind in commands.ROLES and actor_rank < OWNER:
+        return Rejected("not-allowed", membership.as_of)
+
+    is_member = _is_member(state, chat_id, user_id)
     if kind in commands.ROLES and not is_member:
         return Rejected("no-such-member", membership.as_of)
-    if storable(command.user_id) != command.user_id:  # such an id has no rows, but its stand-in may be a guest
+    if user_id != command.user_id:  # an id out of range has no rows, but its stand-in may be a guest
         return Unchanged(membership.as_of)
-    if kind == "remove" and not is_member and state.rules_version >= commands.RULES_V6:
-        kind = "uninvite"
+
     if kind == "ban":
         return _ban(state, progress, command, new_id, membership)
+    if kind == "remove" and not is_member and state.rules_version >= commands.RULES_V6:
+        kind = "uninvite"
 
-    if kind == "remove" and is_member:
-        _end_membership(state, *row)
-        admission.revoke(state, *row)
-    elif kind == "uninvite" and not is_member and admission.is_admitted(state, *row):
-        admission.revoke(state, *row)
-    elif kind == "unban" and admission.is_banned(state, *row):
-        admission.unban(state, *row)
-    elif kind == "owner" or (kind in commands.ROLES and other != (kind == "moderator")):
-        _give_role(state, *row, kind)
-    else:
+    has_changed = _change_user(state, kind, chat_id, user_id, rank=user_rank, is_member=is_member)
+    if not has_changed:
         return Unchanged(membership.as_of)
-    return _post(state, progress, command, membership, new_id, kind, str(command.user_id))
+    return _post(state, progress, command, membership, new_id, kind=kind, text=str(user_id))
+
+
+def _change_user(state: State, kind: str, chat_id: int, user_id: int, *, rank: int, is_member: bool) -> bool:
+    """Apply an authorized ``Manage`` other than a ban. Return whether there was anything to change."""
+    match kind:
+        case "remove" if is_member:
+            _end_membership(state, chat_id, user_id)
+            admission.revoke(state, chat_id, user_id)
+        case "uninvite" if not is_member and admission.is_admitted(state, chat_id, user_id):
+            admission.revoke(state, chat_id, user_id)
+        case "unban" if admission.is_banned(state, chat_id, user_id):
+            admission.unban(state, chat_id, user_id)
+        case "member" | "moderator" | "owner" if rank != RANKS[kind]:
+            _give_role(state, chat_id, user_id, kind)
+        case _:
+            return False
+    return True
 
 
 def _ban(state: State, progress: Progress, command: commands.Manage, new_id: int, membership: Membership) -> Reply:
     """Exclude a user at once, withdraw the user's invitations in steps, and post the ban with the last step."""
     chat_id = command.chat_id
     user_id = command.user_id
-    count = max(state.step_limit // steps.WITHDRAWAL_UNITS, 1) if state.step_limit else ID_MAX - 1
+    count = steps.items_per_step(state, steps.WITHDRAWAL_UNITS)
     invitees = []
     if state.rules_version >= commands.RULES_V7:
         invitees = admission.invitees_of(state, chat_id, user_id, count + 1)
@@ -274,9 +325,11 @@ def _ban(state: State, progress: Progress, command: commands.Manage, new_id: int
         return Unchanged(membership.as_of)
 
     if _is_member(state, chat_id, user_id):
-        manage(state, progress, msgspec.structs.replace(command, kind="remove", txn_id=""), new_id, membership)
+        removal = msgspec.structs.replace(command, kind="remove", txn_id="")
+        manage(state, progress, removal, new_id, membership)
+        # The removal has posted a message, which the ban's follows.
         new_id = progress.next_id(new_id)
-        membership = Membership(True, membership.as_of + 1, True)
+        membership = Membership(user_exists=True, as_of=membership.as_of + 1, is_member=True)
     admission.ban(state, chat_id, user_id)
 
     owner = owner_of(state, chat_id)
@@ -284,7 +337,7 @@ def _ban(state: State, progress: Progress, command: commands.Manage, new_id: int
         admission.withdraw_invitation(state, chat_id, invitee, user_id, is_owner=invitee == owner)
     if len(invitees) > count:
         return commands.DoneInPart(0)
-    return _post(state, progress, command, membership, new_id, "ban", str(user_id))
+    return _post(state, progress, command, membership, new_id, kind="ban", text=str(user_id))
 
 
 def _is_member(state: State, chat_id: int, user_id: int) -> bool:
@@ -299,7 +352,8 @@ def _add_member(state: State, chat_id: int, user_id: int) -> None:
 
 
 def _end_membership(state: State, chat_id: int, user_id: int) -> None:
-    row, connection = (chat_id, user_id), state.database.conn
+    row = (chat_id, user_id)
+    connection = state.database.conn
     connection.execute("DELETE FROM members WHERE chat_id = ? AND user_id = ?", row)
     connection.execute("DELETE FROM roles WHERE chat_id = ? AND user_id = ? AND role = 'moderator'", row)
     state.cache.forget_member(chat_id, user_id)
@@ -316,12 +370,18 @@ def _give_role(state: State, chat_id: int, user_id: int, role: str) -> None:
 
 
 def _rank_of(state: State, chat_id: int, user_id: int) -> int:
-    """Return the user's rank in an existing chat: 2 for the owner, 1 for a moderator, otherwise 0."""
+    """Return the user's rank in an existing chat."""
     if owner_of(state, chat_id) == user_id:
-        return 2
-    row = (chat_id, user_id)
-    role = state.database.conn.execute("SELECT 1 FROM roles WHERE chat_id = ? AND user_id = ?", row).fetchone()
-    return 0 if role is None else 1
+        return OWNER
+    select = "SELECT 1 FROM roles WHERE chat_id = ? AND user_id = ?"
+    if state.database.conn.execute(select, (chat_id, user_id)).fetchone():
+        return MODERATOR
+    return NO_ROLE
+
+
+def is_direct(state: State, chat_id: int) -> bool:
+    """Return whether an existing chat is a direct one. Only those have no owner."""
+    return not owner_of(state, chat_id)
 
 
 def owner_of(state: State, chat_id: int) -> int:
@@ -352,7 +412,9 @@ def successor_of(state: State, chat_id: int, owner: int) -> int:
 def _pending_successor(state: State, chat_id: int) -> int:
     """Return the user to whom an existing chat has passed because its stored owner's account is closed, or else 0."""
     owner = owner_of(state, chat_id)
-    return successor_of(state, chat_id, owner) if owner and not user_exists(state, owner) else 0
+    if not owner or user_exists(state, owner):
+        return 0
+    return successor_of(state, chat_id, owner)
 
 
 def settle_succession(state: State, chat_id: int) -> None:
@@ -422,10 +484,12 @@ def read_messages(state: State, query: commands.ReadMessages, membership: Member
 def catch_up(state: State, query: commands.CatchUp) -> Rejected | commands.Missed:
     if query.position != ID_MAX and not is_in_history(query.position, state.progress.epochs, state.progress.last_id):
         return Rejected("cluster-restored", 0)
-    found = read_missed(state.database.conn, state.progress, query, state.cache.limits)
-    if query.only_chat and found.is_all and not found.chats and not found.events:
+
+    missed = read_missed(state.database.conn, state.progress, query, state.cache.limits)
+    has_nothing_to_follow = missed.is_all and not missed.chats and not missed.events
+    if query.only_chat and has_nothing_to_follow:
         return Rejected("not-a-member", 0)
-    return found
+    return missed
 
 
 HANDLERS: Final[Handlers] = {

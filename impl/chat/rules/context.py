@@ -82,6 +82,7 @@ def membership_of(state: State, user_id: int, chat_id: int) -> Membership:
     length = state.cache.length_for(chat_id, user_id)
     if length:
         return Membership(True, length, True)
+
     state.cache.flush()
     row = state.database.conn.execute(
         """
@@ -91,6 +92,7 @@ def membership_of(state: State, user_id: int, chat_id: int) -> Membership:
         """,
         {"user": storable(user_id), "chat": storable(chat_id)},
     ).fetchone()
+
     exists, as_of, is_member = row
     membership = Membership(exists, as_of, is_member and exists)  # direct chats keep members with closed accounts
     if membership.is_member:

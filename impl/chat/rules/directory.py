@@ -20,8 +20,11 @@ def find_user(state: State, query: commands.FindUser) -> commands.Users:
 
 
 def look_up_users(state: State, query: commands.LookUpUsers) -> commands.Users:
-    select, user_ids = f"{SELECT_USERS} WHERE user_id = ?", sorted({storable(user_id) for user_id in query.user_ids})
-    return _users(state, (row for user_id in user_ids for row in state.database.conn.execute(select, (user_id,))))
+    select = f"{SELECT_USERS} WHERE user_id = ?"
+    rows: list[tuple[Any, ...]] = []
+    for user_id in sorted(set(map(storable, query.user_ids))):
+        rows += state.database.conn.execute(select, (user_id,))
+    return _users(state, rows)
 
 
 def list_users(state: State, query: commands.ListUsers) -> commands.Users:

@@ -89,6 +89,7 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
     session_id, request = in_session(command)
     state.step_limit = command.step_limit if type(command) is commands.WriteInSteps else 0
     state.rules_version = commands.rules_version_of(command)
+
     reply: Reply | None = accounts.check_caller(state, progress.time_ms, session_id, request)
     if reply is None:
         if session_id:
@@ -105,6 +106,7 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
             reply = HANDLERS[type(request)](state, progress, request, session_id)
             if type(request) is commands.Register:
                 return reply  # ``_execute_once`` has counted it
+
     if isinstance(reply, Rejected):
         progress.rejections += 1
     return reply
@@ -148,10 +150,12 @@ def run_transaction(state: State, progress: Progress, command: Transaction, new_
     handler = HANDLERS[type(command)]
     if not is_on_chat(command):
         return handler(state, progress, command, new_id)
+
     membership = membership_of(state, command.actor, command.chat_id)
-    if state.rules_version >= commands.RULES_V6 and membership.user_exists and membership.as_of:
+    both_exist = membership.user_exists and membership.as_of > 0  # the user and the chat
+    if both_exist and state.rules_version >= commands.RULES_V6:
         chats.settle_succession(state, command.chat_id)
-    if membership.is_member or (membership.user_exists and membership.as_of and isinstance(command, OPEN_TO_ALL)):
+    if membership.is_member or (both_exist and isinstance(command, OPEN_TO_ALL)):
         return handler(state, progress, command, new_id, membership)
     return _reject_outsider(membership)
 
@@ -183,12 +187,17 @@ def query(state: State, query: commands.Query) -> Reply:
     """Authorize a query and answer it from the applied state. The caller must bound ``ReadMessages.limit``."""
     session_id, request = in_session(query)
     rejection = accounts.check_caller(state, state.progress.time_ms, session_id, request)
-    return rejection or redact(state, request, _run_unstored(state, request))
+    if rejection is not None:
+        return rejection
+    return redact(state, request, _run_unstored(state, request))
 
 
 def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMITS) -> bool:
     """Return whether a query is cheap enough to run on the event loop. One that is not listed here is long."""
-    _, request = in_session(query.query if isinstance(query, WithinBudget) else query)
+    if isinstance(query, WithinBudget):
+        query = query.query
+    _, request = in_session(query)
+
     match request:
         case commands.ReadMessages(limit=limit) | commands.ReadAround(limit=limit) | commands.ReadTimeline(limit=limit):
             return limit <= limits.max_items_in_place
@@ -216,16 +225,23 @@ def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker
     """Run the handler of a request whose reply is not stored for retries: a query or one of ``ON_MEMBERSHIP``."""
     handler = HANDLERS[type(query)]
     if not is_on_chat(query):
-        return Rejected("unknown-user", state.progress.users) if _lacks_actor(state, query) else handler(state, query)
+        if _lacks_actor(state, query):
+            return Rejected("unknown-user", state.progress.users)
+        return handler(state, query)
+
     membership = membership_of(state, query.actor, query.chat_id)
-    return handler(state, query, membership) if membership.is_member else _reject_outsider(membership)
+    if not membership.is_member:
+        return _reject_outsider(membership)
+    return handler(state, query, membership)
 
 
 def _reject_outsider(membership: Membership) -> Rejected:
     """Return the rejection for a non-member: ``unknown-user``, ``unknown-chat`` or ``not-a-member``."""
     if not membership.user_exists:
         return Rejected("unknown-user", membership.as_of)
-    return Rejected("not-a-member" if membership.as_of else "unknown-chat", membership.as_of)
+    if not membership.as_of:
+        return Rejected("unknown-chat", 0)
+    return Rejected("not-a-member", membership.as_of)
 
 
 def redact(state: State, command: commands.Command, reply: Reply) -> Reply:
@@ -260,8 +276,8 @@ def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> in
     ).fetchone()
     if row is None:
         return 0
-    seq, is_end = row
-    return int(seq) if is_end else length
+    seq, has_departed = row
+    return int(seq) if has_departed else length
 
 
 # --- fast path for plain messages -------------------------------------------------------------------------------
@@ -275,11 +291,15 @@ def send_one(state: State, progress: Progress, command: Write, scope: bytes, pro
     length = state.cache.length_for(send.chat_id, send.actor)
     if not length or accounts.check_caller(state, progress.time_ms, session_id, send) is not None:
         return None
+
     if session_id:
         accounts.record_use(state, progress.time_ms, session_id)
-    progress.last_id = new_id = progress.next_id(proposed_id)
-    reply = Posted(length + 1, new_id, length + 1)
-    state.cache.add_message((new_id, send.chat_id, length + 1, "text", send.actor, send.txn_id, send.text))
+    new_id = progress.next_id(proposed_id)
+    progress.last_id = new_id
+
+    seq = length + 1
+    reply = Posted(seq, new_id, seq)
+    state.cache.add_message((new_id, send.chat_id, seq, "text", send.actor, send.txn_id, send.text))
     state.cache.add_new_response(scope, body_of_send(send.text), encode_reply(reply), progress.time_ms)
     return reply
 
@@ -293,7 +313,9 @@ def send_all(
     sends = _uniform_sends(writes, session_id)
     if sends is None or not state.cache.are_new(scopes):
         return None
-    actor, chat_id = sends[0].actor, sends[0].chat_id
+
+    actor = sends[0].actor
+    chat_id = sends[0].chat_id
     length = state.cache.length_for(chat_id, actor)
     first_id = progress.next_id(proposed_id)
     last_id = first_id + len(sends) - 1
@@ -302,7 +324,8 @@ def send_all(
     if session_id:
         accounts.record_use(state, progress.time_ms, session_id)
 
-    replies = tuple([Posted(seq, new_id, seq) for seq, new_id in enumerate(range(first_id, last_id + 1), length + 1)])
+    new_ids = range(first_id, last_id + 1)
+    replies = tuple([Posted(seq, new_id, seq) for seq, new_id in enumerate(new_ids, length + 1)])
     state.cache.add_messages(
         [
             (reply.message_id, chat_id, reply.seq, "text", actor, send.txn_id, send.text)

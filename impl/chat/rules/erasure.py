@@ -51,21 +51,31 @@ def close_account(state: State, progress: Progress, command: commands.CloseAccou
         return Rejected("last-administrator", 0)
     if not user_exists(state, user_id):
         return Done()
-    if not (
-        _leave_chats(state, progress, user_id, command.proposed_id)
-        and steps.delete_rows(state, "markers WHERE user_id = ?", "user_id, chat_id", user_id)
-        and steps.delete_rows(state, "invitations WHERE user_id = ?", "chat_id, user_id", user_id)
-        and steps.delete_rows(state, "mutes WHERE user_id = ?", "user_id, chat_id", user_id)  # of direct chats
-        and delete_user(state, progress, user_id)
-    ):
+
+    is_finished = _remove_account(state, progress, user_id, command.proposed_id)
+    if not is_finished:
         return commands.DoneInPart(0)
     progress.users -= 1
     return Done()
 
 
+def _remove_account(state: State, progress: Progress, user_id: int, proposed_id: int) -> bool:
+    """Do one step of closing an account, and return whether it was the last. The user's own row goes last, because the
+    command does nothing for a user who no longer exists."""
+    if not _leave_chats(state, progress, user_id, proposed_id):
+        return False
+    if not steps.delete_rows(state, "markers WHERE user_id = ?", "user_id, chat_id", user_id):
+        return False
+    if not steps.delete_rows(state, "invitations WHERE user_id = ?", "chat_id, user_id", user_id):
+        return False
+    if not steps.delete_rows(state, "mutes WHERE user_id = ?", "user_id, chat_id", user_id):  # of direct chats
+        return False
+    return delete_user(state, progress, user_id)
+
+
 def _leave_chats(state: State, progress: Progress, user_id: int, proposed_id: int) -> bool:
     """Make a user leave one step's share of its chats. Return whether only direct chats are left."""
-    count = max(state.step_limit // steps.LEAVE_UNITS, 1) if state.step_limit else ID_MAX - 1
+    count = steps.items_per_step(state, steps.LEAVE_UNITS)
     rows = state.database.conn.execute(
         """
         SELECT chat_id FROM members INDEXED BY leavable
@@ -77,16 +87,20 @@ def _leave_chats(state: State, progress: Progress, user_id: int, proposed_id: in
     for (chat_id,) in rows[:count]:
         for step in _exit_commands(state, chat_id, user_id):
             new_id = progress.next_id(proposed_id)
-            chats.HANDLERS[type(step)](state, progress, step, new_id, membership_of(state, user_id, chat_id))
+            handler = chats.HANDLERS[type(step)]
+            handler(state, progress, step, new_id, membership_of(state, user_id, chat_id))
     return len(rows) <= count
 
 
 def _exit_commands(state: State, chat_id: int, user_id: int) -> tuple[commands.Manage | commands.Leave, ...]:
     """Return the commands that make a user leave a chat, first passing on its ownership."""
     leave = commands.Leave(user_id, chat_id, "")
-    if chats.owner_of(state, chat_id) == user_id and (successor := chats.successor_of(state, chat_id, user_id)):
-        return (commands.Manage(user_id, chat_id, "", "owner", successor), leave)
-    return (leave,)
+    if chats.owner_of(state, chat_id) != user_id:
+        return (leave,)
+    successor = chats.successor_of(state, chat_id, user_id)
+    if not successor:
+        return (leave,)
+    return (commands.Manage(user_id, chat_id, "", "owner", successor), leave)
 
 
 def delete_user(state: State, progress: Progress, user_id: int) -> bool:
@@ -96,12 +110,15 @@ def delete_user(state: State, progress: Progress, user_id: int) -> bool:
     (name,) = connection.execute("SELECT username FROM users WHERE user_id = ?", (user_id,)).fetchone()
     if not _delete_responses(state, progress, name):
         return False
+
     connection.execute("INSERT INTO closed_names (name) VALUES (?)", (digest_of(name),))
     update_user_version(connection)
     accounts.end_sessions_except(state, user_id, 0)
     for table in USER_TABLES:
         connection.execute(f"DELETE FROM {table} WHERE user_id = ?", (user_id,))
     accounts.demote(state, user_id)
+
+    # Direct chats keep their members, but a cached membership would let the closed account post.
     select = f"SELECT chat_id FROM members WHERE user_id = ? ORDER BY chat_id LIMIT {MAX_FORGOTTEN_MEMBERSHIPS}"
     direct_chats = connection.execute(select, (user_id,)).fetchall()
     for (chat_id,) in direct_chats:
@@ -117,13 +134,16 @@ def _delete_responses(state: State, progress: Progress, name: str) -> bool:
     state.cache.flush()
     state.cache.forget_responses()
     prefix = scope_of(commands.CreateUser("", name))[:-1]  # the scope up to the transaction id
-    scopes, oldest_ms = (prefix, prefix + b"\xff"), max(horizon_ms(progress), 0)
-    connection, allowed = state.database.conn, state.step_limit or ID_MAX - 1
+    scopes = (prefix, prefix + b"\xff")
+    oldest_ms = max(horizon_ms(progress), 0)
+    connection = state.database.conn
+    allowed = steps.items_per_step(state)
     select = f"""
         SELECT log_index FROM answers INDEXED BY registrations
         WHERE {IS_REGISTRATION} AND time_ms >> {PERIOD_SHIFT} = ? AND scope BETWEEN ? AND ? AND time_ms >= ?
         ORDER BY scope LIMIT ?
     """
+
     for period in range(oldest_ms >> PERIOD_SHIFT, (progress.time_ms >> PERIOD_SHIFT) + 1):
         if rows := connection.execute(select, (period, *scopes, oldest_ms, allowed + 1)).fetchall():
             connection.executemany("DELETE FROM answers WHERE log_index = ?", rows[:allowed])
@@ -135,25 +155,30 @@ def _delete_responses(state: State, progress: Progress, name: str) -> bool:
 
 
 def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, _session_id: int) -> Reply:
-    connection, chat_id = state.database.conn, storable(command.chat_id)
+    connection = state.database.conn
+    chat_id = storable(command.chat_id)
     state.cache.flush()
     (length,) = connection.execute("SELECT max(seq) FROM messages WHERE chat_id = ?", (chat_id,)).fetchone()
     if length is None:
         return Done()
+
     if state.rules_version >= commands.RULES_V6:
         chats.settle_succession(state, chat_id)
     if chats.owner_of(state, chat_id) != command.actor and command.actor not in accounts.load_administrators(state):
         return Rejected("not-allowed", 0)
 
-    if not (
-        _remove_members(state, chat_id)
-        and steps.delete_rows(state, "markers WHERE chat_id = ?", "user_id, chat_id", chat_id)
-    ):
+    # The members go first, so that nobody reads or extends a partly deleted chat.
+    is_deserted = _remove_members(state, chat_id)
+    if is_deserted:
+        is_deserted = steps.delete_rows(state, "markers WHERE chat_id = ?", "user_id, chat_id", chat_id)
+    if not is_deserted:
         update_user_version(connection)
         return commands.DoneInPart(0)
 
+    # The newest messages go first, because the first one names the owner, whom each step authorizes.
     if state.step_limit:
-        remaining = (steps.last_of_step(state, "seq", "WHERE chat_id = ? ORDER BY seq DESC", chat_id) or 1) - 1
+        oldest_deleted = steps.last_of_step(state, "seq", "WHERE chat_id = ? ORDER BY seq DESC", chat_id) or 1
+        remaining = oldest_deleted - 1
     else:
         remaining = max(length - DELETE_LIMIT, 0)
     derived.truncate(connection, chat_id, remaining)
@@ -169,55 +194,91 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
 def _remove_members(state: State, chat_id: int) -> bool:
     """Make a chat private, and remove one step's share of its members, guests, invitations and bans. Return whether
     none are left."""
-    connection, kept = state.database.conn, None
-    if state.step_limit and chats.owner_of(state, chat_id):  # both users leave a direct chat at once
-        kept = connection.execute(
-            """
-            SELECT user_id FROM members WHERE chat_id = :chat UNION SELECT user_id FROM guests WHERE chat_id = :chat
-            UNION SELECT user_id FROM invitations WHERE chat_id = :chat
-            UNION SELECT user_id FROM bans WHERE chat_id = :chat
-            ORDER BY user_id LIMIT 1 OFFSET :limit
-            """,
-            {"chat": chat_id, "limit": state.step_limit},
-        ).fetchone()
-    removed, values = "WHERE chat_id = ? AND user_id <= ?", (chat_id, kept[0] - 1 if kept else ID_MAX)
-    for (user_id,) in sorted(connection.execute(f"DELETE FROM members {removed} RETURNING user_id", values)):
+    connection = state.database.conn
+    first_kept = _first_kept_user(state, chat_id)
+    last_removed = ID_MAX if first_kept is None else first_kept - 1
+    removed = "WHERE chat_id = ? AND user_id <= ?"
+    values = (chat_id, last_removed)
+
+    members = connection.execute(f"DELETE FROM members {removed} RETURNING user_id", values).fetchall()
+    for (user_id,) in sorted(members):
         state.cache.forget_member(chat_id, user_id)
     invited = connection.execute(f"DELETE FROM invitations {removed} RETURNING user_id", values).fetchall()
     admission.announce(state, sorted(user_id for (user_id,) in invited))
     for table in ("guests", "bans"):
         connection.execute(f"DELETE FROM {table} {removed}", values)
     connection.execute(f"DELETE FROM roles {removed} AND role = 'moderator'", values)
-    if connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,)).rowcount:
+
+    was_open = connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,)).rowcount
+    if was_open:
         connection.execute("INSERT INTO implicit_guests (chat_id) VALUES (?)", (chat_id,))
-    for table in () if kept else MEMBER_TABLES:
+
+    if first_kept is not None:
+        return False
+    for table in MEMBER_TABLES:
         connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
-    return not kept
+    return True
+
+
+def _first_kept_user(state: State, chat_id: int) -> int | None:
+    """Return the lowest user id that this step of a chat's deletion does not reach, or None if it reaches all."""
+    if not state.step_limit or chats.is_direct(state, chat_id):  # both users leave a direct chat at once
+        return None
+    row = state.database.conn.execute(
+        """
+        SELECT user_id FROM members WHERE chat_id = :chat UNION SELECT user_id FROM guests WHERE chat_id = :chat
+        UNION SELECT user_id FROM invitations WHERE chat_id = :chat
+        UNION SELECT user_id FROM bans WHERE chat_id = :chat
+        ORDER BY user_id LIMIT 1 OFFSET :limit
+        """,
+        {"chat": chat_id, "limit": state.step_limit},
+    ).fetchone()
+    return None if row is None else int(row[0])
 
 
 def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts, _session_id: int) -> Reply:
     if command.actor != command.user_id and command.actor not in accounts.load_administrators(state):
         return Rejected("not-an-administrator", 0)
     state.cache.flush()
-    user_id, after = storable(command.user_id), min(max(command.after, 0), ID_MAX)
+    user_id = storable(command.user_id)
+
     if state.rules_version >= commands.RULES_V6:
-        reactions = f"INDEXED BY reactions_by_author WHERE {IS_REACTION} AND author = ?"
-        last_id = steps.last_of_step(state, "message_id", f"{reactions} ORDER BY message_id", user_id)
-        if state.cache.erase_texts(f"{reactions} AND message_id <= ?", user_id, last_id or ID_MAX):
-            steps.record_erasure(state, progress)
-        if last_id:
+        is_finished = _erase_reactions(state, progress, user_id)
+        if not is_finished:
             return commands.DoneInPart(command.after)
+
+    last_id = _erase_texts(state, progress, user_id, after=min(max(command.after, 0), ID_MAX))
+    if last_id:
+        return commands.DoneInPart(last_id)
+    return Done()
+
+
+def _erase_reactions(state: State, progress: Progress, user_id: int) -> bool:
+    """Erase one step's share of a user's reactions. Return whether none are left."""
+    reactions = f"INDEXED BY reactions_by_author WHERE {IS_REACTION} AND author = ?"
+    last_id = steps.last_of_step(state, "message_id", f"{reactions} ORDER BY message_id", user_id)
+    erased = state.cache.erase_texts(f"{reactions} AND message_id <= ?", user_id, last_id or ID_MAX)
+    if erased:
+        steps.record_erasure(state, progress)
+    return not last_id
+
+
+def _erase_texts(state: State, progress: Progress, user_id: int, *, after: int) -> int | None:
+    """Erase one step's share of a user's texts. Return the id after which the next step begins, or None at the end."""
     if state.step_limit:
-        own = f"INDEXED BY texts_by_author WHERE {HAS_TEXT} AND author = ? AND message_id > ?"
-        last_id = steps.last_of_step(state, "message_id", f"{own} ORDER BY message_id", user_id, after)
+        texts = f"INDEXED BY texts_by_author WHERE {HAS_TEXT} AND author = ? AND message_id > ?"
+        last_id = steps.last_of_step(state, "message_id", f"{texts} ORDER BY message_id", user_id, after)
     else:
-        own = "WHERE kind IN ('text', 'reply', 'edit') AND author = ? AND message_id > ?"
+        # Earlier releases scan a fixed number of everyone's messages. A second row shows that more follow.
+        texts = "WHERE kind IN ('text', 'reply', 'edit') AND author = ? AND message_id > ?"
         select = "SELECT message_id FROM messages WHERE message_id > ? ORDER BY message_id LIMIT 2 OFFSET ?"
         ends = state.database.conn.execute(select, (after, ERASE_SCAN_LIMIT - 1)).fetchall()
         last_id = ends[0][0] if len(ends) == 2 else None
-    if state.cache.erase_texts(f"{own} AND message_id <= ?", user_id, after, last_id or ID_MAX):
+
+    erased = state.cache.erase_texts(f"{texts} AND message_id <= ?", user_id, after, last_id or ID_MAX)
+    if erased:
         steps.record_erasure(state, progress)
-    return commands.DoneInPart(last_id) if last_id else Done()
+    return last_id
 
 
 HANDLERS: Final[Handlers] = {

@@ -44,7 +44,11 @@ _encoder = msgspec.msgpack.Encoder()
 def _begin_body(name: str, fields: int) -> hashlib.blake2b:
     """Return a hash object that has consumed the fixed prefix of a command's encoding, for ``body_of`` to continue. The
     encoding is a msgpack array of the name and the fields, or of the name and "" if there are no fields."""
-    beginning = _encoder.encode((name, *[None] * fields))[:-fields] if fields else _encoder.encode((name, ""))
+    if fields:
+        placeholders = [None] * fields  # one byte each; they give the array's header its length
+        beginning = _encoder.encode((name, *placeholders))[:-fields]
+    else:
+        beginning = _encoder.encode((name, ""))
     return hashlib.blake2b(beginning, digest_size=DIGEST_BYTES)
 
 
@@ -97,7 +101,9 @@ def body_of_send(text: str) -> bytes:
 def stored_response(state: State, scope: bytes, horizon_ms: int) -> StoredResponse | None:
     """Return the response stored for retries under the key ``scope``; None if missing or older than ``horizon_ms``."""
     response = state.cache.response(scope)
-    return None if response is None or response.time_ms < horizon_ms else response
+    if response is None or response.time_ms < horizon_ms:
+        return None
+    return response
 
 
 def horizon_ms(progress: Progress) -> int:
@@ -115,7 +121,10 @@ def purge_expired(state: State, progress: Progress, rows_max: int) -> None:
     for first in (0, BATCH_INDEX_BASE):
         select = "SELECT log_index, time_ms FROM answers WHERE log_index >= ? ORDER BY log_index LIMIT ?"
         oldest = state.database.conn.execute(select, (first, 1)).fetchone()
-        if oldest is not None and oldest[1] < horizon:
+        if oldest is None:
+            continue
+        _, oldest_ms = oldest
+        if oldest_ms < horizon:
             state.database.conn.execute(
                 f"DELETE FROM answers WHERE log_index IN (SELECT log_index FROM ({select}) WHERE time_ms < ?)",
                 (first, rows_max, horizon),

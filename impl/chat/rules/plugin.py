@@ -56,6 +56,7 @@ def custom_command(
         )
     if command.actor and not user_exists(state, command.actor):
         return Rejected("unknown-user", progress.users)
+
     request_line = _request_line("apply", command.command, progress, command.actor)
     connection = state.database.conn
     connection.execute("SAVEPOINT custom")
@@ -66,19 +67,23 @@ def custom_command(
             f"command {_abbreviate(command.command)}: its process {reason}. The command had no effect. Fix the "
             "program and restart the node"
         )
+
     reply, error = outcome
     if len(reply.encode()) > MAX_REPLY_BYTES:
         error = f"the reply to a command may have {MAX_REPLY_BYTES:,} bytes"
     if error:
         connection.execute("ROLLBACK TO custom")
-        rows = Rows(connection, may_change=True)
+        rows = Rows(connection, may_change=True)  # so that the digest covers no change
     connection.execute("RELEASE custom")
+
     connection.execute(
         "INSERT OR REPLACE INTO custom_digests (place, log_index, digest, command) VALUES (?, ?, ?, ?)",
         (index % DIGESTS_KEPT, index, rows.digest(error or reply), _abbreviate(command.command)),
     )
     update_user_version(connection)
-    return commands.CustomError(error) if error else commands.CustomReply(reply)
+    if error:
+        return commands.CustomError(error)
+    return commands.CustomReply(reply)
 
 
 def custom_query(state: State, query: commands.CustomQuery) -> Rejected | commands.CustomReply | commands.CustomError:
@@ -90,7 +95,9 @@ def custom_query(state: State, query: commands.CustomQuery) -> Rejected | comman
     _, outcome, reason = call_plugin(state, state.plugin, request_line, may_change=False)
     if outcome is None:
         return commands.CustomError(f"the state machine failed on this query: its process {reason}")
-    return commands.CustomError(outcome.error) if outcome.error else commands.CustomReply(outcome.reply)
+    if outcome.error:
+        return commands.CustomError(outcome.error)
+    return commands.CustomReply(outcome.reply)
 
 
 def call_plugin(
@@ -100,7 +107,8 @@ def call_plugin(
     accesses, the request's outcome (None if every attempt failed) and the reason for any failure."""
     from impl.plugin.process import ProcessFailed, ProcessTimedOut
 
-    connection, reason = state.database.conn, ""
+    connection = state.database.conn
+    reason = ""
     for _ in range(ATTEMPTS if may_change else QUERY_ATTEMPTS):
         rows = Rows(connection, may_change=may_change)
         try:
@@ -120,7 +128,9 @@ def list_custom_digests(state: State, _query: commands.ListCustomDigests) -> com
 
 
 def _abbreviate(command: str) -> str:
-    return command if len(command) <= ABBREVIATED_CHARACTERS else command[:ABBREVIATED_CHARACTERS] + "..."
+    if len(command) <= ABBREVIATED_CHARACTERS:
+        return command
+    return command[:ABBREVIATED_CHARACTERS] + "..."
 
 
 def _request_line(kind: str, request: str, progress: Progress, actor: int) -> bytes:

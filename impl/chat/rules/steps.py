@@ -13,6 +13,7 @@ from contextlib import closing
 from typing import Final
 
 from impl.chat.rules.context import State
+from impl.chat.snowflake import ID_MAX
 from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress
 from impl.chat.store.mentions import MAX_MENTIONS
@@ -27,32 +28,43 @@ BYTES_PER_UNIT: Final = 512
 """The length of text whose erasure counts as one more unit."""
 
 
+def items_per_step(state: State, units_each: int = 1) -> int:
+    """Return how many items one step handles: at least one, and all of them if the entry has no limit."""
+    if not state.step_limit:
+        return ID_MAX - 1  # callers ask SQLite for one more, to see whether any remain
+    return max(state.step_limit // units_each, 1)
+
+
 def last_of_step(state: State, key: str, selection: str, *values: int) -> int | None:
     """Return the column ``key`` of the last message that this step erases, or None if it erases all. ``selection`` is
     the SQL after ``FROM messages``, and must give an order that needs no sorting."""
     if not state.step_limit:
         return None
-    units, last = 0, None
+    units = 0
+    last = None
     with closing(state.database.conn.execute(f"SELECT {key}, text FROM messages {selection}", values)) as rows:
-        for following, text in rows:
+        for row_key, text in rows:
             if units >= state.step_limit:
                 return last
             units += 1 + len(text.encode()) // BYTES_PER_UNIT + min(text.count("@"), MAX_MENTIONS)
-            last = following
+            last = row_key
     return None
 
 
 def exceeds_limit(state: State, rows: str, *values: object) -> bool:
     """Return whether there are more ``rows``, given as the SQL after ``FROM``, than one step handles."""
+    if not state.step_limit:
+        return False
     select = f"SELECT 1 FROM {rows} LIMIT 1 OFFSET ?"
-    return bool(state.step_limit and state.database.conn.execute(select, (*values, state.step_limit)).fetchone())
+    return state.database.conn.execute(select, (*values, state.step_limit)).fetchone() is not None
 
 
 def delete_rows(state: State, rows: str, key: str, *values: object) -> bool:
     """Delete one step's share of ``rows``, the SQL after ``FROM``, in the order of the columns of the unique ``key``.
     Return whether none are left."""
     has_more = exceeds_limit(state, rows, *values)
-    delete = f"DELETE FROM {rows.split()[0]} WHERE ({key}) IN (SELECT {key} FROM {rows} ORDER BY {key} LIMIT ?)"
+    table = rows.split()[0]
+    delete = f"DELETE FROM {table} WHERE ({key}) IN (SELECT {key} FROM {rows} ORDER BY {key} LIMIT ?)"
     state.database.conn.execute(delete, (*values, state.step_limit or -1))
     return not has_more
 

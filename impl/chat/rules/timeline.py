@@ -58,8 +58,9 @@ def read_timeline(state: State, query: commands.ReadTimeline, membership: Member
             page = older[max(len(older) - limit, 0) :]
         case "after":
             page = newer[:limit]
-        case _:
-            begin = max(min(len(older) - limit // 2, len(nearby) - limit), 0)
+        case _:  # centered, but shifted at either end of the chat so that the page is full
+            centered = len(older) - limit // 2
+            begin = max(min(centered, len(nearby) - limit), 0)
             page = nearby[begin : begin + limit]
 
     timeline = _timeline_of(state, query, length, page)
@@ -142,10 +143,14 @@ def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[i
         """,
         (_as_json(seqs), chat_id),
     )
+
     items = {}
     for seq, message_id, kind, author, txn_id, stored, id_ahead_ms, edit in rows:
-        about = int(stored.partition(" ")[0]) if kind == "reply" else 0
-        text = stored.partition(" ")[2] if kind == "reply" else stored
+        about = 0
+        text = stored
+        if kind == "reply":
+            number, _, text = stored.partition(" ")
+            about = int(number)
         if text and edit:  # an erasure reaches a message before its edits
             text = edit.partition(" ")[2]
         items[seq] = TimelineItem(
@@ -184,9 +189,9 @@ def _reactions_to(
         {"chat": chat_id, "user": reader, "seqs": _as_json([item.seq for item in items])},
     )
     reactions = defaultdict(list)
-    for about, _, text, count, users, own in sorted(rows):
+    for about, _, text, count, users, own_spellings in sorted(rows):
         user_ids = sorted(msgspec.json.decode(users))
-        spellings = sorted(msgspec.json.decode(own))
+        spellings = sorted(msgspec.json.decode(own_spellings))
         reactions[about].append(Reaction(text, count, tuple(user_ids), tuple(spellings)))
     return reactions
 

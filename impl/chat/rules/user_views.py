@@ -41,11 +41,13 @@ deleted text mentions nobody."""
 def move_marker(state: State, command: commands.MoveMarker, membership: Membership) -> Rejected | commands.MarkerMoved:
     if command.seq > membership.as_of:
         return Rejected("no-such-message", membership.as_of)
-    connection, key = state.database.conn, (command.actor, command.chat_id)
+    connection = state.database.conn
+    key = (command.actor, command.chat_id)
     row = connection.execute("SELECT seq FROM markers WHERE user_id = ? AND chat_id = ?", key).fetchone()
     before = 0 if row is None else int(row[0])
     if command.seq <= before:
         return commands.MarkerMoved(before, membership.as_of)
+
     upsert = "INSERT INTO markers (user_id, chat_id, seq) VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET seq = excluded.seq"
     connection.execute(upsert, (*key, command.seq))
     if row is None:
@@ -54,7 +56,8 @@ def move_marker(state: State, command: commands.MoveMarker, membership: Membersh
 
 
 def set_muted(state: State, command: commands.SetMuted, membership: Membership) -> commands.Granted:
-    connection, key = state.database.conn, (command.actor, command.chat_id)
+    connection = state.database.conn
+    key = (command.actor, command.chat_id)
     if command.is_muted:
         connection.execute("INSERT OR IGNORE INTO mutes (user_id, chat_id) VALUES (?, ?)", key)
         update_user_version(connection)
@@ -80,7 +83,8 @@ def may_search(state: State, _query: commands.MaySearch) -> commands.Granted:
 
 def read_around(state: State, query: commands.ReadAround, membership: Membership) -> commands.Messages:
     limit = min(max(query.limit, 0), membership.as_of)
-    begin = max(min(query.seq - 1 - limit // 2, membership.as_of - limit), 0)
+    centered = query.seq - 1 - limit // 2
+    begin = max(min(centered, membership.as_of - limit), 0)  # shifted at either end, so that the page is full
     rows = state.database.conn.execute(
         f"""
         SELECT {LAST_EDIT}, seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}
@@ -97,8 +101,10 @@ def _with_last_edit(message: Message, edit: str | None) -> Message:
     message stays empty, even if its edits have not been erased yet."""
     if edit is None or message.kind not in ("text", "reply", "edit") or not message.remark:
         return message
-    remark = edit.partition(" ")[2]
-    return msgspec.structs.replace(message, text=f"{message.about} {remark}" if message.about else remark)
+    _, _, text = edit.partition(" ")
+    if message.about:
+        text = f"{message.about} {text}"
+    return msgspec.structs.replace(message, text=text)
 
 
 def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnChats:
@@ -129,6 +135,7 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
         """,
         {"user": query.actor, "after": after, "limit": limit},
     )
+
     items = []
     for *row, private, muted, seq, message_id, id_ahead_ms in rows:
         activity = commands.Activity(seq, message_id, id_ahead_ms)
@@ -138,7 +145,8 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
 
 
 def find_own_chat(state: State, query: commands.FindOwnChat, _membership: Membership) -> commands.OwnChat:
-    return list_own_chats(state, commands.ListOwnChats(query.actor, commands.Page(query.chat_id - 1, 1))).items[0]
+    only_this_chat = commands.Page(after=query.chat_id - 1, limit=1)
+    return list_own_chats(state, commands.ListOwnChats(query.actor, only_this_chat)).items[0]
 
 
 def list_own_texts(state: State, query: commands.ListOwnTexts) -> commands.OwnTexts:
@@ -156,6 +164,9 @@ def list_own_texts(state: State, query: commands.ListOwnTexts) -> commands.OwnTe
 
 
 def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundMessages:
+    if query.limit <= 0:
+        return commands.FoundMessages((), 0, state.progress.users)
+
     rows = state.database.conn.execute(
         f"""
         SELECT EXISTS (SELECT 1 FROM members WHERE members.chat_id = messages.chat_id AND user_id = :user),
@@ -164,14 +175,16 @@ def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundM
         """,
         {"user": query.actor, "before": min(query.before, ID_MAX)},
     )
+
     items: list[commands.Found] = []
     before = 0
     with closing(rows):
-        for scanned, (is_member, chat_id, *message) in enumerate(rows if query.limit > 0 else (), 1):
+        for scanned, (is_member, chat_id, *columns) in enumerate(rows, 1):
+            message = Message(*columns)
             if is_member:
-                items.append(commands.Found(chat_id, Message(*message)))
+                items.append(commands.Found(chat_id, message))
             if len(items) == query.limit or scanned == MENTION_SCAN_LIMIT:
-                before = message[1]
+                before = message.message_id
                 break
     return commands.FoundMessages(tuple(items), before, state.progress.users)
 

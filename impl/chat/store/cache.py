@@ -199,11 +199,15 @@ class TableCache:
     def begin_entry(self, index: int, *, is_batch: bool) -> None:
         """Choose the row number from which the responses to this log entry are stored: the entry's index for a single
         command, or, for a batch, a number above ``BATCH_INDEX_BASE`` that also grows with the index."""
-        self._next_response = BATCH_INDEX_BASE + (index << BATCH_INDEX_SHIFT) if is_batch else index
+        if is_batch:
+            self._next_response = BATCH_INDEX_BASE + (index << BATCH_INDEX_SHIFT)
+        else:
+            self._next_response = index
 
     def add_response(self, scope: bytes, response: StoredResponse) -> None:
         """Buffer a response to store under the idempotency key ``scope``, replacing any expired response."""
-        if self._responses.get(scope, UNKNOWN) is not None and self.response(scope) is not None:
+        may_exist = self._responses.get(scope, UNKNOWN) is not None
+        if may_exist and self.response(scope) is not None:
             self.flush()
             self._connection.execute("DELETE FROM answers WHERE scope = ?", (scope,))
         self.add_new_response(scope, response.body, response.reply, response.time_ms)
@@ -215,8 +219,9 @@ class TableCache:
 
     def are_new(self, scopes: Sequence[bytes]) -> bool:
         """Return whether these idempotency keys are distinct and all known to have no stored response (``is_new``)."""
-        found = [self._responses.get(scope, UNKNOWN) for scope in scopes]
-        return found.count(None) == len(scopes) == len(set(scopes))
+        responses = [self._responses.get(scope, UNKNOWN) for scope in scopes]
+        count = len(scopes)
+        return responses.count(None) == count and len(set(scopes)) == count
 
     def add_new_response(self, scope: bytes, body: bytes, reply: bytes, time_ms: int) -> None:
         """Buffer the response for an idempotency key. ``is_new`` must hold for the key."""

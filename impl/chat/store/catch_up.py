@@ -19,7 +19,9 @@ from __future__ import annotations
 
 import sqlite3
 from heapq import heappop, heappush
-from typing import Any, Final
+from typing import Any, Final, Literal
+
+import msgspec
 
 from impl.chat.commands import CatchUp, Cursor, Event, Message, Missed
 from impl.chat.snowflake import ID_MAX
@@ -89,48 +91,105 @@ _WITH_SUCCESSOR: Final = f"""
 def read_missed(connection: sqlite3.Connection, progress: Progress, query: CatchUp, limits: Limits) -> Missed:
     """Take one step toward the next ``query.limit`` messages that the user may see. A reply that has no events and is
     not ``is_all`` asks for another step, from its position and cursor."""
-    position, cursor, wanted = min(query.position, progress.last_id), query.cursor or Cursor(), query.limit + 1
-    chat_id = storable(query.only_chat)
-    user = {"user": query.actor, "user_text": str(query.actor), "first_chat": chat_id, "last_chat": chat_id or ID_MAX}
+    step = _Step(connection, progress, query, limits)
+    cursor = query.cursor or Cursor()
+    if cursor.phase == "search":
+        return step.search(cursor)
+    return step.scan(cursor, next_phase=cursor.phase)
 
-    def select(statement: str, **values: int) -> list[Any]:
-        return connection.execute(statement, {**user, "position": position, **values}).fetchall()
 
-    rows: list[Any] = []
-    phase = cursor.phase
-    if phase == "search":
-        horizon = cursor.horizon or progress.last_id
-        page = select(_HEADS, after=cursor.searched, count=limits.catch_up_chats)
-        found = page if cursor.searched else page + select(_DEPARTURES, count=wanted)
-        heads = sorted([*cursor.heads, *(head for *_, head in found if head and head <= horizon)])[:wanted]
-        if len(page) == limits.catch_up_chats:
-            cursor = Cursor(phase, horizon, page[-1][0], tuple(heads))
-            return Missed((), position, False, progress.last_id, progress.applied_index, cursor=cursor)
-        position, phase = (heads[-1], "scan") if len(heads) == wanted else (horizon, "tail")
-        while heads and len(rows) < wanted:
-            for successor, *row in select(_WITH_SUCCESSOR, id=heappop(heads)):
-                rows.append(row)
-                if successor is not None and successor <= position:
+class _Step:
+    """One step of a ``CatchUp``. It collects the user's messages up to a position that only moves forward."""
+
+    def __init__(self, connection: sqlite3.Connection, progress: Progress, query: CatchUp, limits: Limits) -> None:
+        self._connection = connection
+        self._progress = progress
+        self._query = query
+        self._limits = limits
+        self._only_chat = storable(query.only_chat)
+        self._position = min(query.position, progress.last_id)
+        self._capacity = query.limit + 1  # one more than a page shows whether another follows
+        self._events: list[Event] = []
+
+    def search(self, cursor: Cursor) -> Missed:
+        """Find the heads in the next page of the user's chats. After the last page, merge them and scan the rest."""
+        horizon = cursor.horizon or self._progress.last_id
+        page = self._select(_HEADS, after=cursor.searched, count=self._limits.catch_up_chats)
+        candidates = [head for _, head in page if head]
+        if not cursor.searched:
+            candidates += [departure for (departure,) in self._select(_DEPARTURES, count=self._capacity)]
+        new_heads = [head for head in candidates if head <= horizon]
+        heads = sorted([*cursor.heads, *new_heads])[: self._capacity]
+
+        if len(page) == self._limits.catch_up_chats:
+            last_chat, _ = page[-1]
+            return self._reply(self._position, Cursor("search", horizon, last_chat, tuple(heads)))
+
+        if len(heads) == self._capacity:  # later heads may have been dropped, so nothing is known beyond these
+            self._merge(heads, end=heads[-1])
+            return self.scan(cursor, next_phase="scan")
+        self._merge(heads, end=horizon)
+        return self.scan(cursor, next_phase="tail")
+
+    def _merge(self, heads: list[int], *, end: int) -> None:
+        """Collect the messages from these sorted heads up to the id ``end``, in log order."""
+        self._position = end
+        while heads and len(self._events) < self._capacity:
+            for successor, chat_id, *columns in self._select(_WITH_SUCCESSOR, id=heappop(heads)):
+                self._events.append(Event(chat_id, Message(*columns)))
+                if successor is not None and successor <= end:
                     heappush(heads, successor)
 
-    (end,) = connection.execute(_SCAN_END, (position, limits.catch_up_rows - 1)).fetchone() or (progress.last_id,)
-    rows += select(_SCAN, end=end, count=wanted - len(rows))
-    is_all = len(rows) < wanted and end == progress.last_id
-    if len(rows) == wanted:
-        rows, end, phase = rows[:-1], rows[-2][2], "scan"
-    elif not is_all and cursor.phase == "scan":
-        rows, end, phase = [], position, "search"
-    elif cursor.phase == "tail" and end - position < progress.last_id - cursor.horizon:  # ids measure time
-        phase = "search"
-    listed = 0 if chat_id else query.listed  # an unlisted ``only_chat`` means that the user is no member
-    chats = select(f"SELECT chat_id {_CHATS}", after=listed, count=limits.catch_up_rows + 1) if is_all else []
-    return Missed(
-        events=tuple([Event(chat_id, Message(*message)) for chat_id, *message in rows]),
-        position=end,
-        is_all=is_all,
-        last_id=progress.last_id,
-        index=progress.applied_index,
-        chats=tuple([chat_id for (chat_id,) in chats[: limits.catch_up_rows]]),
-        has_more_chats=len(chats) > limits.catch_up_rows,
-        cursor=Cursor() if is_all else Cursor(phase, progress.last_id if phase == "tail" else 0),
-    )
+    def scan(self, cursor: Cursor, *, next_phase: Literal["scan", "tail"]) -> Missed:
+        """Collect the user's messages in the next window of all messages, and decide how the next step goes on."""
+        last_id = self._progress.last_id
+        window_end = self._connection.execute(_SCAN_END, (self._position, self._limits.catch_up_rows - 1)).fetchone()
+        (end,) = window_end or (last_id,)
+        rows = self._select(_SCAN, end=end, count=self._capacity - len(self._events))
+        self._events += [Event(chat_id, Message(*columns)) for chat_id, *columns in rows]
+
+        if len(self._events) == self._capacity:
+            self._events.pop()
+            return self._reply(self._events[-1].message.message_id, Cursor("scan"))
+        if end == last_id:
+            return self._last_reply()
+        if cursor.phase == "scan":  # too few of the messages are the user's
+            self._events.clear()
+            return self._reply(self._position, Cursor("search"))
+
+        is_falling_behind = end - self._position < last_id - cursor.horizon  # ids measure time
+        if cursor.phase == "tail" and is_falling_behind:
+            return self._reply(end, Cursor("search"))
+        if next_phase == "tail":
+            return self._reply(end, Cursor("tail", last_id))
+        return self._reply(end, Cursor("scan"))
+
+    def _last_reply(self) -> Missed:
+        """Return the reply for a subscriber that has caught up, with the next page of the chats to follow."""
+        listed = 0 if self._only_chat else self._query.listed  # an unlisted ``only_chat`` would mean "not a member"
+        page_size = self._limits.catch_up_rows
+        rows = self._select(f"SELECT chat_id {_CHATS}", after=listed, count=page_size + 1)
+        chats = tuple([chat_id for (chat_id,) in rows[:page_size]])
+
+        reply = self._reply(self._progress.last_id, Cursor())
+        return msgspec.structs.replace(reply, is_all=True, chats=chats, has_more_chats=len(rows) > page_size)
+
+    def _reply(self, position: int, cursor: Cursor) -> Missed:
+        return Missed(
+            events=tuple(self._events),
+            position=position,
+            is_all=False,
+            last_id=self._progress.last_id,
+            index=self._progress.applied_index,
+            cursor=cursor,
+        )
+
+    def _select(self, statement: str, **values: int) -> list[Any]:
+        common = {
+            "user": self._query.actor,
+            "user_text": str(self._query.actor),
+            "first_chat": self._only_chat,
+            "last_chat": self._only_chat or ID_MAX,
+            "position": self._position,
+        }
+        return self._connection.execute(statement, common | values).fetchall()

@@ -54,7 +54,8 @@ class ChangeLog:
 
     def take(self) -> list[Change]:
         """Return the recorded changes and clear them."""
-        changes, self._changes = self._changes, []
+        changes = self._changes
+        self._changes = []
         return changes
 
     def add(self, changes: list[Change]) -> None:

@@ -77,9 +77,12 @@ def items_up_to(connection: sqlite3.Connection, chat_id: int, seq: int, limit: i
         "SELECT first_seq, last_seq FROM change_runs WHERE chat_id = ? AND first_seq <= ? ORDER BY 1 DESC LIMIT ?",
         (chat_id, seq, limit + 1),
     )
+
     seqs: list[int] = []
-    for first_seq, last_seq in (*runs, (0, 0)):
-        seqs += range(seq, last_seq, -1)[: limit - len(seqs)]
+    before_chat = (0, 0)
+    for first_seq, last_seq in (*runs, before_chat):
+        items = range(seq, last_seq, -1)
+        seqs += items[: limit - len(seqs)]
         seq = first_seq - 1
     return seqs[::-1]
 
@@ -93,8 +96,11 @@ def items_after(connection: sqlite3.Connection, chat_id: int, seq: int, limit: i
         """,
         {"chat": chat_id, "seq": seq + 1, "limit": limit + 1},
     )
+
     seqs: list[int] = []
-    for first_seq, last_seq in (*runs, (length + 1, length + 1)):
-        seqs += range(seq + 1, first_seq)[: limit - len(seqs)]
+    after_chat = (length + 1, length + 1)
+    for first_seq, last_seq in (*runs, after_chat):
+        items = range(seq + 1, first_seq)
+        seqs += items[: limit - len(seqs)]
         seq = max(seq, last_seq)
     return seqs

@@ -353,9 +353,9 @@ def make_private(path: str | Path) -> None:
 def check_sqlite_version() -> None:
     """Raise ``StateUnusable`` if SQLite is too old for the schema; it would report an intact database as malformed."""
     if sqlite3.sqlite_version_info < SQLITE_VERSION_MIN:
-        wanted = ".".join(map(str, SQLITE_VERSION_MIN))
+        minimum = ".".join(map(str, SQLITE_VERSION_MIN))
         raise StateUnusable(
-            f"this Python has SQLite {sqlite3.sqlite_version}, but Telegraft needs {wanted}: use a newer Python"
+            f"this Python has SQLite {sqlite3.sqlite_version}, but Telegraft needs {minimum}: use a newer Python"
         )
 
 
@@ -478,19 +478,20 @@ def size_bytes(connection: sqlite3.Connection) -> int:
 
 def check_structure(connection: sqlite3.Connection) -> None:
     """Read the whole file and check its structure, not its content. Raises ``sqlite3.DatabaseError``."""
-    (found,) = connection.execute("PRAGMA quick_check(1)").fetchone()
-    if found != "ok":
-        raise sqlite3.DatabaseError(f"its structure is damaged: {found}")
+    (verdict,) = connection.execute("PRAGMA quick_check(1)").fetchone()
+    if verdict != "ok":
+        raise sqlite3.DatabaseError(f"its structure is damaged: {verdict}")
 
 
 def derived_data_problems(connection: sqlite3.Connection) -> list[str]:
     """Describe the damage that the logical rows do not show: in the structure, in an index or in a derived table."""
     lines = connection.execute("PRAGMA integrity_check(10)").fetchall()
     problems = [f"SQLite reports {line}" for (line,) in lines if line != "ok"]
+
     if connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'open_chats'").fetchall():  # since format 5
         stored = "SELECT chat_id FROM open_chats"
-        wanted = "SELECT chat_id FROM chats WHERE chat_id NOT IN (SELECT chat_id FROM private_chats)"
-        select = f"SELECT 1 WHERE EXISTS ({stored} EXCEPT {wanted}) OR EXISTS ({wanted} EXCEPT {stored})"
+        expected = "SELECT chat_id FROM chats WHERE chat_id NOT IN (SELECT chat_id FROM private_chats)"
+        select = f"SELECT 1 WHERE EXISTS ({stored} EXCEPT {expected}) OR EXISTS ({expected} EXCEPT {stored})"
         if connection.execute(select).fetchall():
             problems.append("its table open_chats does not match the chats")
 
@@ -507,6 +508,7 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
     application_id = read_pragma(connection, "application_id")
     version = read_pragma(connection, "user_version")
     is_empty = read_pragma(connection, "schema_version") == 0
+
     if not is_empty and application_id != APPLICATION_ID:
         raise StateUnusable(
             f"{path} is a database of another program: give the node a data directory of its own, or move the file away"
@@ -524,12 +526,14 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
         )
     if not is_empty:
         _check_rows(connection, path, origin)
+
     database.enable_wal()
     connection.execute("PRAGMA synchronous = NORMAL")
     connection.execute("PRAGMA secure_delete = ON")  # overwrite deleted data in the file
     connection.execute("PRAGMA journal_size_limit = 0")
     connection.execute("PRAGMA wal_autocheckpoint = 0")
     connection.execute("PRAGMA temp_store = FILE")  # creating an index sorts all of its keys
+
     with database.atomic():
         if is_empty:
             create_tables(connection, origin)
@@ -540,6 +544,7 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
     connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
     with database.atomic():
         derived.rebuild_if_stale(connection)
+
     if is_empty:  # sync the schema: if a power loss erased it, the node could not start on a full disk
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
     connection.execute("PRAGMA temp_store = MEMORY")
@@ -552,10 +557,10 @@ def _check_rows(connection: sqlite3.Connection, path: str | Path, origin: Origin
     row = connection.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone()
     if row is None:
         raise sqlite3.DatabaseError("the row with the cluster identity is missing")
-    found = Origin(*row)
-    if found != origin:
+    owner = Origin(*row)
+    if owner != origin:
         raise StateDamaged(
-            f"{path} holds the state of {found}, and this node belongs to {origin}: check the name of the cluster and "
+            f"{path} holds the state of {owner}, and this node belongs to {origin}: check the name of the cluster and "
             "the data directory in the node's configuration"
         )
 
@@ -621,7 +626,8 @@ class Checkpoints:
         self._path = path
         self._lock = threading.Lock()
         self._is_closed = False
-        self._begun = self._committed = 0  # numbers of commits
+        self._begun = 0  # the number of commits that have begun
+        self._committed = 0  # the number of the last one that succeeded
         self._begun_before = 0  # the commits that had begun by the end of the last checkpoint
 
     @property

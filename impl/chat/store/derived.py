@@ -88,8 +88,8 @@ def damaged_tables(connection: sqlite3.Connection) -> list[str]:
     if _fingerprint(entries) != _fingerprint(connection.execute("SELECT * FROM reaction_entries")):
         damaged.append("reaction_entries")
 
-    for table, (stored, wanted) in (change_runs.DEFINITIONS | reactions.DEFINITIONS).items():
-        if _fingerprint(connection.execute(stored)) != _fingerprint(connection.execute(wanted)):
+    for table, (stored, expected) in (change_runs.DEFINITIONS | reactions.DEFINITIONS).items():
+        if _fingerprint(connection.execute(stored)) != _fingerprint(connection.execute(expected)):
             damaged.append(table)
     return damaged
 

@@ -53,8 +53,7 @@ def is_in_history(position: int, epochs: Sequence[Epoch], last_id: int) -> bool:
     for after_id, first_id in reversed(epochs):
         if position > after_id:
             group = decode(first_id).group
-            return any(
-                0 < first_id <= one <= last_id and decode(one).group == group for one in (position, position + 1)
-            )
+            candidates = [some_id for some_id in (position, position + 1) if 0 < first_id <= some_id <= last_id]
+            return any(decode(candidate).group == group for candidate in candidates)
         last_id = after_id
     return True

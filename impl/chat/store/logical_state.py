@@ -73,7 +73,8 @@ def _table(name: str, key_columns: int = 1, condition: str = "1", /, **columns: 
     """Return a ``LogicalTable`` with these columns and types. The first ``key_columns`` columns are its sort key."""
     names = tuple(columns)
     # ``sqlite3`` binds a ``bytearray`` directly, whereas it first looks for an adapter for ``bytes``.
-    rows = GenericAlias(list, GenericAlias(tuple, tuple(bytearray if it is bytes else it for it in columns.values())))
+    column_types = tuple(bytearray if kind is bytes else kind for kind in columns.values())
+    rows = GenericAlias(list, GenericAlias(tuple, column_types))
     return LogicalTable(name, ", ".join(names[:key_columns]), names, msgspec.msgpack.Decoder(rows), condition)
 
 
@@ -124,9 +125,14 @@ that adding a table does not change existing digests."""
 
 def tables_of(connection: sqlite3.Connection) -> tuple[LogicalTable, ...]:
     """Return the tables that this database's digest and snapshots include. Unused newer tables are left out."""
-    first_rows = (connection.execute(f"SELECT 1 FROM {table.name} LIMIT 1").fetchall() for table in ADDED_TABLES)
-    filled = [number for number, rows in enumerate(first_rows, start=1) if rows]
-    return (*LOGICAL_TABLES, *ADDED_TABLES[: max(*filled, ALWAYS_IN_FORMAT_2)]) if filled else LOGICAL_TABLES
+    last_used = 0
+    for number, table in enumerate(ADDED_TABLES, start=1):
+        if connection.execute(f"SELECT 1 FROM {table.name} LIMIT 1").fetchall():
+            last_used = number
+
+    if not last_used:
+        return LOGICAL_TABLES
+    return (*LOGICAL_TABLES, *ADDED_TABLES[: max(last_used, ALWAYS_IN_FORMAT_2)])
 
 
 class Rows(NamedTuple):
@@ -224,4 +230,8 @@ def storable(some_id: int) -> int:
 
 def bounds_of(page: Page | None) -> tuple[int, int]:
     """Return the id after which a page starts, and its SQL ``LIMIT``, which is negative for no limit."""
-    return (0, -1) if page is None else (min(max(page.after, 0), ID_MAX), min(max(page.limit, 0), ID_MAX))
+    if page is None:
+        return 0, -1
+    after = min(max(page.after, 0), ID_MAX)
+    limit = min(max(page.limit, 0), ID_MAX)
+    return after, limit

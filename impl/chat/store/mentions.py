@@ -43,7 +43,9 @@ milliseconds, so one statement per name would stall the event loop."""
 
 def names_as_json(kind: str, text: str) -> str:
     """Return the names that a stored message mentions, as a JSON array."""
-    return msgspec.json.encode(names_in(text if kind == "text" else text.partition(" ")[2])).decode()
+    if kind != "text":
+        _, _, text = text.partition(" ")  # drops the number of the message that it refers to
+    return msgspec.json.encode(names_in(text)).decode()
 
 
 def remove(connection: sqlite3.Connection, selection: str, values: Sequence[int]) -> None:
@@ -57,9 +59,9 @@ def remove(connection: sqlite3.Connection, selection: str, values: Sequence[int]
 
 def add(connection: sqlite3.Connection, messages: Iterable[tuple[Any, ...]]) -> None:
     """Record the mentions in these rows of the table ``messages``."""
-    found = (
+    mentions = (
         (message_id, chat_id, seq, names_as_json(kind, text), author)
         for message_id, chat_id, seq, kind, author, _, text in messages
         if "@" in text and kind in WITH_MENTIONS
     )
-    connection.executemany(INSERT_MENTIONS, found)
+    connection.executemany(INSERT_MENTIONS, mentions)

@@ -53,17 +53,17 @@ def _summary(row: str) -> str:
 def _toggle(row: str) -> str:
     """Return the body of a trigger. The author is taken out of the count before the toggle, and counted again after."""
     key = f"{row}.chat_id, {row}.about, {row}.reaction"
-    own = f"given_reactions WHERE {same_reaction(row)} AND author = {row}.author"
+    authors_rows = f"given_reactions WHERE {same_reaction(row)} AND author = {row}.author"
     return f"""
         INSERT INTO reaction_totals (chat_id, about, reaction, count) VALUES ({key}, 0)
-        ON CONFLICT DO UPDATE SET count = count - EXISTS (SELECT 1 FROM {own});
+        ON CONFLICT DO UPDATE SET count = count - EXISTS (SELECT 1 FROM {authors_rows});
 
         INSERT INTO given_reactions VALUES ({key}, {row}.author, {row}.spelling, 0)
         ON CONFLICT DO UPDATE SET is_repeated = 1;
-        DELETE FROM {own} AND spelling = {row}.spelling AND is_repeated;
+        DELETE FROM {authors_rows} AND spelling = {row}.spelling AND is_repeated;
 
         UPDATE reaction_totals
-        SET count = count + EXISTS (SELECT 1 FROM {own}), (first_seq, text, users) = ({_summary(row)})
+        SET count = count + EXISTS (SELECT 1 FROM {authors_rows}), (first_seq, text, users) = ({_summary(row)})
         WHERE {same_reaction(row)};
         DELETE FROM reaction_totals WHERE {same_reaction(row)} AND count = 0;
     """
@@ -146,7 +146,9 @@ def entries_in(messages: Iterable[MessageRow]) -> Iterator[tuple[int | str, ...]
 
 def _spelling_of(text: str) -> str:
     spelling = normalize_reaction(text)  # earlier releases stored any text
-    return spelling if len(spelling) <= MAX_CHARACTERS else spelling[: MAX_CHARACTERS - 1] + "\u2026"
+    if len(spelling) <= MAX_CHARACTERS:
+        return spelling
+    return spelling[: MAX_CHARACTERS - 1] + "\u2026"
 
 
 def add(connection: sqlite3.Connection, messages: Iterable[MessageRow]) -> None:

@@ -92,7 +92,9 @@ MAX_BODY_BYTES: Final = 64 * 1024 * 1024
 VERIFY_STEP_INSTRUCTIONS: Final = 100_000
 """The SQLite instructions, some milliseconds, after which a verification notices that its snapshot has ended."""
 
-HEADER, ROWS, FOOTER = 1, 2, 3
+HEADER = 1
+ROWS = 2
+FOOTER = 3
 
 _PREFIX: Final = struct.Struct("<II")
 _LENGTH: Final = struct.Struct("<I")
@@ -146,17 +148,21 @@ def encode_block(kind: int, *content: bytes | memoryview) -> bytes:
 
 def decode_header(block: Block) -> Header:
     """Decode the header. Raises ``SnapshotUnusable`` for another kind of block or an unsupported format."""
-    try:
-        fields = msgspec.msgpack.decode(block.content, type=list[object]) if block.kind == HEADER else []
-    except (msgspec.MsgspecError, UnicodeDecodeError):
-        fields = []
+    # Decoded without a schema first, because the header of a later release may have other fields.
+    fields: list[object] = []
+    if block.kind == HEADER:
+        with suppress(msgspec.MsgspecError, UnicodeDecodeError):
+            fields = msgspec.msgpack.decode(block.content, type=list[object])
     if fields[:1] != [MAGIC]:
         raise SnapshotUnusable(f"{block.location} is not a chat snapshot header")
-    if fields[1:2] not in [[number] for number in range(SNAPSHOT_FORMAT, LATEST_FORMAT + 1)]:
+
+    version = fields[1] if len(fields) > 1 else "none"
+    if version not in range(SNAPSHOT_FORMAT, LATEST_FORMAT + 1):
         raise SnapshotUnusable(
-            f"the snapshot has format {fields[1] if len(fields) > 1 else 'none'}, but this release supports formats "
+            f"the snapshot has format {version}, but this release supports formats "
             f"{SNAPSHOT_FORMAT} to {LATEST_FORMAT}: run the release that wrote it, or a newer one"
         )
+
     with _decoding(f"the header in {block.location} cannot be read"):
         return msgspec.msgpack.decode(block.content, type=Header)
 
@@ -251,6 +257,7 @@ class StateSnapshot:
         self._started = False
         self.is_complete = False
         """Whether all rows were read from the database."""
+
         with ExitStack() as on_failure:
             on_failure.callback(self.close)
             self.progress: Final[ProgressRow] = progress_of(connection)
@@ -300,6 +307,7 @@ class StateSnapshot:
             version = _header_version(self._tables)
             header = Header(MAGIC, version, self._origin.cluster, self._origin.group, *self.progress)
             yield encode_block(HEADER, msgspec.msgpack.encode(header))
+
             digest = begin_digest(self.progress)
             counts = []
             for number, table in enumerate(self._tables):
@@ -339,14 +347,18 @@ class StateSnapshot:
     def _row_blocks(self, table: LogicalTable) -> Iterator[Rows]:
         """Yield the rows of one table, grouped into blocks."""
         pending: list[memoryview] = []
-        count = size = 0
+        count = 0
+        size = 0
         for rows in self._fetch_rows(table):
             pending.append(rows.data)
             count += rows.number
             size += len(rows.data)
             if size >= BLOCK_BYTES:
                 yield Rows(count, memoryview(b"".join(pending)))
-                pending, count, size = [], 0, 0
+                pending = []
+                count = 0
+                size = 0
+
         if table is self._tables[-1]:
             self.is_complete = True
             self.close()  # otherwise it could count as abandoned while its last blocks are written
@@ -437,14 +449,18 @@ def prepare_state(
     """
     if str(path) == IN_MEMORY:
         return _prepare_in_memory(blocks, origin)
-    disk, new = disk or RealDisk(), Path(f"{path}{NEW_SUFFIX}")
+    disk = disk or RealDisk()
+    new = Path(f"{path}{NEW_SUFFIX}")
     remove_database(disk, new)  # a crash may have left one
     make_private(new)
+
     try:
         with closing(disk.open_file(new)) as file:
             with closing(connect(new, isolation_level=None)) as connection:
                 sort_in(connection, new.parent)
-                progress, digest = _fill(connection, None if blocks is None else _writing_back(file, blocks), origin)
+                if blocks is not None:
+                    blocks = _writing_back(file, blocks)
+                progress, digest = _fill(connection, blocks, origin)
                 connection.execute("PRAGMA journal_mode = WAL")  # stored in the file
             file.sync()
         disk.sync_directory(new.parent)
@@ -530,6 +546,7 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
     connection.execute("PRAGMA synchronous = OFF")
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
     connection.execute(f"PRAGMA cache_size = -{IMPORT_CACHE_KIB}")
+
     connection.execute("BEGIN")
     create_tables(connection, origin)
     with _deferring_indexes(connection):
@@ -573,42 +590,46 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
     progress = ProgressRow(*[getattr(header, name) for name in ProgressRow._fields])
     with _storing("the header"):
         connection.execute(SAVE_PROGRESS, progress)
+
     tables = (*LOGICAL_TABLES, *ADDED_TABLES) if header.format > SNAPSHOT_FORMAT else LOGICAL_TABLES
     inserts = [Insert(f"{table.name} ({', '.join(table.columns)})", len(table.columns)) for table in tables]
-    counts, digest = [0] * len(tables), begin_digest(progress)
+    counts = [0] * len(tables)
+    digest = begin_digest(progress)
     table_number = 0
     last_row: tuple[Any, ...] = ()  # sorts before every row
     footer: Footer | None = None
+
     for block in stream:
         if footer is not None:
             raise SnapshotUnusable(f"{block.location} follows the end of the snapshot: fetch it again")
         if block.kind == FOOTER:
             footer = decode_footer(block)
             continue
-        if block.kind != ROWS or not block.content or not table_number <= block.content[0] < len(tables):
-            raise SnapshotUnusable(f"{block.location} is out of order: fetch the snapshot again")
-        if block.content[0] > table_number:
-            digest.update(END_OF_TABLE * (block.content[0] - table_number))
-            table_number, last_row = block.content[0], ()
+
+        next_number = _table_number(block, allowed=range(table_number, len(tables)))
+        if next_number > table_number:
+            digest.update(END_OF_TABLE * (next_number - table_number))  # an empty table has no block
+            table_number = next_number
+            last_row = ()
+
         table = tables[table_number]
-        with _decoding(f"{block.location} does not hold rows of the table {table.name}"):
-            rows = table.rows.decode(block.content[1:])
-        if not all(map(operator.lt, [last_row, *rows], rows)):
-            raise SnapshotUnusable(f"the rows in {block.location} are out of order: take a new snapshot")
+        rows = _decode_rows(block, table, after=last_row)
         with _storing(block.location):
             inserts[table_number](connection, rows)
             if table.name == "messages":  # the users, whom they mention, come earlier
                 derived.add(connection, rows)
+
         digest.update(block.content[1 + _ARRAY.size :])
         counts[table_number] += len(rows)
-        last_row = rows[-1] if rows else last_row
+        if rows:
+            last_row = rows[-1]
+
     if footer is None:
         raise SnapshotUnusable("the snapshot has no footer: fetch it again")
-    if (*footer.rows, *[0] * (len(tables) - len(footer.rows))) != tuple(counts):  # the snapshot may predate some tables
-        raise SnapshotUnusable(
-            f"the snapshot has {counts} rows by table, and {footer.rows} were exported: fetch it again"
-        )
-    if (used := tables_of(connection)) != LOGICAL_TABLES:
+    _check_counts(footer, counts)
+
+    used = tables_of(connection)
+    if used != LOGICAL_TABLES:
         update_user_version(connection)
     digest.update(END_OF_TABLE * (len(used) - table_number))
     if footer.digest != digest.hexdigest() or _has_expired_rows(connection, progress.time_ms - RETENTION_MS):
@@ -617,6 +638,31 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             f"{footer.digest}: take a new one on another node"
         )
     return footer.digest
+
+
+def _table_number(block: Block, *, allowed: range) -> int:
+    """Return the number of the table whose rows a block holds. Raises ``SnapshotUnusable``."""
+    if block.kind != ROWS or not block.content or block.content[0] not in allowed:
+        raise SnapshotUnusable(f"{block.location} is out of order: fetch the snapshot again")
+    return block.content[0]
+
+
+def _decode_rows(block: Block, table: LogicalTable, *, after: tuple[Any, ...]) -> list[Any]:
+    """Return a block's rows, which must ascend from the row ``after``. Raises ``SnapshotUnusable``."""
+    with _decoding(f"{block.location} does not hold rows of the table {table.name}"):
+        rows: list[Any] = table.rows.decode(block.content[1:])
+    predecessors = [after, *rows]
+    if not all(map(operator.lt, predecessors, rows)):
+        raise SnapshotUnusable(f"the rows in {block.location} are out of order: take a new snapshot")
+    return rows
+
+
+def _check_counts(footer: Footer, counts: list[int]) -> None:
+    later_tables = len(counts) - len(footer.rows)  # the snapshot may predate some tables
+    if counts != list(footer.rows) + [0] * later_tables:
+        raise SnapshotUnusable(
+            f"the snapshot has {counts} rows by table, and {footer.rows} were exported: fetch it again"
+        )
 
 
 def _has_expired_rows(connection: sqlite3.Connection, horizon_ms: int) -> bool:

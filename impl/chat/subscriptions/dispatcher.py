@@ -88,7 +88,8 @@ class Dispatcher:
         self._dispatched_index = 0  # index of the last dispatched entry
         self._to_wake: dict[Subscriber, None] = {}
         self._has_work = trio.Event()
-        self._delivered = self._fallen_behind = 0
+        self._delivered = 0
+        self._fallen_behind = 0
 
     @property
     def last_id(self) -> int:
@@ -126,11 +127,14 @@ class Dispatcher:
         """
         subscriber = Subscriber(self, user_id, session_id, position, only_chat, skips=skips)
         subscriber.end_reason = self.close_reason
-        subscriber.wants_invitations = subscriber.has_invitation_news = wants_invitations
+        subscriber.wants_invitations = wants_invitations
+        subscriber.has_invitation_news = wants_invitations
+
         self._subscribers[subscriber] = None
         self._by_user.setdefault(user_id, {})[subscriber] = None
         if wants_presence:
             self.presence.add(subscriber)
+
         self._has_subscribers.set()
         if not self._machine.changes.is_enabled:
             self._machine.changes.drop()  # a partial entry may be left from earlier subscribers
@@ -164,9 +168,11 @@ class Dispatcher:
                 leader_seen_at = trio.current_time()
             await trio.sleep(IDLE_CHECK_S)
             now = trio.current_time()
-            leader_seen_at = now if has_leader() else leader_seen_at
+            if has_leader():
+                leader_seen_at = now
             if now - leader_seen_at >= self.limits.leaderless_s:
                 self.end_all("no-leader")
+
             async for subscribers in in_steps([*self._subscribers], self.limits.fan_out_batch):
                 idle = [subscriber for subscriber in subscribers if subscriber.needs_keep_alive]
                 for subscriber in idle:
@@ -203,10 +209,12 @@ class Dispatcher:
             self._has_work = trio.Event()
             async for changed in in_steps(self.dispatch(), self.limits.fan_out_batch):
                 self._to_wake.update(dict.fromkeys(filter(None, changed)))
-            to_wake, self._to_wake = self._to_wake, {}
+            to_wake = self._to_wake
+            self._to_wake = {}
             async for subscribers in in_steps(to_wake, self.limits.wake_batch):
                 for subscriber in subscribers:
                     subscriber.wake()
+
             self._unfollow(self.limits.fan_out_batch)
             if self._pending or self._unfollowed:
                 self._has_work.set()
@@ -218,10 +226,13 @@ class Dispatcher:
             if not self._pending:
                 break
             change = self._pending.popleft()
-            if not 0 < change.index <= self._dispatched_index:  # else applied again, after a rollback; 0 is a resync
-                self._dispatched_index, self.is_dispatching = max(change.index, self._dispatched_index), True
-                yield from self._dispatch_change(change)
-                self.is_dispatching = False
+            if 0 < change.index <= self._dispatched_index:  # 0 is a resync
+                continue  # the entry was applied again after a rollback
+
+            self._dispatched_index = max(change.index, self._dispatched_index)
+            self.is_dispatching = True
+            yield from self._dispatch_change(change)
+            self.is_dispatching = False
 
     def _dispatch_change(self, change: Change) -> Iterator[Subscriber | None]:
         for user_id in dict.fromkeys(change.logged_out):
@@ -232,7 +243,9 @@ class Dispatcher:
             for subscriber in [*self._by_user.get(user_id, ())]:
                 subscriber.has_invitation_news = subscriber.wants_invitations
                 yield subscriber if subscriber.wants_invitations else None
+
         self.presence.on_change(change)
+        # Joins come before the messages and departures after them, so that users see their own arrival and departure.
         for chat_id, user_id in change.joined:
             yield from self._update(change, user_id, chat_id, self._join)
         for chat_id, user_id in change.left:
@@ -259,19 +272,22 @@ class Dispatcher:
         """Append consecutive messages of one chat to the queues of its subscribers that have caught up. A user who has
         ``left`` the chat gets only the message that says so, which a ban follows with another."""
         audience = self._by_chat.get(chat_id)
-        if audience:
-            live = [SharedMessage(chat_id, event.message) for event in events]
-            departures = (
-                [one for one in live if one.message and one.message.kind in ("leave", "remove")] if left else []
-            )
-            for event in live:
-                self._retain(event)
-            for subscriber in [*audience]:
-                if subscriber.is_live and chat_id in subscriber.chats:
-                    self._delivered += len(live)
-                    if not subscriber.put((departures or live)[-1:] if (chat_id, subscriber.user_id) in left else live):
-                        self.fall_behind(subscriber)
-                yield subscriber
+        if not audience:
+            return
+
+        messages = [SharedMessage(chat_id, event.message) for event in events]
+        departure = [_departure_in(messages)] if left else []  # before ``_retain`` can evict it
+        for message in messages:
+            self._retain(message)
+
+        for subscriber in [*audience]:
+            if subscriber.is_live and chat_id in subscriber.chats:
+                self._delivered += len(messages)
+                has_left = (chat_id, subscriber.user_id) in left
+                has_room = subscriber.put(departure if has_left else messages)
+                if not has_room:
+                    self.fall_behind(subscriber)
+            yield subscriber
 
     def _retain(self, event: SharedMessage) -> None:
         assert event.message is not None
@@ -290,11 +306,13 @@ class Dispatcher:
         delivery through its queue. Do nothing if newer changes were already dispatched: it must then read again."""
         if missed.index < self._dispatched_index or (subscriber.only_chat and not missed.chats):
             return
+
         self._unfollow(len(missed.chats))  # so that reconnecting clients cannot outrun the background task
         for chat_id in missed.chats:
             self._enter(subscriber, chat_id)
             subscriber.listed = chat_id
-        subscriber.is_live, subscriber.index = not missed.has_more_chats, min(subscriber.index, missed.index)
+        subscriber.is_live = not missed.has_more_chats
+        subscriber.index = min(subscriber.index, missed.index)
 
     def _reauthorize(self, subscriber: Subscriber) -> None:
         """Empty a subscriber's queue and flag it, so that its access rights are checked again before it gets more."""
@@ -303,7 +321,8 @@ class Dispatcher:
 
     def fall_behind(self, subscriber: Subscriber) -> None:
         """Stop queuing messages for a subscriber, which must then fetch them from the state machine to catch up."""
-        self._fallen_behind += subscriber.is_live
+        if subscriber.is_live:
+            self._fallen_behind += 1
         self._forget(subscriber)
         subscriber.drop()
 
@@ -322,7 +341,10 @@ class Dispatcher:
         if subscriber.chats:
             self._unfollowed.append((subscriber, subscriber.chats))
             self._has_work.set()
-        subscriber.is_live, subscriber.chats, subscriber.listed, subscriber.index = False, set(), 0, math.inf
+        subscriber.is_live = False
+        subscriber.chats = set()
+        subscriber.listed = 0
+        subscriber.index = math.inf
 
     def _unfollow(self, count: int) -> None:
         """Remove up to ``count`` outdated entries from the index of subscribers by chat."""
@@ -330,7 +352,8 @@ class Dispatcher:
             if not self._unfollowed:
                 break
             subscriber, chats = self._unfollowed[0]
-            if (chat_id := chats.pop()) not in subscriber.chats:
+            chat_id = chats.pop()
+            if chat_id not in subscriber.chats:  # it may follow the chat again by now
                 _discard(self._by_chat, chat_id, subscriber)
                 self.presence.on_unfollow(chat_id)
             if not chats:
@@ -369,6 +392,14 @@ class Dispatcher:
             recent_bytes=sum(size_bytes for _, size_bytes in self._recent),
             longest_queue=max((subscriber.queued_messages for subscriber in self._subscribers), default=0),
         )
+
+
+def _departure_in(messages: list[SharedMessage]) -> SharedMessage:
+    """Return the last message that ends a membership, or else the last message."""
+    for shared in reversed(messages):
+        if shared.message is not None and shared.message.kind in ("leave", "remove"):
+            return shared
+    return messages[-1]
 
 
 def _discard(index: dict[int, dict[Subscriber, None]], key: int, subscriber: Subscriber) -> None:

@@ -143,15 +143,19 @@ class Presence:
             self._peer_reports = {
                 node: timed for node, timed in self._peer_reports.items() if now - timed.at < REPORT_EXPIRY_S
             }
-            if self._audience or any(timed.report.has_audience for timed in self._peer_reports.values()):
-                self._broadcast(now)
-                if self._audience:
-                    await self._publish()
-                else:
-                    self._last, self._dirty_chats = {}, {}
-                await trio.sleep(ROUND_S)
-            else:
+
+            peers_have_audience = any(timed.report.has_audience for timed in self._peer_reports.values())
+            if not self._audience and not peers_have_audience:
                 self._is_needed = trio.Event()
+                continue
+
+            self._broadcast(now)
+            if self._audience:
+                await self._publish()
+            else:
+                self._last = {}
+                self._dirty_chats = {}
+            await trio.sleep(ROUND_S)
 
     def _broadcast(self, now: float) -> None:
         self._seen = {user: until for user, until in self._seen.items() if until > now}
@@ -163,15 +167,18 @@ class Presence:
             self.broadcast(msgspec.msgpack.encode(report))
 
     async def _publish(self) -> None:
-        known = [self._last_sent.report, *[timed.report for timed in self._peer_reports.values()]]
-        here = frozenset([user_id for one in known for user_id in one.here])
-        typing = frozenset([pair for one in known for pair in one.typing])
+        reports = [self._last_sent.report, *[timed.report for timed in self._peer_reports.values()]]
+        here = frozenset([user_id for report in reports for user_id in report.here])
+        typing = frozenset([pair for report in reports for pair in report.typing])
+
         if here != self._online:
             followed = (chat_id for subscriber in [*self._audience] for chat_id in [*subscriber.chats])
             async for chat_ids in in_steps(followed, self._dispatcher.limits.fan_out_batch):
                 self._mark_dirty(chat_ids)
         self._mark_dirty(chat_id for chat_id, _ in typing ^ self._typing_now)
-        self._online, self._typing_now = here, typing
+        self._online = here
+        self._typing_now = typing
+
         async for (chat_id,) in in_steps([*islice(self._dirty_chats, CHATS_PER_ROUND)], 1):
             await self._publish_chat(chat_id, is_new=self._dirty_chats.pop(chat_id))
 
@@ -180,6 +187,7 @@ class Presence:
         audience = [subscriber for subscriber in self._dispatcher.followers_of(chat_id) if subscriber in self._audience]
         if not audience:
             return
+
         reader = audience[0]
         try:
             query = ListMembers(reader.user_id, chat_id, Page(0, LARGE_CHAT + 1))
@@ -188,14 +196,23 @@ class Presence:
             members = None
         if not isinstance(members, Members):  # this subscriber may have lost access
             self._dirty_chats[chat_id] = True
-        elif len(members.user_ids) <= LARGE_CHAT:
-            here = tuple([user_id for user_id in members.user_ids if user_id in self._online])
-            typing = tuple([user_id for user_id in members.user_ids if (chat_id, user_id) in self._typing_now])
-            now = self._last[chat_id] = ChatPresence(chat_id, here, typing)
-            if is_new or now != last:
-                user_ids = frozenset(members.user_ids)
-                async for step in in_steps(audience, self._dispatcher.limits.fan_out_batch):
-                    recipients = [one for one in step if one.user_id in user_ids and chat_id in one.chats]
-                    for subscriber in recipients:
-                        subscriber.presence_updates[chat_id] = now
-                    self._dispatcher.wake(recipients)
+            return
+        if len(members.user_ids) > LARGE_CHAT:
+            return
+
+        here = tuple([user_id for user_id in members.user_ids if user_id in self._online])
+        typing = tuple([user_id for user_id in members.user_ids if (chat_id, user_id) in self._typing_now])
+        update = ChatPresence(chat_id, here, typing)
+        self._last[chat_id] = update
+        if is_new or update != last:
+            await self._notify(audience, update, frozenset(members.user_ids))
+
+    async def _notify(self, audience: list[Subscriber], update: ChatPresence, members: frozenset[int]) -> None:
+        """Queue an update for the subscribers that still have access, which any of them may lose between steps."""
+        async for subscribers in in_steps(audience, self._dispatcher.limits.fan_out_batch):
+            recipients = []
+            for subscriber in subscribers:
+                if subscriber.user_id in members and update.chat_id in subscriber.chats:
+                    subscriber.presence_updates[update.chat_id] = update
+                    recipients.append(subscriber)
+            self._dispatcher.wake(recipients)

@@ -100,10 +100,12 @@ class Subscriber:
         """A stable reason code if the node has ended the subscription; otherwise empty."""
         self.needs_auth_check = False
         """Whether access may have been revoked. The next ``read`` or ``check`` finds out."""
+
         self.is_live = False
         self.chats: set[int] = set()  # the chats that it follows: all of the user's once it is live
         self.listed = 0  # the id of the last chat that it has been told to follow
         self.index = math.inf  # the log index after which changes of membership update ``chats``
+
         self.wake: Callable[[], object] = lambda: None
         """Called when there may be something to read."""
         self.query = dispatcher.query
@@ -112,11 +114,13 @@ class Subscriber:
         """The time at which the state machine last checked its session."""
         self.last_write_at = self.authorized_at
         """The time at which something was last written to the client, if its connection is kept alive."""
+
         self.presence_updates: dict[int, ChatPresence] = {}
         """Pending presence updates by chat. The reader removes them."""
         self.wants_invitations = False
         self.has_invitation_news = False
         """Whether to tell the client that its user's pending invitations may have changed. The reader resets it."""
+
         self._dispatcher = dispatcher
         self._limits = dispatcher.limits
         self._has_begun = False
@@ -132,7 +136,8 @@ class Subscriber:
         if self.end_reason:
             raise Ended(self.end_reason)
         if self.is_live:
-            events = [self._queue.popleft() for _ in range(min(len(self._queue), limit, self._limits.read_events))]
+            count = min(len(self._queue), limit, self._limits.read_events)
+            events = [self._queue.popleft() for _ in range(count)]
             if not events:
                 return events
             if events[0].message is not None:  # the oldest are evicted first
@@ -144,17 +149,26 @@ class Subscriber:
     async def _catch_up(self, limit: int) -> Sequence[SharedMessage] | Gap:
         if self._skips and self._behind >= self._limits.skip_events:
             gap = Gap(self.position, self._dispatcher.last_id)
-            self.position, self._behind = gap.position, 0
+            self.position = gap.position
+            self._behind = 0
             return gap
+
         goal = math.inf  # the last id at the first step: on a busy node, the current one may never be reached
         while True:  # other tasks run between the steps, because a query with a cursor waits for its turn
             listed = self.listed
             reply = await self._read_state(limit, self._cursor)
             self._has_begun = True
-            self.position, self._cursor, self._is_all = reply.position, reply.cursor, reply.is_all
+            self.position = reply.position
+            self._cursor = reply.cursor
+            self._is_all = reply.is_all
+
             if reply.is_all and listed == self.listed:  # else it has fallen behind meanwhile
                 self._dispatcher.follow(self, reply)
-            self._behind = 0 if self.is_live else self._behind + len(reply.events)
+            if self.is_live:
+                self._behind = 0
+            else:
+                self._behind += len(reply.events)
+
             goal = min(goal, reply.last_id)
             if reply.events or reply.position >= goal:
                 return [SharedMessage(event.chat_id, event.message) for event in reply.events]
@@ -190,7 +204,9 @@ class Subscriber:
     @property
     def has_more(self) -> bool:
         """Whether messages may be waiting behind those that ``read`` has just returned."""
-        return bool(self._queue) or self._dispatcher.is_dispatching if self.is_live else not self._is_all
+        if self.is_live:
+            return bool(self._queue) or self._dispatcher.is_dispatching
+        return not self._is_all
 
     @property
     def needs_keep_alive(self) -> bool:
@@ -209,10 +225,11 @@ class Subscriber:
 
     def drop(self, chat_id: int | None = None) -> None:
         """Discard unread messages and presence updates, for one chat or for all."""
-        self._queue = deque(event for event in self._queue if chat_id not in (None, event.chat_id))
         if chat_id is None:
+            self._queue = deque()
             self.presence_updates = {}
         else:
+            self._queue = deque(event for event in self._queue if event.chat_id != chat_id)
             self.presence_updates.pop(chat_id, None)
 
     def close(self) -> None:

@@ -16,6 +16,8 @@ from impl.chat.store.snapshots import decode_header, read_blocks
 from impl.chat.tests.logs import entries_of, quiet_day, stamp
 from impl.raft.messages import Entry
 
+pytestmark = pytest.mark.long
+
 LIMIT = 10
 SMALL, LARGE = 25, 265  # the last step of each job has the same share in both
 

@@ -26,6 +26,7 @@ def test_a_checkpoint_outlasts_a_full_disk_but_not_a_failed_sync(tmp_path, monke
             machine.checkpoint()
 
 
+@pytest.mark.long
 def test_a_full_disk_is_fatal_once_the_old_database_is_closed_for_its_replacement(tmp_path, monkeypatch):
     with closing(ChatStateMachine.open(tmp_path / "chat.db")) as machine:
         prepared = prepare_state(machine.path, snapshot_of(entries_of([None])), machine.origin)

@@ -56,7 +56,7 @@ def outline_of(text):
         ("3. **a**\n7. b\n> c", "{p|3. {strong|a}\n7. b}{blockquote|{p|c}}"),
     ],
 )
-def test_markup(text, expected):
+def test_markup_is_parsed_into_its_tree(text, expected):
     assert outline_of(text) == expected
 
 
@@ -82,7 +82,7 @@ def test_markup(text, expected):
         "*" * 200 + "too deep" + "*" * 200,
     ],
 )
-def test_what_stays_text(text):
+def test_unsupported_markup_stays_text(text):
     assert outline_of(text) == f"{{p|{text}}}"
 
 
@@ -138,12 +138,14 @@ def source_pattern(node, gap=""):
     return gap + SOURCES[node.tag].format(source_pattern(node.language or "") + "".join(parts) + inner_gap)
 
 
+@pytest.mark.long
 @SEEDED
 @given(TEXTS)
 def test_only_the_markers_of_displayed_elements_disappear(text):
     assert re.fullmatch("".join(map(source_pattern, parse(text)[0])), "".join(text.split())), outline_of(text)
 
 
+@pytest.mark.long
 @SEEDED
 @given(st.lists(st.sampled_from(WORDS), min_size=1, max_size=8), st.sampled_from([" ", ", ", "\n"]))
 def test_technical_words_never_combine_into_markup(words, separator):
@@ -151,6 +153,7 @@ def test_technical_words_never_combine_into_markup(words, separator):
     assert parse(text)[0] == [MarkdownNode("p", [text])]
 
 
+@pytest.mark.long
 @SEEDED
 @given(st.lists(st.text("*_~\\`-+>.&;/", min_size=1, max_size=2).filter(lambda signs: "`" not in signs[1:])))
 def test_punctuation_within_a_word_is_never_markup(separators):
@@ -158,6 +161,7 @@ def test_punctuation_within_a_word_is_never_markup(separators):
     assert parse(text)[0] == [MarkdownNode("p", [text])]
 
 
+@pytest.mark.long
 @given(st.lists(st.sampled_from(PIECES), max_size=40).map("".join))
 def test_no_word_is_lost_and_every_link_is_safe(text):
     shown = outline_of(text)
@@ -166,6 +170,7 @@ def test_no_word_is_lost_and_every_link_is_safe(text):
     assert all(isinstance(block, MarkdownNode) for block in parse(text)[0])
 
 
+@pytest.mark.long
 def test_a_node_starts_without_importing_the_parser():
     program = "import sys, impl.api.app, impl.client.client; sys.exit('markdown_it' in sys.modules)"
     assert subprocess.run([sys.executable, "-P", "-c", program], check=False).returncode == 0

@@ -44,6 +44,7 @@ def of_an_older_layout(path: Path) -> None:
     connection.close()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("make", "log", "expected"),
     [
@@ -82,7 +83,8 @@ def test_the_state_of_a_log_with_other_terms_is_not_taken(tmp_path: Path):
     machine.close()
 
 
-def test_nothing_of_the_old_database_is_replayed_into_the_new(tmp_path: Path):
+@pytest.mark.long
+def test_old_wal_is_not_replayed_into_the_new_database(tmp_path: Path):
     """A process that was killed leaves a -wal file; so does a damaged database that is rebuilt."""
     path = tmp_path / "chat.db"
     machine = applied(path, the_log())
@@ -97,6 +99,7 @@ def test_nothing_of_the_old_database_is_replayed_into_the_new(tmp_path: Path):
     again.close()
 
 
+@pytest.mark.long
 def test_after_a_crash_a_rebuild_is_begun_again_or_done(tmp_path: Path):
     blocks = snapshot_of(the_log()[:MIDDLE])
     reasons = []
@@ -114,6 +117,7 @@ def test_after_a_crash_a_rebuild_is_begun_again_or_done(tmp_path: Path):
     assert reasons[-1] is None
 
 
+@pytest.mark.long
 def test_a_snapshot_behind_the_log_cannot_rebuild_the_state(tmp_path: Path):
     path = tmp_path / "chat.db"
     applied(path, the_log()[:5]).close()
@@ -126,6 +130,7 @@ def test_a_snapshot_behind_the_log_cannot_rebuild_the_state(tmp_path: Path):
     machine.close()
 
 
+@pytest.mark.long
 def test_a_flipped_bit_in_a_text_is_found_on_request(tmp_path: Path):
     log, path = the_log(), tmp_path / "chat.db"
     machine = applied(path, log[:MIDDLE])

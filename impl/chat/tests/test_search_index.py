@@ -12,7 +12,7 @@ from impl.chat import search_index
 from impl.chat.search_index import IndexStatus, SearchIndex, SearchQuery, words_in
 from impl.chat.snowflake import ID_MAX
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.tests.test_read_transactions import pinned_pages
+from impl.chat.store.tests.files import pinned_pages
 from impl.node.tests.counting import counted_calls
 from impl.runtime.limits import Limits
 
@@ -78,6 +78,7 @@ def indexed(tmp_path):
         one.close()
 
 
+@pytest.mark.long
 def test_a_search_after_an_erasure_costs_the_same_with_more_messages_windows_and_chats(indexed):
     work = []
     for size in (100, 1000):
@@ -100,6 +101,7 @@ def test_an_erased_message_is_not_found_by_an_edit_that_awaits_erasure(indexed):
     assert both.search("coffee") == []
 
 
+@pytest.mark.long
 def test_a_page_reads_one_window_of_words_that_never_meet(indexed):
     both = indexed(["odd even", *["odd", "even"] * 50], search_index_batch=10, search_window_messages=10)
     assert both.search("odd even") == [1]
@@ -111,6 +113,7 @@ def test_a_page_reads_one_window_of_words_that_never_meet(indexed):
     assert sum('"even" AND "odd" AND "\u00a781"' in statement for statement in statements) == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("chats", [1, search_index.MAX_SEARCHED_CHATS])
 def test_a_word_that_is_frequent_in_other_chats_does_not_use_up_the_page(indexed, chats):
     both = indexed(["tea"] * 1000, search_index_batch=100, search_window_messages=100, search_page_time_s=99)
@@ -125,6 +128,7 @@ def test_words_are_found_without_their_particles_and_strokes(indexed):
     assert (both.search("서울"), both.search("lodz")) == ([1], [3])
 
 
+@pytest.mark.long
 def test_a_batch_is_bounded_in_bytes_and_takes_few_calls(indexed):
     both = indexed(["tea " * 100] * 1000, search_index_bytes=150_000)
     assert both.step()[1] == IndexStatus(500, 500, None)
@@ -134,6 +138,7 @@ def test_a_batch_is_bounded_in_bytes_and_takes_few_calls(indexed):
     assert len([statement for statement in statements if not statement.startswith("--")]) < 10
 
 
+@pytest.mark.long
 def test_a_step_without_news_writes_nothing(indexed):
     both = indexed(["tea"])
     both.step()
@@ -152,6 +157,7 @@ def test_the_index_splits_texts_as_queries_are_split(indexed):
         assert message_id in both.search(text), ascii(text)
 
 
+@pytest.mark.long
 def test_a_replacement_is_built_in_steps_while_searches_go_on(indexed):
     both = indexed(["xylophone", "quagmire", *["tea"] * 8], search_index_batch=3)
     both.search("tea")
@@ -173,6 +179,7 @@ def test_a_replacement_is_built_in_steps_while_searches_go_on(indexed):
     assert b"quagmire" not in both.files()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("cause", ["age", "start"])
 def test_a_changed_word_in_the_file_is_repaired(indexed, cause):
     both = indexed(["oolong", "tea", "tea"], search_index_batch=2)
@@ -191,6 +198,7 @@ def test_a_changed_word_in_the_file_is_repaired(indexed, cause):
     assert both.search("oolong") == [1]
 
 
+@pytest.mark.long
 def test_old_file_without_space_for_a_replacement_keeps_indexing(indexed, monkeypatch):
     both = indexed(["tea"] * 3, search_index_batch=2)
     both.search("tea")
@@ -207,6 +215,7 @@ def test_old_file_without_space_for_a_replacement_keeps_indexing(indexed, monkey
     assert both.step()[1].is_old
 
 
+@pytest.mark.long
 def test_a_deleted_index_takes_its_replacement_along(indexed):
     both = indexed(["xylophone", "quagmire", *["tea"] * 8], search_index_batch=3)
     both.search("tea")
@@ -219,6 +228,7 @@ def test_a_deleted_index_takes_its_replacement_along(indexed):
     assert b"quagmire" not in both.files()
 
 
+@pytest.mark.long
 def test_a_nearly_full_disk_stops_a_build_but_not_erasure(indexed, monkeypatch):
     both = indexed(["xylophone", *["tea"] * 8], search_index_batch=3)
     both.search("tea")
@@ -231,6 +241,7 @@ def test_a_nearly_full_disk_stops_a_build_but_not_erasure(indexed, monkeypatch):
         assert b"tea" not in both.files()
 
 
+@pytest.mark.long
 def test_an_index_that_cannot_follow_the_state_is_removed_when_a_deletion_could_have_expired(indexed, monkeypatch):
     both = indexed(["xylophone"], search_index_batch=3)
     both.write("UPDATE progress SET stamp_ms = 5")
@@ -244,6 +255,7 @@ def test_an_index_that_cannot_follow_the_state_is_removed_when_a_deletion_could_
         assert (b"xylophone" in both.files()) == is_kept
 
 
+@pytest.mark.long
 def test_an_index_that_is_ahead_of_the_state_is_kept(indexed):
     both = indexed(["tea"] * 9, search_index_batch=2, search_window_messages=2)
     both.search("tea")

@@ -24,6 +24,7 @@ from impl.chat.snowflake import (
 EXAMPLES = settings(derandomize=True, database=None, deadline=None, max_examples=200)
 
 
+@pytest.mark.long
 @EXAMPLES
 @given(st.integers(0, TIME_MAX_MS), st.integers(0, GROUP_MAX), st.integers(0, SEQUENCE_MAX))
 def test_decode_undoes_encode(time_ms: int, group: int, sequence: int) -> None:
@@ -34,7 +35,7 @@ def test_decode_undoes_encode(time_ms: int, group: int, sequence: int) -> None:
     assert unix_ms(snowflake) == EPOCH_MS + time_ms
 
 
-def test_a_known_id() -> None:
+def test_known_id_has_the_expected_parts() -> None:
     assert encode(1, 1, 1) == 4_198_401
     assert encode(TIME_MAX_MS, GROUP_MAX, SEQUENCE_MAX) == ID_MAX
 
@@ -55,7 +56,7 @@ def test_a_part_that_does_not_fit_is_named(parts: tuple[int, int, int], name: st
 
 
 @pytest.mark.parametrize("number", [-1, ID_MAX + 1])
-def test_an_integer_that_is_no_id_is_refused(number: int) -> None:
+def test_integer_out_of_range_is_refused(number: int) -> None:
     with pytest.raises(SnowflakeOutOfRange, match=str(number)):
         decode(number)
 
@@ -131,6 +132,7 @@ def test_a_raft_group_out_of_range_is_refused_at_once() -> None:
         Snowflakes(Clock(EPOCH_MS), group=GROUP_MAX + 1)
 
 
+@pytest.mark.long
 @EXAMPLES
 @given(
     st.integers(0, GROUP_MAX),

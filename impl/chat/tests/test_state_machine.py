@@ -85,7 +85,7 @@ def test_a_new_machine_has_applied_nothing() -> None:
     machine.close()
 
 
-def test_an_afternoon_in_a_chat(machine: AnyMachine) -> None:
+def test_conversation_gets_the_expected_replies(machine: AnyMachine) -> None:
     assert told(
         machine,
         Join(BOB, CHAT, "j", stamp(4)),
@@ -125,7 +125,7 @@ def test_a_caller_that_may_not_read_a_chat_does_not_learn_its_length(machine: An
     assert Unchanged(3) in stored, "nodes of release 0.1.0 in the same group store it with the length"
 
 
-def test_replies_to_creations() -> None:
+def test_creations_return_their_ids() -> None:
     machine = ChatStateMachine.open(":memory:")
     assert told(
         machine, CreateUser("t", "ann", ANN), CreateUser("t2", "ann", BOB), CreateChat(ANN, "t", "tea", CHAT)
@@ -133,7 +133,7 @@ def test_replies_to_creations() -> None:
     machine.close()
 
 
-def test_d6_3_a_retry_gets_the_stored_response_and_has_no_effect(machine: AnyMachine) -> None:
+def test_retry_gets_the_stored_response_and_has_no_effect(machine: AnyMachine) -> None:
     """Dissertation 6.3 (sessions): a command that the client repeats is recognised, and answered from what was kept."""
     (first,) = told(machine, Send(ANN, CHAT, "s", "once", stamp(4)))
     before = machine.query(ReadMessages(ANN, CHAT, 0, 10))
@@ -142,7 +142,7 @@ def test_d6_3_a_retry_gets_the_stored_response_and_has_no_effect(machine: AnyMac
     assert machine.query(ReadMessages(ANN, CHAT, 0, 10)) == before
 
 
-def test_d6_3_a_rejection_is_a_stored_response_too(machine: AnyMachine) -> None:
+def test_rejection_is_stored_for_retries(machine: AnyMachine) -> None:
     """Dissertation 6.3: the answer that was given is kept, not the one that would be given now."""
     send = Send(BOB, CHAT, "s", "let me in", stamp(4))
     assert told(machine, send, Join(BOB, CHAT, "j", stamp(5)), send) == [
@@ -187,7 +187,7 @@ def test_a_leave_is_not_a_retry_of_a_join(machine: AnyMachine) -> None:
     ]
 
 
-def test_d6_3_responses_expire_by_log_time_and_not_before(machine: AnyMachine) -> None:
+def test_responses_expire_by_log_time_and_not_before(machine: AnyMachine) -> None:
     """Dissertation 6.3: replicas agree on when a session is forgotten, because the log says what time it is."""
     send = Send(ANN, CHAT, "s", "tick", stamp(10))
     at_the_edge = Send(ANN, CHAT, "s", "tick", stamp(10 + RETENTION_MS))
@@ -197,7 +197,7 @@ def test_d6_3_responses_expire_by_log_time_and_not_before(machine: AnyMachine) -
     assert told(machine, at_the_edge, beyond) == [Posted(2, stamp(10), 2), Posted(3, stamp(10 + RETENTION_MS + 1), 3)]
 
 
-def test_a_leader_whose_clock_is_a_day_ahead_makes_nobody_forget_an_answer(machine: AnyMachine) -> None:
+def test_leader_clock_a_day_ahead_expires_no_response(machine: AnyMachine) -> None:
     ahead_ms = 11 + RETENTION_MS
     wrong = [Send(ANN, CHAT, f"w{n}", "wrong", stamp(ahead_ms + n)) for n in range(50)]
     told(machine, Send(ANN, CHAT, "s", "tick", stamp(10)), *wrong)
@@ -233,7 +233,7 @@ def test_ids_grow_although_the_clock_does_not(machine: AnyMachine) -> None:
 
 
 @pytest.mark.parametrize("unknown", [0, -1, 7, 2**63, 2**64 - 1, -(2**63)])
-def test_an_id_that_nobody_was_given_is_unknown_however_large(machine: AnyMachine, unknown: int) -> None:
+def test_unassigned_id_is_unknown_however_large(machine: AnyMachine, unknown: int) -> None:
     assert told(
         machine, Send(unknown, CHAT, "s", "", 0), Join(ANN, unknown, "s", 0), CreateChat(unknown, "u", "", 0)
     ) == [
@@ -257,12 +257,12 @@ def test_text_is_stored_verbatim(machine: AnyMachine) -> None:
 # --- the log ---------------------------------------------------------------------------------------------------
 
 
-def test_a_no_op_moves_the_applied_index_and_says_nothing(machine: AnyMachine) -> None:
+def test_no_op_advances_the_applied_index_without_a_reply(machine: AnyMachine) -> None:
     assert machine.apply([Entry(4, 7, b"")]) == [None]
     assert (machine.applied_index, machine.applied_term) == (4, 7)
 
 
-def test_an_empty_batch_is_nothing(machine: AnyMachine) -> None:
+def test_empty_batch_has_no_effect(machine: AnyMachine) -> None:
     digest = machine.digest()
     assert machine.apply([]) == []
     assert machine.digest() == digest

@@ -2,7 +2,6 @@
 
 import hashlib
 import re
-import sys
 import unicodedata
 
 import pytest
@@ -11,6 +10,7 @@ from hypothesis import strategies as st
 
 from impl.chat import text as rules
 from impl.chat.tests import texts
+from impl.chat.tests.texts import every_character
 from impl.chat.text import clean_line, clean_paragraph, names_in, normalize_reaction, terms_in, words_in
 from impl.chat.unicode_14 import WORD_CHARACTERS
 from impl.http.limits import REACTION_MAX_CHARACTERS
@@ -43,10 +43,11 @@ EMOJI = (SCOTLAND, KISS, "1\ufe0f\u20e3", "\u00a9\ufe0f", "\u2139\ufe0f", "\U000
         ("    @ann\na\n    @bob\nb\n\n\t@ann\n- a\n\n    @cy", "bob cy"),
     ],
 )
-def test_mentions(text, names):
+def test_mentioned_names_are_extracted(text, names):
     assert names_in(text) == names.split()
 
 
+@pytest.mark.long
 @texts.SEEDED
 @given(st.text("aw1._-", max_size=9).map("n{}".format), st.sampled_from(["", " a", ",", "?", ")", "님"]))
 def test_every_username_can_be_mentioned_and_no_shorter_one_is(name, rest):
@@ -71,16 +72,17 @@ def test_every_username_can_be_mentioned_and_no_shorter_one_is(name, rest):
         ("м'ясо", "м\u02bcясо"),
     ],
 )
-def test_a_query_finds(query, text):
+def test_query_finds_matching_texts(query, text):
     assert words_in(query)
     assert words_in(query) <= terms_in(text)
 
 
 @pytest.mark.parametrize(("query", "text"), [("서울", "울산에서"), ("tea", "téam"), ("か", "が"), ("कम", "काम")])
-def test_a_query_does_not_find(query, text):
+def test_query_does_not_find_other_texts(query, text):
     assert not words_in(query) <= terms_in(text)
 
 
+@pytest.mark.long
 @texts.SEEDED
 @given(texts.unicode)
 def test_a_text_is_found_by_itself_and_by_each_of_its_words(text):
@@ -98,10 +100,11 @@ def test_a_text_is_found_by_itself_and_by_each_of_its_words(text):
         *((kept, kept) for kept in (*EMOJI, "می\u200cخواهم", "ශ්\u200dරී", "葛\U000e0100", "Jose\u0301")),
     ],
 )
-def test_names(text, cleaned):
+def test_names_are_cleaned(text, cleaned):
     assert clean_line(text) == cleaned
 
 
+@pytest.mark.long
 @texts.SEEDED
 @given(texts.unicode)
 @example("a\u0301\u200c")
@@ -117,6 +120,7 @@ def test_any_emoji_is_a_reaction(emoji):
     assert len(emoji) <= REACTION_MAX_CHARACTERS
 
 
+@pytest.mark.long
 @texts.SEEDED
 @given(texts.unicode, forms, forms)
 def test_a_password_matches_in_any_form(password, chosen, typed):
@@ -126,13 +130,8 @@ def test_a_password_matches_in_any_form(password, chosen, typed):
     assert rules.normalize("NFD", password) in rules.password_forms(rules.normalize("NFC", password))
 
 
-def every_character():
-    planes = (*range(0xD800), *range(0xE000, 0x40000), *range(0xE0000, 0xE1000), sys.maxunicode)
-    return [*map(chr, planes)]
-
-
 @pytest.mark.long
-def test_the_table_has_what_it_describes():
+def test_unicode_table_matches_its_definition():
     """Exactly on Unicode 14.0; a later version has more."""
     characters = every_character()
     listed = set(re.findall(f"[{WORD_CHARACTERS}]", "".join(characters)))

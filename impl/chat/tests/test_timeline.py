@@ -90,6 +90,7 @@ def costs_after(history, size):
         return [instructions_of(machine, request) for request in requests], longest
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [1000, pytest.param(100_000, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("history", HISTORIES)
 def test_cost_and_reply_do_not_grow_with_the_history(history, size):

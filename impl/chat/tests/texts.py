@@ -1,5 +1,7 @@
 """Hypothesis strategies for texts in which the rules of ``impl.chat.text`` interact."""
 
+import sys
+
 from hypothesis import settings
 from hypothesis import strategies as st
 
@@ -21,3 +23,8 @@ _AWKWARD = (
     "\u1165\u314b\u8336\u093f\U0001f3f4\U000e0067\U000e007f\U0001e030\U00010efd"
 )
 unicode = _joined(st.sampled_from(_AWKWARD) | st.sampled_from(_AWKWARD[20:]) | st.characters(codec="utf-8"))
+
+
+def every_character():
+    planes = (*range(0xD800), *range(0xE000, 0x40000), *range(0xE0000, 0xE1000), sys.maxunicode)
+    return [*map(chr, planes)]

@@ -19,11 +19,13 @@ import pytest
 from impl.api.tests.fake_service import STATUS
 from impl.client.scheduling import run_blocking
 from impl.client.sync import _BlockingClient
-from impl.client.tests import test_https
 from impl.client.tests.threaded import PATIENCE_S, PATIENT, on_trio_thread, raw_server
+from impl.client.tests.tls import serving as serving_https
 from impl.http.https import Https
 from impl.transport.tls.tests.authority import files
 from telegraft import Client, ClientClosed, NotDone, OutcomeUnknown, RequestInvalid
+
+pytestmark = pytest.mark.long
 
 EVERY_BACKEND = pytest.mark.parametrize("backend", ["asyncio", "trio", "blocking"])
 EVENT_LOOPS = pytest.mark.parametrize("backend", ["asyncio", "trio"])
@@ -130,7 +132,7 @@ def test_tls_works_and_its_failures_are_client_errors(backend, tmp_path, monkeyp
     made = files(tmp_path, "127.0.0.1")
     https = Https(made, allow_plain=False)
     trusting = ssl.create_default_context(cafile=made.ca)
-    with on_trio_thread(test_https.serving(https)) as (_, address):
+    with on_trio_thread(serving_https(https)) as (_, address):
         assert run(backend, twice, [f"https://{address}"], tls=trusting) == [STATUS, STATUS]
         with pytest.raises(NotDone, match="certificate was rejected"):
             run(backend, twice, [f"https://{address}"], tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
@@ -215,7 +217,6 @@ def test_client_and_subscription_are_opened_used_and_closed_in_different_tasks(n
     assert asyncio.run(main()).message.text == "hello"
 
 
-@pytest.mark.long
 def test_one_client_serves_successive_event_loops(nodes):
     def use():
         ann = Client(nodes.urls, user_id=nodes.service.ann, **PATIENT)
@@ -263,7 +264,6 @@ async def cancel_after(steps, task):
     return True
 
 
-@pytest.mark.long
 def test_native_cancellation_at_any_step_of_a_send_spares_its_companion(nodes):
     async def main():
         for steps in count(1):
@@ -283,7 +283,6 @@ def test_native_cancellation_at_any_step_of_a_send_spares_its_companion(nodes):
     assert [int(text) for text in nodes.texts() if text != "cancelled"] == list(range(1, last + 1))
 
 
-@pytest.mark.long
 def test_native_cancellation_at_any_step_of_a_read_loses_no_event(nodes):
     async def program(ann):
         for steps in count(1):

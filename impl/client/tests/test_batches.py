@@ -8,29 +8,14 @@ from impl.api.tests.fake_service import FakeService
 from impl.chat.commands import Posted, Rejected, Send
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.requests import Unsendable, requests_of_many
-from impl.client.tests.scripted import LOST, answers, not_done
-from impl.client.tests.test_against_server import connected
-from impl.client.tests.test_client import ENDED, INVALID, A, B, C, client
+from impl.client.tests.batch_outcomes import DONE, MAYBE, NOT_YET, POSTED, REJECTED, outcomes, problem
+from impl.client.tests.clients import ENDED, INVALID, A, B, C, client, connected
+from impl.client.tests.scripted import LOST, not_done
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from impl.node.service import NotDone as ServiceNotDone
 from impl.node.service import OutcomeUnknown as ServiceOutcomeUnknown
 
-DONE = {"status": 201, "seq": 5, "message_id": "55", "as_of": 5}
-POSTED = Posted(5, 55, 5)
-
-
-def problem(status, name, **members):
-    return {"type": f"urn:telegraft:problem:{name}", "title": "", "status": status, "detail": name} | members
-
-
-NOT_YET = problem(503, "not-done", reason="no-leader")
-MAYBE = problem(504, "outcome-unknown")
 LOGGED_OUT = problem(401, "unauthenticated", reason="session-ended", as_of=0)
-REJECTED = problem(403, "not-a-member", reason="not-a-member", as_of=4)
-
-
-def outcomes(*found):
-    return answers(200, {"outcomes": found}, node=2)
 
 
 def texts_of(seen):
@@ -73,7 +58,7 @@ async def test_messages_that_one_node_cannot_do_are_sent_to_another(autojump_clo
         ([outcomes(MAYBE, NOT_YET), ENDED], [OutcomeUnknown, RequestRejected]),
     ],
 )
-async def test_what_is_not_known_when_the_time_is_up(steps, ends, autojump_clock):
+async def test_unresolved_messages_get_errors_at_the_deadline(steps, ends, autojump_clock):
     caller, _ = client(*steps, timeout_s=3.0)
     assert await kinds(caller, 2) == ends
 
@@ -102,6 +87,7 @@ def test_no_request_has_a_larger_body_than_the_server_takes():
     assert max(map(max, found)) <= BATCH_MAX_BYTES
 
 
+@pytest.mark.long
 async def test_each_outcome_crosses_as_that_of_one_message_does(autojump_clock):
     def answer(command):
         match command.text:
@@ -120,7 +106,7 @@ async def test_each_outcome_crosses_as_that_of_one_message_does(autojump_clock):
     assert [type(one) for one in sent[1:]] == [RequestRejected, NotDone, OutcomeUnknown]
 
 
-async def test_nothing_is_sent_if_a_transaction_id_cannot_be():
+async def test_invalid_transaction_id_prevents_the_whole_batch():
     caller, network = client(outcomes(DONE))
     with pytest.raises(Unsendable):
         await caller.send_many([(9, "a"), (9, "b")], txn_ids=["t", "a b"])

@@ -20,7 +20,8 @@ from impl.client.connections import Transport
 from impl.client.tests.threaded import PATIENCE_S, PATIENT, raw_server
 from telegraft import Client, ClientClosed, NotDone, OutcomeUnknown, RequestRejected, SyncClient
 
-pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork.*may lead to deadlocks:DeprecationWarning")
+FORK_WARNING = "ignore:.*use of fork.*may lead to deadlocks:DeprecationWarning"
+pytestmark = [pytest.mark.long, pytest.mark.filterwarnings(FORK_WARNING)]
 
 TRANSPORTS = pytest.mark.parametrize("transport", [lambda: None, Transport], ids=["sockets", "async transport"])
 
@@ -279,7 +280,6 @@ threading.Thread(target=list, args=[ann.events()], daemon=True).start()
 """
 
 
-@pytest.mark.long
 def test_program_that_closes_nothing_can_send_at_exit_and_ends_quietly(nodes):
     arguments = [nodes.urls[0].replace("127.0.0.1", "localhost"), str(nodes.service.ann), str(nodes.chat)]
     done = subprocess.run(

@@ -1,7 +1,5 @@
 """Calls over a scripted transport, in virtual time: retries, deadlines, outcomes and leader discovery."""
 
-from random import Random
-
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
@@ -11,6 +9,7 @@ from impl.chat import service as chat_service
 from impl.client.client import ATTEMPT_TIMEOUT_S, BACKOFF_MAX_S, Answer, Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.retry_loop import ClientStatistics
+from impl.client.tests.clients import ENDED, IDS, INVALID, REJECTED, A, B, C, client
 from impl.client.tests.scripted import (
     LOST,
     REFUSED,
@@ -23,22 +22,8 @@ from impl.client.tests.scripted import (
     unknown,
 )
 
-A, B, C = "http://a:1", "http://b:2", "http://c:3"
-IDS = {1: A, 2: B, 3: C}
-
 SEND = commands.Send(7, 9, "txn-1", "hello")
 READ = commands.ReadMessages(7, 9, 0, 10)
-
-INVALID = problem(422, "invalid-request")
-REJECTED = problem(403, "not-a-member", node=2, reason="not-a-member", as_of=4)
-
-ENDED = problem(401, "session-ended", node=2, reason="session-ended", as_of=0)
-"""It says nothing of an attempt before this one, which was in time."""
-
-
-def client(*steps, nodes=IDS, **how):
-    transport = ScriptedTransport(steps)
-    return Client(nodes, transport=transport, rng=Random(1), user_id=7, **how), transport
 
 
 def limited(wait_s):
@@ -87,8 +72,9 @@ CALLS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("steps", "command", "ends", "attempts"), [c[1:] for c in CALLS], ids=[c[0] for c in CALLS])
-async def test_a_call_ends_as_it_must(steps, command, ends, attempts, autojump_clock):
+async def test_call_outcome_follows_from_its_attempts(steps, command, ends, attempts, autojump_clock):
     caller, network = client(*steps, timeout_s=10.0)
     try:
         answer = await caller.call(command)
@@ -177,6 +163,7 @@ async def test_a_call_without_any_time_ends_at_once(autojump_clock):
         await caller.execute(SEND, timeout_s=-0.001)
 
 
+@pytest.mark.long
 async def test_pauses_grow_and_stay_bounded(autojump_clock):
     caller, network = client(not_done(), timeout_s=60.0)
     with pytest.raises(NotDone):
@@ -187,7 +174,7 @@ async def test_pauses_grow_and_stay_bounded(autojump_clock):
     assert sum(pauses[10:]) / len(pauses[10:]) == pytest.approx(BACKOFF_MAX_S / 2, rel=0.3)
 
 
-async def test_errors_tell_where_and_why(autojump_clock):
+async def test_errors_name_the_node_and_the_cause(autojump_clock):
     caller, _ = client(not_done(reason="lost-leadership"), timeout_s=1.0)
     with pytest.raises(NotDone, match="about not-done") as caught:
         await caller.execute(SEND)
@@ -312,7 +299,7 @@ async def test_without_following_the_client_stays_where_it_is(autojump_clock):
     assert asked(network) == [A, A]
 
 
-async def test_a_client_for_another_user_shares_the_way(autojump_clock):
+async def test_derived_client_shares_the_known_leader(autojump_clock):
     caller, network = client(posted(node=1, leader=2))
     await caller.send(9, "hello")
     await caller.as_user(8).send(9, "hello")
@@ -342,7 +329,7 @@ STATUS = {
 }
 
 
-async def test_status_of_one_node(autojump_clock):
+async def test_status_can_target_one_node(autojump_clock):
     caller, network = client(not_done(node=2, leader=1), answers(200, STATUS, node=2, leader=1))
     status = await caller.status(2)
     assert (status.node_id, status.peers) == (2, {1: A, 2: B})

@@ -11,10 +11,9 @@ from impl.chat.commands import Posted, Send
 from impl.client import coalescing
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.tests import scripted
+from impl.client.tests.batch_outcomes import DONE, MAYBE, NOT_YET, POSTED, REJECTED, outcomes
+from impl.client.tests.clients import ENDED, INVALID, client, connected
 from impl.client.tests.scripted import LOST, REFUSED, not_done, posted, silent
-from impl.client.tests.test_against_server import connected
-from impl.client.tests.test_batches import DONE, MAYBE, NOT_YET, POSTED, REJECTED, outcomes
-from impl.client.tests.test_client import ENDED, INVALID, client
 from impl.http.limits import BATCH_MAX_MESSAGES
 
 
@@ -99,6 +98,7 @@ async def test_an_invalid_message_fails_alone():
     assert sorted(send.text for send in service.commands) == ["a", "b"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("text", "count", "requests"), [("a", BATCH_MAX_MESSAGES + 2, 2), ("\xe9" * 4000, 11, 3)])
 async def test_batches_stay_within_the_limits(text, count, requests, autojump_clock):
     caller, network = client(by_text(**{text: DONE}))

@@ -10,8 +10,10 @@ from impl.client.errors import RequestInvalid, RequestRejected
 from impl.client.tests.team import NEW, NOW, OLD, get, team
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT
 
+pytestmark = pytest.mark.long
 
-async def test_summaries_say_whether_a_chat_is_private_or_muted():
+
+async def test_summaries_show_whether_a_chat_is_private_or_muted():
     async with team() as (service, _, ann, bob):
         await bob.create_chat("secret", is_private=True)
         await bob.set_muted(service.chat)

@@ -7,9 +7,9 @@ import httpx2
 import pytest
 
 from impl.client import errors
+from impl.client.tests.clients import INVALID, REJECTED, client
 from impl.client.tests.scripted import LOST, REFUSED, ScriptedTransport, fails, posted, problem
-from impl.client.tests.test_client import INVALID, REJECTED, client
-from impl.client.tests.test_directories_and_settings import team
+from impl.client.tests.team import team
 from impl.http.header_formats import token_of
 from telegraft import Client, NotDone, OutcomeUnknown, RequestInvalid, RequestRejected, TelegraftError, Unsendable
 
@@ -122,6 +122,7 @@ async def test_argument_that_makes_no_request_raises_a_client_error(call):
         await call(Client(["http://node"], user_id=1, transport=transport))
 
 
+@pytest.mark.long
 async def test_refused_password_is_not_quoted():
     async with team() as (_, nobody, ann, _):
         for password in (SECRET * 40, SECRET + "\ud800"):

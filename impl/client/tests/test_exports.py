@@ -61,6 +61,7 @@ def records_in(file, kind=None):
     return [record for record in records if kind in (None, record["type"])]
 
 
+@pytest.mark.long
 async def test_a_chat_is_exported_up_to_its_length_at_the_start_and_without_deleted_text():
     async with as_bob() as (service, bob):
         chat, file = service.chat, BytesIO()
@@ -81,6 +82,7 @@ async def test_a_chat_is_exported_up_to_its_length_at_the_start_and_without_dele
     assert b"regretted" not in file.getvalue()
 
 
+@pytest.mark.long
 async def test_an_account_export_has_only_the_users_own_data():
     async with as_bob() as (service, bob):
         await bob.set_profile(name="Bob")
@@ -103,6 +105,7 @@ async def test_an_account_export_has_only_the_users_own_data():
     assert digest_of(SECRET).encode() not in file.getvalue()
 
 
+@pytest.mark.long
 async def test_a_token_exports_its_own_chat_and_nothing_else():
     async with as_bob() as (service, bob):
         other = await bob.create_chat("other")
@@ -128,6 +131,7 @@ async def test_an_export_stops_at_the_page_after_access_ends(reason):
         assert file.getvalue() == b""
 
 
+@pytest.mark.long
 async def test_an_export_outlasts_an_election_and_any_http_client_sees_a_longer_failure():
     async with as_bob() as (service, bob):
         failures = exports.PAGE_RETRIES
@@ -159,6 +163,7 @@ async def test_the_client_detects_a_cut_that_a_proxy_hides(tail):
     assert file.getvalue() == b'{"type":"chat"}\n'
 
 
+@pytest.mark.long
 async def test_an_export_is_paced_by_the_read_quota(virtual_clock):
     service = SubscribableService()
     await service.begin()

@@ -17,7 +17,7 @@ from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid
 from impl.client.operator import NodeApi, OperatorError
 from impl.client.tests.addresses import refusing_address
 from impl.client.tests.scripted import REFUSED, ScriptedTransport, not_done, silent
-from impl.client.tests.test_https import serving
+from impl.client.tests.tls import serving
 from impl.http.https import Https
 from impl.transport.tls.tests.authority import YESTERDAY, files
 
@@ -43,6 +43,7 @@ class SlowRejection(httpx2.AsyncBaseTransport):
         raise httpx2.ConnectError("") from cause
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("call", CALLS)
 async def test_a_missing_ca_is_not_reported_as_a_timeout(call, autojump_clock):
     for seed in range(5):
@@ -51,6 +52,7 @@ async def test_a_missing_ca_is_not_reported_as_a_timeout(call, autojump_clock):
         assert "time" not in str(caught.value).lower()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("call", CALLS)
 async def test_each_node_is_named_with_its_own_cause(call, autojump_clock):
     def step(request):
@@ -63,7 +65,7 @@ async def test_each_node_is_named_with_its_own_cause(call, autojump_clock):
         assert caught.value.reason == "no-leader"
 
 
-async def test_a_node_that_goes_silent_is_reported_so(autojump_clock):
+async def test_silent_node_is_reported_as_silent(autojump_clock):
     with pytest.raises(OutcomeUnknown, match="last error: no response within 2 s"):
         await Client([A], user_id=7, transport=ScriptedTransport([not_done(), silent()])).send(9, "hello")
 
@@ -92,6 +94,7 @@ MISTAKES = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mistake", MISTAKES)
 async def test_real_connections_report_the_mistake(mistake, tmp_path, monkeypatch):
     def not_found(*arguments, **options):

@@ -13,6 +13,8 @@ from impl.client.tests.team import NEW, OLD, get, team
 from impl.http.header_formats import token_of
 from impl.http.tests.memory_net import request_bytes
 
+pytestmark = pytest.mark.long
+
 
 async def assert_rejected(reason, *calls):
     for call in calls:

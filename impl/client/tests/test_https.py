@@ -1,32 +1,26 @@
 """Clients over HTTPS: trusted CAs and TLS error messages."""
 
 import ssl
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 from functools import partial
 
 import httpx2
 import pytest
 import trio
 
-from impl.api.app import create_app
-from impl.api.tests.fake_service import STATUS, FakeService
+from impl.api.tests.fake_service import STATUS
 from impl.client import outcomes
 from impl.client.client import Client
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE, open_http
 from impl.client.errors import NotDone, RequestInvalid
 from impl.client.operator import NodeApi, OperatorError
 from impl.client.tests.addresses import refusing_address
+from impl.client.tests.tls import serving
 from impl.http.https import Https
-from impl.http.server import serve
 from impl.transport.tls.certificates import CertificateUnusable
 from impl.transport.tls.tests.authority import files
 
-
-@asynccontextmanager
-async def serving(https):
-    async with trio.open_nursery() as nursery:
-        yield await nursery.start(partial(serve, create_app(FakeService()), "127.0.0.1:0", https=https))
-        nursery.cancel_scope.cancel()
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture
@@ -34,7 +28,7 @@ def made(tmp_path):
     return files(tmp_path, "127.0.0.1")
 
 
-async def test_a_client_learns_whom_to_trust(made, monkeypatch):
+async def test_client_trusts_the_configured_ca(made, monkeypatch):
     """By a context, or by the environment."""
     async with serving(Https(made, allow_plain=False)) as address:
         url = f"https://{address}"
@@ -169,7 +163,7 @@ async def test_a_plain_url_is_named_among_other_causes(call, autojump_clock):
     assert caught.value.attempts == 2
 
 
-async def test_an_operator_is_told_that_a_proxy_needs_https(autojump_clock):
+async def test_operator_error_reports_that_a_proxy_needs_https(autojump_clock):
     async with httpx2.AsyncClient(transport=httpx2.MockTransport(behind_nginx)) as http:
         with pytest.raises(OperatorError, match=r"http://a: .* use https://"):
             await NodeApi(["http://a", "http://down"], http).status()

@@ -4,7 +4,7 @@ import pytest
 
 from impl.api.tests.fake_service import FakeService
 from impl.chat.markdown import MarkdownNode
-from impl.client.tests.test_against_server import connected
+from impl.client.tests.clients import connected
 
 
 async def test_texts_are_split_into_requests_within_the_limits():

@@ -84,7 +84,7 @@ def test_an_attempt_is_classified(attempt, outcome, reason):
 
 
 @pytest.mark.parametrize(("attempt", "outcome"), [a[1:3] for a in ATTEMPTS], ids=[a[0] for a in ATTEMPTS])
-def test_a_query_has_nothing_to_be_unsure_of(attempt, outcome):
+def test_failed_query_is_never_unknown(attempt, outcome):
     assert attempt().of_query().outcome is (NOT_DONE if outcome is UNKNOWN else outcome)
 
 
@@ -105,12 +105,14 @@ async def attempt_on(port):
         return of_response(WRITE, answer.status_code, answer.content)
 
 
+@pytest.mark.long
 async def test_a_refused_connection_is_not_done():
     with socket.socket() as reserved:  # bound, but nobody listens
         reserved.bind(("127.0.0.1", 0))
         assert (await attempt_on(reserved.getsockname()[1])).outcome is NOT_DONE
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "said",
     [b"", b"HTTP/1.1 20", b"HTTP/1.1 201 Created\r\nContent-Length: 99\r\n\r\n{", b"SSH-2.0-OpenSSH_9.2\r\n"],

@@ -10,15 +10,16 @@ import pytest
 
 import telegraft
 from impl.client.messages import as_logged
+from impl.client.tests.clients import INVALID, client
 from impl.client.tests.scripted import answers
-from impl.client.tests.test_client import INVALID, client
-from impl.client.tests.test_directories_and_settings import team
+from impl.client.tests.team import team
 from impl.runtime.limits import Limits
 from telegraft import Client, RequestInvalid
 
 METHODS = {name: method for name, method in vars(Client).items() if not name.startswith("_")}
 
 
+@pytest.mark.long
 def test_text_of_a_reply_is_that_of_http_everywhere(nodes, ann):
     text = "500 boxes @bob"
     bob = ann.as_user(nodes.service.bob)
@@ -37,6 +38,7 @@ def test_text_of_a_reply_is_that_of_http_everywhere(nodes, ann):
     assert text in [json.loads(line).get("text") for line in file.getvalue().splitlines()]
 
 
+@pytest.mark.long
 def test_changes_that_fill_a_gap_have_the_texts_of_http(nodes, ann):
     nodes.service.subscriptions.limits = Limits(read_events=2, skip_events=4)
     kept = ann.send(nodes.chat, "1 kept").seq
@@ -71,6 +73,7 @@ def test_every_paged_method_has_an_iterator():
     assert {f"iter_{renamed.get(name, name)}" for name in paged} == {name for name in METHODS if "iter_" in name}
 
 
+@pytest.mark.long
 async def test_iterators_yield_every_item_once_at_any_page_size():
     async with team() as (service, _, ann, bob):
         chat = service.chat

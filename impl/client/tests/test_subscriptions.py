@@ -18,7 +18,8 @@ async def texts(events, count):
     return [(await anext(events)).message.text for _ in range(count)]
 
 
-async def test_a_stream_goes_on_at_another_node():
+@pytest.mark.long
+async def test_stream_resumes_at_another_node():
     async with serving(2) as nodes:
         service = nodes.service
         async with Client(nodes.urls, user_id=service.bob) as client, client.events(since=0) as events:
@@ -80,6 +81,7 @@ def stream_of(request):
     return first + b"".join([_message(9, message) for message in SAID if message.message_id > position])
 
 
+@pytest.mark.long
 async def test_a_node_that_is_killed_while_it_writes_takes_no_message_with_it():
     whole = stream_of(httpx2.Request("GET", "http://a/?since=0"))
     answers = []
@@ -98,7 +100,8 @@ GAPS = Limits(read_events=2, skip_events=4)
 """A subscriber is told of a gap when few messages are waiting for it."""
 
 
-async def test_what_is_in_a_gap_is_read_and_nothing_twice():
+@pytest.mark.long
+async def test_gap_is_filled_without_duplicates():
     async with serving() as nodes:
         service = nodes.service
         service.subscriptions.limits = GAPS
@@ -109,6 +112,7 @@ async def test_what_is_in_a_gap_is_read_and_nothing_twice():
             assert events.position == service.machine.last_id
 
 
+@pytest.mark.long
 async def test_a_gap_that_could_not_be_read_is_read_at_the_next_call():
     async with serving() as nodes:
         service = nodes.service
@@ -145,7 +149,7 @@ async def test_a_user_who_may_not_subscribe_gets_an_error():
                 await anext(client.events(chat_id=service.chat))
 
 
-async def test_without_any_node_it_ends():
+async def test_subscription_fails_without_any_node():
     with refusing_address() as address:
         async with Client([f"http://{address}"], user_id=1, timeout_s=0.05) as client:
             with pytest.raises(NotDone, match=r"no node opened a stream within 0\.05 s"):
@@ -169,6 +173,7 @@ async def test_the_blocking_client_can_subscribe():
         assert [link.url for link in links] == nodes.urls
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lost", [[], ["lost"]], ids=["position kept", "position lost"])
 async def test_a_restore_ends_a_subscription(lost):
     async with serving() as nodes, Client(nodes.urls, user_id=nodes.service.bob) as client:

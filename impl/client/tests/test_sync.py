@@ -25,6 +25,7 @@ def client():
         yield client
 
 
+@pytest.mark.long
 def test_a_user_logs_in_and_talks(client):
     created = client.create_user("ann", password=PASSWORD)
     ann = client.log_in("ann", PASSWORD)
@@ -136,6 +137,7 @@ def test_a_user_logs_in_and_talks(client):
         again.chats()
 
 
+@pytest.mark.long
 def test_the_secret_of_a_new_cluster_makes_its_first_administrator():
     service = InMemoryService()
     trio.run(partial(service.execute, AskForSessions(digest_of("the secret")), timeout_s=1))
@@ -151,7 +153,7 @@ def test_the_secret_of_a_new_cluster_makes_its_first_administrator():
             client.create_user("bob", password=PASSWORD)
 
 
-def test_after_its_end_a_client_reports_it(client):
+def test_closed_client_raises_an_error(client):
     other = client.as_user(7)
     client.close()
     client.close()
@@ -160,7 +162,7 @@ def test_after_its_end_a_client_reports_it(client):
     assert not [thread for thread in threading.enumerate() if thread.name == "telegraft client"]
 
 
-def test_every_operation_is_there():
+def test_sync_client_has_every_operation():
     for name, operation in vars(Client).items():
         if not name.startswith("_") and name != "aclose":
             twin = getattr(SyncClient, name)

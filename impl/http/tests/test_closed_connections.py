@@ -9,9 +9,12 @@ from trio.testing import wait_all_tasks_blocked
 from impl.http.https import Https
 from impl.http.responses import CompleteResponse
 from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.test_https import encrypted, files
-from impl.http.tests.test_sockets import connect, flood, serve
+from impl.http.tests.real_sockets import connect, flood, serve
+from impl.http.tests.tls import encrypted
 from impl.runtime.limits import Limits
+from impl.transport.tls.tests.authority import files
+
+pytestmark = pytest.mark.long
 
 
 class SlowServer:

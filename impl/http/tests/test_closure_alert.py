@@ -6,12 +6,14 @@ import pytest
 import trio
 
 from impl.api.app import create_app
-from impl.api.tests.subscription_server import SubscribableService
-from impl.api.tests.test_websocket import HANDSHAKE
+from impl.api.tests.subscription_server import HANDSHAKE, SubscribableService
 from impl.http.https import Https
 from impl.http.server import parse_bind, serve
 from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.test_https import client_context, files
+from impl.http.tests.tls import client_context
+from impl.transport.tls.tests.authority import files
+
+pytestmark = pytest.mark.long
 
 PATIENCE_S = 30
 

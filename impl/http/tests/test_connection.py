@@ -1,6 +1,5 @@
 """One in-memory connection: the fast path, request bodies, streaming and invalid responses."""
 
-import json
 from contextlib import asynccontextmanager
 from itertools import pairwise
 from random import Random
@@ -16,6 +15,7 @@ from impl.http.limits import BATCH_MAX_BYTES, BODY_DRAIN_MAX_BYTES
 from impl.http.responses import CompleteResponse
 from impl.http.server import serve_on
 from impl.http.stream import LINGER_TIMEOUT_S, READ_BYTES
+from impl.http.tests.assertions import assert_only_get_has_a_body
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 from impl.runtime.limits import Limits
 
@@ -80,7 +80,7 @@ async def test_the_fast_path_waits_a_moment_for_a_body(pause_s, expected, autoju
         assert (await client.ask(whole[-3:])).body == expected
 
 
-async def test_a_body_that_is_too_large_is_nothing_for_the_fast_path(autojump_clock):
+async def test_oversized_body_bypasses_the_fast_path(autojump_clock):
     async with serving(echo, fast_path=fast_path) as connect:
         for coding in ({}, {"Transfer_Encoding": "chunked"}):
             body = b"x" * (BATCH_MAX_BYTES + 1)
@@ -91,13 +91,15 @@ async def test_a_body_that_is_too_large_is_nothing_for_the_fast_path(autojump_cl
 # --- requests and their bodies -----------------------------------------------------------------------------------
 
 
-async def test_requests_that_do_not_wait_for_answers_get_them_in_order(autojump_clock):
+@pytest.mark.long
+async def test_pipelined_requests_are_answered_in_order(autojump_clock):
     async with serving(echo) as connect:
         client = connect()
         await client.stream.send_all(b"".join(request_bytes("PUT", "/", b"%d" % i) for i in range(500)))
         assert [(await client.answer()).body for _ in range(500)] == [b"PUT %d" % i for i in range(500)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", [{}, {"fast_path": fast_path}], ids=["application", "fast path"])
 async def test_each_connection_gets_its_own_answers_however_its_requests_are_cut(options, autojump_clock):
     async def slow_echo(scope, receive, send):
@@ -131,7 +133,7 @@ async def test_each_connection_gets_its_own_answers_however_its_requests_are_cut
 
 
 @pytest.mark.parametrize("offer", ["h2c", "websocket"])
-async def test_the_body_of_a_request_that_offers_another_protocol_is_no_request(offer, autojump_clock):
+async def test_body_of_an_upgrade_request_is_not_parsed_as_a_request(offer, autojump_clock):
     """As Java's client sends it."""
     inner = request_bytes("DELETE", "/")
     async with serving(echo) as connect:
@@ -141,7 +143,7 @@ async def test_the_body_of_a_request_that_offers_another_protocol_is_no_request(
         assert (await client.ask(request_bytes("GET", "/"))).body == b"GET "
 
 
-async def test_a_client_is_told_to_send_its_body_when_somebody_wants_it(autojump_clock):
+async def test_continue_is_sent_when_the_body_is_needed(autojump_clock):
     async with serving(echo) as connect:
         client = connect()
         head = request_bytes("PUT", "/", Content_Length="5", Expect="100-continue")
@@ -154,6 +156,7 @@ async def test_a_client_is_told_to_send_its_body_when_somebody_wants_it(autojump
         assert await client.is_closed()
 
 
+@pytest.mark.long
 async def test_a_large_body_reaches_an_application_complete(autojump_clock):
     async def reading(scope, receive, send):
         pieces, more = [], True
@@ -174,7 +177,7 @@ async def test_a_large_body_reaches_an_application_complete(autojump_clock):
                 assert (await client.ask(request_bytes("PUT", "/", body * repeated))).body == body * repeated
 
 
-async def test_a_body_that_nobody_reads_is_read_over(autojump_clock):
+async def test_unread_request_body_is_drained(autojump_clock):
     async with serving(echo) as connect:
         client = connect()
         for size in (BODY_DRAIN_MAX_BYTES, 3):
@@ -182,7 +185,7 @@ async def test_a_body_that_nobody_reads_is_read_over(autojump_clock):
         assert (await client.ask(request_bytes("GET", "/"))).body == b"GET "
 
 
-async def test_the_end_of_a_body_that_is_not_read_over_is_no_request(autojump_clock):
+async def test_undrained_body_is_not_parsed_as_a_request(autojump_clock):
     async with serving(echo) as connect:
         client = connect()
         body = b"x" * (BODY_DRAIN_MAX_BYTES + READ_BYTES) + request_bytes("DELETE", "/")
@@ -190,7 +193,7 @@ async def test_the_end_of_a_body_that_is_not_read_over_is_no_request(autojump_cl
         assert await client.is_closed()
 
 
-async def test_an_old_client_gets_its_response_and_the_end(autojump_clock):
+async def test_http_1_0_connection_closes_after_the_response(autojump_clock):
     async with serving(echo) as connect:
         client = connect()
         answer = await client.ask(b"GET / HTTP/1.0\r\n\r\n")
@@ -343,21 +346,6 @@ REJECTED = {
     "long header": (b" / HTTP/1.1\r\nX: " + b"x" * 20_000, 431),
     "unknown coding": (b" / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip, chunked\r\n\r\n", 501),
 }
-
-
-async def assert_only_get_has_a_body(connect, rest, status, *, split=0):
-    """Send the same request with GET and with HEAD, pausing after ``split`` bytes, and read until the end."""
-    responses = []
-    for method in (b"GET", b"HEAD"):
-        stream = connect()
-        await stream.send_all(method[:split])
-        await trio.sleep(0.01)
-        await stream.send_all(method[split:] + rest)
-        head, _, body = b"".join([bytes(piece) async for piece in stream]).partition(b"\r\n\r\n")
-        responses.append(([line for line in head.split(b"\r\n") if not line.startswith(b"date:")], body))
-    (lines, body), to_head = responses
-    assert (int(lines[0].split()[1]), json.loads(body)["status"]) == (status, status)
-    assert to_head == (lines, b"")
 
 
 @pytest.mark.parametrize("split", [0, 2])

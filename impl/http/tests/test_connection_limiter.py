@@ -17,7 +17,7 @@ class Connection(trio.abc.AsyncResource):
         await trio.lowlevel.checkpoint()
 
 
-async def test_an_address_that_has_all_it_may_have_gives_up_its_own(autojump_clock):
+async def test_address_at_its_limit_evicts_its_own_connection(autojump_clock):
     limiter = ConnectionLimiter(4, for_address=2)
     older, first, second, third = (Connection() for _ in range(4))
     await limiter.take(older, "10.0.0.1")

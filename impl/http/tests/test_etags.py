@@ -79,7 +79,8 @@ async def changes(group):
     yield await group.ask("POST", "/v1/users", username="cat")
 
 
-async def test_a_response_is_not_sent_again_until_it_is_another_one():
+@pytest.mark.long
+async def test_unchanged_response_is_not_sent_again():
     group = await Cluster().found()
     known = {path: await group.polled(path) for path in POLLED}
     changed = set()
@@ -106,7 +107,7 @@ async def test_tags_have_the_forms_of_http(form, status):
     assert answer.status == status
 
 
-async def test_what_is_refused_is_refused_whatever_the_client_has():
+async def test_refusal_ignores_the_etag():
     answer = await call(create_app(FakeService()), "GET", "/v1/chats/x/members", headers={"If-None-Match": "*"})
     assert answer.status == 404
 

@@ -1,6 +1,5 @@
 """The server over TLS: in memory for timeouts, and on real sockets for plaintext clients."""
 
-import ssl
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
@@ -15,24 +14,15 @@ from impl.http.counters import HttpCounters
 from impl.http.https import Https
 from impl.http.responses import CompleteResponse
 from impl.http.server import parse_bind, serve, serve_on
+from impl.http.tests.assertions import assert_only_get_has_a_body
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
-from impl.http.tests.test_connection import assert_only_get_has_a_body
+from impl.http.tests.tls import client_context, encrypted
 from impl.runtime.limits import Limits
 from impl.transport.tls.streams import SecureStream
-from impl.transport.tls.tests.authority import authority, files
+from impl.transport.tls.tests.authority import files
 
 LIMITS = Limits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
 STATUS = request_bytes("GET", "/v1/status")
-
-
-def client_context():
-    context = ssl.create_default_context()
-    authority("ours").configure_trust(context)
-    return context
-
-
-def encrypted(stream):
-    return trio.SSLStream(stream, client_context(), server_hostname="localhost", https_compatible=True)
 
 
 class Running:
@@ -70,6 +60,7 @@ async def flood(scope, receive, send):
         await send({"type": "http.response.body", "body": b"x" * 65_536, "more_body": True})
 
 
+@pytest.mark.long
 async def test_requests_follow_each_other_over_tls(tmp_path, autojump_clock):
     schemes = []
 
@@ -93,6 +84,7 @@ async def test_a_handshake_that_never_ends_is_an_idle_connection(tmp_path, autoj
         assert LIMITS.keep_alive_timeout_s <= trio.current_time() <= LIMITS.keep_alive_timeout_s + 1
 
 
+@pytest.mark.long
 async def test_a_client_that_stops_reading_is_dropped(tmp_path, autojump_clock):
     async with serving(tmp_path, flood) as server:
         carrier, _ = server.listener.connect_lockstep()
@@ -104,6 +96,7 @@ async def test_a_client_that_stops_reading_is_dropped(tmp_path, autojump_clock):
         assert trio.current_time() <= LIMITS.send_timeout_s + 1
 
 
+@pytest.mark.long
 async def test_a_server_stops_in_order(tmp_path, autojump_clock):
     """A request in progress gets its response, an idle connection ends."""
     go_on = trio.Event()
@@ -130,6 +123,7 @@ async def test_a_server_stops_in_order(tmp_path, autojump_clock):
         assert await busy.is_closed()
 
 
+@pytest.mark.long
 async def test_a_response_that_the_kernel_has_no_room_for_arrives_complete(tmp_path):
     content = bytes(range(256)) * 16 * 1024
 
@@ -148,6 +142,7 @@ async def test_a_response_that_the_kernel_has_no_room_for_arrives_complete(tmp_p
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.long
 async def test_a_client_without_a_slot_gets_an_error(tmp_path, autojump_clock):
 
     async def never(scope, receive, send):
@@ -160,7 +155,8 @@ async def test_a_client_without_a_slot_gets_an_error(tmp_path, autojump_clock):
         assert (answer.status, answer.json["reason"]) == (503, "overloaded")
 
 
-async def test_what_is_no_tls_ends_a_connection(tmp_path, autojump_clock):
+@pytest.mark.long
+async def test_non_tls_bytes_close_the_connection(tmp_path, autojump_clock):
     with capture_logs() as said:
         async with serving(tmp_path) as server:
             carrier = server.connect()
@@ -172,8 +168,9 @@ async def test_what_is_no_tls_ends_a_connection(tmp_path, autojump_clock):
     assert [line["event"] for line in said] == ["TLS with a client failed"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("allow_plain", [False, True])
-async def test_plain_http_on_the_port_of_https(tmp_path, allow_plain):
+async def test_plain_http_on_the_https_port_is_rejected(tmp_path, allow_plain):
     """Is answered in words, or as any other request if it is allowed."""
 
     async def fast_path(head, body):
@@ -198,7 +195,8 @@ async def test_plain_http_on_the_port_of_https(tmp_path, allow_plain):
         nursery.cancel_scope.cancel()
 
 
-async def test_the_log_says_that_clients_refuse_the_certificate(tmp_path, autojump_clock):
+@pytest.mark.long
+async def test_certificate_refused_by_clients_is_logged(tmp_path, autojump_clock):
     """Once for all that do within a minute."""
     with capture_logs() as said:
         async with serving(tmp_path) as server:
@@ -210,6 +208,7 @@ async def test_the_log_says_that_clients_refuse_the_certificate(tmp_path, autoju
     assert [(line["who"], line["reason"]) for line in said] == [("clients", "bad certificate")]
 
 
+@pytest.mark.long
 async def test_the_rejection_of_a_plain_head_request_has_no_body(tmp_path, autojump_clock):
     async with serving(tmp_path) as server:
         await assert_only_get_has_a_body(server.connect, request_bytes("", "/"), 400)

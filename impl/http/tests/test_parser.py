@@ -116,7 +116,7 @@ def random_request(random):
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_what_is_accepted_is_read_as_h11_reads_it(seed):
+def test_accepted_request_is_parsed_as_h11_parses_it(seed):
     random, accepted, refused = Random(seed), 0, 0
     for _ in range(700):
         data = random_request(random)
@@ -146,18 +146,18 @@ def test_what_is_accepted_is_read_as_h11_reads_it(seed):
         b"Host: a\r\nX: b\rY: c",
     ],
 )
-def test_what_leaves_room_for_doubt_is_refused(lines):
+def test_ambiguous_request_is_refused(lines):
     with pytest.raises(Malformed):
         Head(b"PUT / HTTP/1.1\r\n" + lines)
 
 
-def test_an_old_client_has_no_chunks():
+def test_http_1_0_request_cannot_be_chunked():
     """A proxy of its time would pass them on as something else."""
     with pytest.raises(Malformed):
         Head(b"PUT / HTTP/1.0\r\nTransfer-Encoding: chunked")
 
 
-def test_the_same_length_twice_is_one():
+def test_repeated_equal_content_length_is_accepted():
     length = b"Content-Length: 3\r\n"
     assert read(b"PUT / HTTP/1.1\r\nHost: a\r\n" + 2 * length + b"\r\nabc" + NEXT) == read(
         b"PUT / HTTP/1.1\r\nHost: a\r\n" + length + b"\r\nabc" + NEXT
@@ -183,7 +183,7 @@ def test_long_headers_are_not_remembered():
         ("1.0", b"Connection: Keep-Alive", True),
     ],
 )
-def test_who_keeps_a_connection(version, connection, keeps_alive):
+def test_keep_alive_follows_the_version_and_headers(version, connection, keeps_alive):
     lines = b"\r\n".join(line for line in (b"Host: a", connection) if line)
     assert Head(b"GET / HTTP/%b\r\n%b" % (version.encode(), lines)).fields.keeps_alive == keeps_alive
 
@@ -200,6 +200,6 @@ def test_a_body_is_the_same_in_whatever_pieces_it_arrives():
 
 
 @pytest.mark.parametrize("data", [b"1" * LINE_MAX_BYTES, b"1;" + b"x" * LINE_MAX_BYTES])
-def test_a_line_between_chunks_has_an_end(data):
+def test_chunk_line_length_is_limited(data):
     with pytest.raises(Malformed):
         ChunkedBody().add(data)

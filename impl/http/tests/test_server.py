@@ -193,7 +193,7 @@ async def test_an_error_of_close_does_not_end_the_server(sent, autojump_clock):
     ],
     ids=["garbage", "no host", "bad path", "two lengths", "headers", "HTTP/2", "TLS"],
 )
-async def test_what_is_not_http_is_answered_with_a_problem(sent, status, type_, autojump_clock):
+async def test_non_http_bytes_get_a_problem(sent, status, type_, autojump_clock):
     async with serving() as server:
         client = server.connect()
         answer = await client.ask(sent)
@@ -223,7 +223,7 @@ def chunked(pieces, size):
     return (b"%x\r\n" % size + b" " * size + b"\r\n") * pieces + b"0\r\n\r\n"
 
 
-async def test_a_body_in_a_thousand_pieces_that_nobody_reads_does_not_hang_the_connection(autojump_clock):
+async def test_unread_fragmented_body_does_not_hang_the_connection(autojump_clock):
     async def slow(scope, receive, send):
         await trio.sleep(5.0)
         await send({"type": "http.response.start", "status": 200, "headers": [(b"content-length", b"0")]})
@@ -356,6 +356,7 @@ async def test_a_connection_without_a_slot_gets_an_error(bounds, words, autojump
         assert (await server.connect().ask(STATUS)).status == 200
 
 
+@pytest.mark.long
 async def test_idle_connections_make_room_the_oldest_first(autojump_clock):
     """Those that have asked before, and those that never did."""
     server_limits = replace(LIMITS, connections_max=100, address_connections_max=100)
@@ -387,6 +388,7 @@ async def test_a_connection_that_has_just_become_idle_is_left_a_moment(autojump_
         assert await first.is_closed()
 
 
+@pytest.mark.long
 async def test_connections_without_a_slot_do_not_pile_up(autojump_clock):
     """Hundreds of clients that neither read nor leave: each is gone after two seconds, or at once."""
     one = Limits(connections_max=1)
@@ -399,7 +401,7 @@ async def test_connections_without_a_slot_do_not_pile_up(autojump_clock):
 
 
 @pytest.mark.parametrize("number", [errno.EMFILE, errno.ENFILE, errno.ENOMEM])
-async def test_a_process_without_descriptors_goes_on_and_closes_idle_connections(number, autojump_clock):
+async def test_server_without_descriptors_closes_idle_connections_and_continues(number, autojump_clock):
     """accept() fails until an idle connection has been closed."""
     taken = []
 
@@ -434,7 +436,7 @@ def test_connections_stay_within_what_the_process_may_have_open(open_files, conn
 # --- what is counted ---------------------------------------------------------------------------------------------
 
 
-async def test_what_a_server_does_is_counted(autojump_clock):
+async def test_server_counts_connections_and_responses(autojump_clock):
     async def counted():
         """Bounds apart, once nothing goes on: a response arrives before its request has ended."""
         await trio.testing.wait_all_tasks_blocked()

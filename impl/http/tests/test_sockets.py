@@ -18,20 +18,11 @@ from impl.http.responses import CompleteResponse
 from impl.http.server import AddressInUse, CannotListen, parse_bind
 from impl.http.stream import ClientStream
 from impl.http.tests.memory_net import PlainClient, request_bytes
+from impl.http.tests.real_sockets import connect, flood, serve
 from impl.node.futures import Futures, Tokens
-from impl.runtime import event_loop
 from impl.runtime.limits import Limits
 
-
-async def serve(*arguments, **named):
-    """As in a node: the inner event loop runs the requests."""
-    event_loop.install()
-    await server.serve(*arguments, **named)
-
-
-async def connect(address):
-    host, port = parse_bind(address)
-    return await trio.open_tcp_stream(host, port)
+pytestmark = pytest.mark.long
 
 
 async def test_a_port_has_one_server_and_is_free_again_at_once():
@@ -53,7 +44,7 @@ async def test_a_port_has_one_server_and_is_free_again_at_once():
 
 
 @pytest.mark.parametrize("bind", ["", "8101", "127.0.0.1", "127.0.0.1:", ":8101", "127.0.0.1:http", "127.0.0.1:70000"])
-async def test_what_is_no_address_is_a_clear_error(bind):
+async def test_malformed_address_is_a_clear_error(bind):
     with pytest.raises(CannotListen, match="write host:port"):
         await serve(create_app(FakeService()), bind)
 
@@ -72,13 +63,6 @@ def test_addresses_are_parsed(bind, expected):
 async def read_to_the_end(stream):
     while await stream.receive_some(65_536):
         pass
-
-
-async def flood(scope, receive, send):
-    """Answers for ever."""
-    await send({"type": "http.response.start", "status": 200, "headers": []})
-    while True:
-        await send({"type": "http.response.body", "body": b"x" * 65_536, "more_body": True})
 
 
 async def test_a_client_that_stops_reading_does_not_keep_the_server_from_stopping():
@@ -143,7 +127,7 @@ def deferred_responses():
     return fast_path, waiting
 
 
-async def test_a_client_that_sends_more_or_leaves_before_its_response_wakes_nobody():
+async def test_early_data_or_disconnect_wakes_no_task():
     fast_path, waiting = deferred_responses()
 
     async with trio.open_nursery() as nursery:

@@ -2,6 +2,7 @@
 
 from random import Random
 
+import pytest
 from wsproto.frame_protocol import FrameProtocol, Opcode, ParseFailed
 
 from impl.http.websocket_frames import ServerFrames
@@ -38,6 +39,7 @@ def random_frame(rng):
     return bytes([first]) + length + key + bytes(byte ^ (key[n % 4] if key else 0) for n, byte in enumerate(payload))
 
 
+@pytest.mark.long
 def test_random_streams_split_anywhere_are_read_as_wsproto_reads_them():
     rng = Random(1)
     for _ in range(500):

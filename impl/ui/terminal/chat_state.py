@@ -74,9 +74,13 @@ class Chat:
     def update(self, item: OwnChat, name: str) -> None:
         """Take over a node's summary, except for what new messages or the user's reading have overtaken."""
         if item.as_of >= self.as_of:
-            self.name, self.topic, self.as_of = name, item.topic, item.as_of
+            self.name = name
+            self.topic = item.topic
+            self.as_of = item.as_of
             if item.read >= self.read:
-                self.read, self.unread, self.mentions = item.read, item.unread, item.mentions
+                self.read = item.read
+                self.unread = item.unread
+                self.mentions = item.mentions
 
 
 class ChatList:
@@ -189,7 +193,10 @@ class ChatList:
             await self._follow(chat_id)
             chat_id = None if self.open is None else self.open.id
             self.restores += 1
-            self.open, self._all, self.presence, self.names = None, {}, {}, {self.me: self.names[self.me]}
+            self.open = None
+            self._all = {}
+            self.presence = {}
+            self.names = {self.me: self.names[self.me]}
             self.loaded = trio.Event()
             self._notify(RESTORED)
 
@@ -274,7 +281,8 @@ class ChatList:
             if len(page) < PAGE:
                 break
             after = page[-1].chat_id
-        lost, self._all = [chat for chat in self._all.values() if chat.id not in found], found
+        lost = [chat for chat in self._all.values() if chat.id not in found]
+        self._all = found
         for chat in lost:
             self._notify(await self._describe_loss(chat))
         if self.open is None or self.open.id not in found:

@@ -273,6 +273,7 @@ class Controller:
         if name.isdecimal():
             self.chats.show_number(int(name))
             return
+
         commands: dict[str, Callable[[str], Awaitable[None]]] = {
             "help": self._help,
             "quit": self._quit,
@@ -293,6 +294,7 @@ class Controller:
         if name not in commands:
             self.notify(f"Unknown command /{name}; see /help. To send text that begins with /, type // instead.")
             return
+
         try:
             await commands[name](rest)
         except NotDone as error:
@@ -465,11 +467,12 @@ class Controller:
 
     def view(self) -> View:
         chat = self.chats.open
+        tabs = [Tab(listed.name, listed.unread, listed is chat, listed.mentions > 0) for listed in self.chats]
         return View(
             self._title(chat) if chat else self._username,
             self._connection_status(),
             self._rows(chat),
-            [Tab(one.name, one.unread, one is chat, one.mentions > 0) for one in self.chats],
+            tabs,
             self.line.text,
             self.line.at,
             hint=self._input_hint(),

@@ -40,7 +40,8 @@ SEQUENCES = {
 }
 """Key names by escape sequence, without the leading ESC."""
 
-PASTE_START, PASTE_END = "\x1b[200~", "\x1b[201~"
+PASTE_START = "\x1b[200~"
+PASTE_END = "\x1b[201~"
 
 MAX_PASTE_CHARACTERS = 100_000
 """A longer paste is discarded, and reported as the key ``paste-too-long``."""
@@ -62,6 +63,7 @@ class KeyDecoder:
         text = self._incomplete + self._decoder.decode(data)
         keys: list[str] = []
         self._incomplete = ""
+
         while text:
             if text.startswith(PASTE_START):
                 pasted, found, rest = text.removeprefix(PASTE_START).partition(PASTE_END)
@@ -110,17 +112,24 @@ class LineEditor:
 
     def key(self, key: str) -> str | None:
         """Apply a key from ``KeyDecoder.feed``. Return the line on Enter, otherwise None."""
-        before, after = self.text[: self.at], self.text[self.at :]
+        before = self.text[: self.at]
+        after = self.text[self.at :]
+
+        # The cursor moves by whole graphemes, which may have several code points.
         previous = split_graphemes(before[-CODE_POINTS_PER_CELL:])[0][-1:]
         following = split_graphemes(after[:CODE_POINTS_PER_CELL])[0][:1]
-        back, forward = (sum(end - begin for begin, end, _ in span) for span in (previous, following))
+        back = sum(end - begin for begin, end, _ in previous)
+        forward = sum(end - begin for begin, end, _ in following)
+
         match key:
             case _ if key.startswith(" "):
                 self._set(before + key[1:], after)
             case "enter":
                 return self._submit()
-            case "up" | "down":
-                self._recall(self._history_position + (1 if key == "up" else -1))
+            case "up":
+                self._recall(self._history_position + 1)
+            case "down":
+                self._recall(self._history_position - 1)
             case "left":
                 self.at -= back
             case "right":
@@ -142,7 +151,8 @@ class LineEditor:
         return None
 
     def _set(self, before: str, after: str) -> None:
-        self.text, self.at = before + after, len(before)
+        self.text = before + after
+        self.at = len(before)
 
     def _submit(self) -> str:
         text = trim(self.text)

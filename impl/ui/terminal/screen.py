@@ -138,7 +138,8 @@ class Screen:
         if cells >= available:
             while cells >= available - 1:
                 cells -= spans.pop(0)[2]
-            before, cells = "…" + before[spans[0][0] :], cells + 1
+            before = "…" + before[spans[0][0] :]
+            cells += 1
         after = shorten(view.text[view.at :], available - cells)
         return Text(PROMPT + before + after), len(PROMPT) + cells
 
@@ -153,5 +154,9 @@ def _note(view: View, scroll: ScrollPosition) -> str:
 
 
 def _label(number: int, tab: Tab) -> str:
-    unread = f" ({MAX_BADGE}+)" if tab.unread > MAX_BADGE else f" ({tab.unread})" if tab.unread else ""
+    unread = ""
+    if tab.unread > MAX_BADGE:
+        unread = f" ({MAX_BADGE}+)"
+    elif tab.unread:
+        unread = f" ({tab.unread})"
     return f" {number} {shorten(tab.name, TAB_NAME_CELLS)}{unread}{' @' if tab.has_mention else ''} "

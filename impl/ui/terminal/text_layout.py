@@ -56,7 +56,8 @@ def _wrap_line(line: str, cells: int) -> Iterator[str]:
     word_start = used_before_word = 0
     for begin, end, width in split_graphemes(line)[0]:
         if line[begin:end] == " " and begin >= indent:
-            word_start, used_before_word = end, used + width
+            word_start = end
+            used_before_word = used + width
         else:
             while used + width > cells:
                 cut, used = (word_start, used - used_before_word) if word_start > start else (begin, 0)

@@ -80,7 +80,8 @@ async def _run_ui(session: Client, username: str, chat_id: int | None) -> list[s
                 changed.notify()
 
     async def read_keys() -> None:
-        keys, descriptor = KeyDecoder(), sys.stdin.fileno()
+        keys = KeyDecoder()
+        descriptor = sys.stdin.fileno()
         while True:
             await trio.lowlevel.wait_readable(descriptor)
             data = os.read(descriptor, 4096)

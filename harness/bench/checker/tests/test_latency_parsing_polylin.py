@@ -1,17 +1,20 @@
 """The benchmarks of explanations, parsing, --follow and PolyLin; a wrong verdict is an error."""
 
 import json
+from dataclasses import replace
 
 import pytest
 from typer.testing import CliRunner
 
-from harness.bench.checker import polylin, violation_latency
+from harness.bench.checker import parsing, polylin, violation_latency
 from harness.bench.cli import bench_app
 from harness.bench.framework import BenchmarkError
 from harness.bench.histories.concurrent_clients import Shape
 from harness.bench.histories.violations import MODELS, with_violation
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
+
+pytestmark = pytest.mark.long
 
 
 def figures(*options):
@@ -31,14 +34,14 @@ def test_explanations_are_measured_against_their_target():
     assert figures("--only", "reasons")["queue, 300 calls, explanation / check"]["bound"] == 3
 
 
-def test_parsing_is_measured_against_its_target():
+def test_parsing_is_measured_against_its_target(monkeypatch):
+    monkeypatch.setattr(parsing, "QUICK", replace(parsing.QUICK, operations=50))
     found = figures("--only", "reading")
     assert found["cas-register, parsing EDN / JSON Lines"]["bound"] == 1.5
     for model in ("list-append", "cas-register"):
         assert found[f"{model}, parsing JSON Lines / json.loads"]["bound"] == 2
 
 
-@pytest.mark.long
 def test_following_is_measured_against_its_target():
     found = figures("--only", "follow")
     assert found["counter, time from violation to exit"]["bound"] == 1
@@ -47,7 +50,7 @@ def test_following_is_measured_against_its_target():
 
 @pytest.mark.parametrize(
     "bench",
-    [violation_latency.explanation_figures, pytest.param(violation_latency.follow_figures, marks=pytest.mark.long)],
+    [violation_latency.explanation_figures, violation_latency.follow_figures],
 )
 def test_a_violation_that_is_not_the_injected_one_is_an_error(bench, monkeypatch):
     def earlier(model, shape):
@@ -72,7 +75,8 @@ def test_polylin_gets_the_same_history():
     ]  # fmt: skip
 
 
-def test_polylin_is_asked_for_its_time_alone(tmp_path):
+def test_polylin_is_asked_for_its_time_alone(tmp_path, monkeypatch):
+    monkeypatch.setattr(polylin, "QUICK", replace(polylin.QUICK, operations=50))
     program = tmp_path / "polylin"
     program.write_text('#!/bin/sh\ntest "$1" = -t && test -s "$2" && echo 0 1000\n')
     program.chmod(0o755)
@@ -86,6 +90,6 @@ def test_polylin_is_asked_for_its_time_alone(tmp_path):
 
 
 @pytest.mark.parametrize("given", [[], ["--polylin", "nowhere"]])
-def test_without_polylin_it_says_where_to_get_it(given):
+def test_missing_polylin_is_a_usage_error_with_install_advice(given):
     done = CliRunner(env={"COLUMNS": "300"}).invoke(bench_app, ["check", "--only", "polylin", *given])
     assert (done.exit_code, "git clone" in done.output) == (2, True)

@@ -51,6 +51,7 @@ def recorded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
+@pytest.mark.long
 def test_one_row_for_each_history(recorded: Path) -> None:
     rows = measure(read_corpora(find_corpora(None), quick=False), None, rounds=2, log=lambda line: None)
     assert [(row.corpus, row.model, row.operations, row.verdict) for row in rows] == [
@@ -63,6 +64,7 @@ def test_one_row_for_each_history(recorded: Path) -> None:
     assert all(row.ours_ms > 0 and row.porcupine_ms is None and row.ratio is None for row in rows)
 
 
+@pytest.mark.long
 def test_the_command_prints_one_object(recorded: Path) -> None:
     done = CliRunner().invoke(bench_app, ["check", "--json", "--quick", "--only", "recorded"])
     assert done.exit_code == 0
@@ -82,6 +84,7 @@ def test_an_empty_log_is_skipped_and_a_damaged_one_is_named(recorded: Path) -> N
     assert "etcd_095.log, line 1: not recognised" in done.stderr
 
 
+@pytest.mark.long
 def test_a_wrong_verdict_is_an_error(recorded: Path) -> None:
     (recorded / "expected.json").write_text(json.dumps({**KNOWN, "jepsen/etcd_001.log": "valid"}))
     with pytest.raises(BenchmarkError, match=r"jepsen/etcd_001: invalid .* expected valid"):
@@ -99,7 +102,7 @@ def test_verdicts_of_porcupine_are_compared(recorded: Path) -> None:
         require_same_verdicts(corpora, ours, [TimedVerdict(True, 0.1), TimedVerdict(True, 0.1)])
 
 
-def test_without_histories_it_says_where_to_get_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_histories_are_reported_with_their_source(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(CORPORA, str(tmp_path))
     done = CliRunner().invoke(bench_app, ["check"])
     assert done.exit_code == 2
@@ -107,7 +110,7 @@ def test_without_histories_it_says_where_to_get_them(tmp_path: Path, monkeypatch
     assert "--only growth" in done.stderr
 
 
-def test_targets() -> None:
+def test_ratios_to_porcupine_are_compared_with_targets() -> None:
     rows = [
         Row("jepsen/etcd_000", "cas-register", 80, "valid", 1.0, 20.0),
         Row("jepsen/etcd_001", "cas-register", 80, "valid", 1.0, 5.0),
@@ -123,7 +126,7 @@ def test_targets() -> None:
     }
 
 
-def test_what_is_missing_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_prerequisite_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shutil.which", lambda name: None)
     with pytest.raises(BenchmarkError, match="go is not on the PATH"):
         Porcupine(tmp_path, tmp_path / "build")
@@ -156,7 +159,8 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
-def test_it_is_built_once_and_run_in_a_folder_of_its_own(checkout: Path, tmp_path: Path) -> None:
+@pytest.mark.long
+def test_porcupine_is_built_once_and_run_in_its_own_folder(checkout: Path, tmp_path: Path) -> None:
     (tmp_path / "build").mkdir()
     built = Porcupine(checkout, tmp_path / "build")
     tasks = [Task("kv", tmp_path / "a.txt"), Task("cas-register", tmp_path / "b.log")]
@@ -171,6 +175,7 @@ def test_a_build_that_fails_is_reported(checkout: Path, tmp_path: Path, monkeypa
         Porcupine(checkout, tmp_path / "build")
 
 
+@pytest.mark.long
 def test_rounds_are_compared(checkout: Path, recorded: Path) -> None:
     with pytest.raises(BenchmarkError, match="etcd_001: the verdicts differ: valid=False, Porcupine True"):
         measure(read_corpora(recorded, quick=False), checkout, rounds=1, log=lambda line: None)

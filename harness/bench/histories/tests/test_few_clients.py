@@ -7,6 +7,8 @@ from harness.bench.histories.violations import LOG_MODELS, MODELS, with_violatio
 from linearizability import Verdict, check
 from linearizability.models import find
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("clients", [1, 2])
 @pytest.mark.parametrize("model", [*MODELS, *LOG_MODELS])

@@ -15,10 +15,11 @@ def digest(histories):
     return hashlib.sha256(repr(histories).encode()).hexdigest()[:16]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("models", "expected"), [(MODELS, "50061d86a0cdce5f"), (LOG_MODELS, "f0bfc4f32d96a161")])
-def test_histories_with_a_violation(models, expected):
+def test_seeded_histories_with_a_violation_are_stable(models, expected):
     assert digest([with_violation(model, shape) for model in models for shape in SHAPES]) == expected
 
 
-def test_histories_of_collections():
+def test_seeded_collection_histories_are_stable():
     assert digest([history(make(), shape) for make in COLLECTIONS.values() for shape in SHAPES]) == "456a9b326af806b9"

@@ -72,7 +72,7 @@ def test_counters_that_a_node_does_not_report_are_unknown():
     assert fetch_counters(address) == Counters()
 
 
-def test_one_node_names_the_others():
+def test_cluster_is_discovered_from_one_node():
     peers = {}
     with served(node(1, 2, peers)) as one, served(node(2, 2, peers)) as two:
         urls = ["http://{}:{}".format(*address) for address in (one, two)]
@@ -174,9 +174,10 @@ def answers(address, asks, codec):
 
 
 @pytest.mark.long
-def test_a_real_node_does_what_every_workload_asks(tmp_path, monkeypatch):
+def test_every_workload_succeeds_on_a_real_node(tmp_path, monkeypatch):
     monkeypatch.setattr(workloads, "CHATS", 3)
     monkeypatch.setattr(workloads, "PAGE", 2)
+    monkeypatch.setattr(workloads, "PAGE_MAX_ITEMS", 5)
     monkeypatch.setattr(workloads.NoisyNeighbor, "chats", 3)
     history = tmp_path / "history.jsonl"
     loads = [Load(name, 2) for name in workloads.WORKLOADS]
@@ -230,7 +231,7 @@ def test_a_batch_that_was_partly_applied_is_not_a_success():
     assert not batch.is_success(answer(body=b",".join([*outcomes[1:], b'{"status":503}'])))
 
 
-def test_what_a_load_cost_is_reported_for_each_request():
+def test_resource_use_is_reported_per_request():
     stats = Stats(seconds=2.0, responses=100, over_time=[(0.3, 5), (0.6, 12), (1.1, 22)])
     before, after = Counters(1.0, 5e7, 10, 100, 3), Counters(1.5, 7e7, 30, 200, 4)
     run = summarize_run(Load("send", 1), stats, 10, 2.0, [(1, True, before, after), (2, False, Counters(), after)])

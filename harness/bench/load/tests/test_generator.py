@@ -105,7 +105,7 @@ def test_every_client_sends_again_after_its_response():
         assert {exchange.response for exchange in own} == {answer(201), answer(200)}
 
 
-def test_what_gets_no_answer_after_the_run_is_an_error():
+def test_request_unanswered_after_the_run_is_an_error():
     exchanges, held = [], threading.Event()
     with served(lambda request: held.wait() and None) as address:
         stats = Generator([address], FixedWorkload(), 2, on_exchange=exchanges.append).run(0.01)
@@ -114,7 +114,7 @@ def test_what_gets_no_answer_after_the_run_is_an_error():
     assert (stats.responses, stats.errors) == (0, {"no answer": 2})
 
 
-def test_what_goes_wrong_is_counted_by_kind():
+def test_errors_are_counted_by_kind():
     kinds = iter(
         [answer(503), answer(504), answer(429), None, b"SMTP\r\n\r\n", answer(200, headers=["Connection: close"])]
     )
@@ -124,7 +124,7 @@ def test_what_goes_wrong_is_counted_by_kind():
     assert stats.errors == dict.fromkeys(wrong, 1)
 
 
-def test_no_server_and_no_answer():
+def test_absent_or_silent_server_counts_as_errors():
     with served(answer) as address:
         pass
     exchanges = []
@@ -165,6 +165,7 @@ def test_at_a_fixed_rate_a_stall_is_charged_to_all_that_were_due_meanwhile():
     assert stats.times.percentile(0.5) > 20_000
 
 
+@pytest.mark.long
 def test_a_large_request_is_sent_in_pieces():
     body, bodies = b"x" * 8_000_000, []
 

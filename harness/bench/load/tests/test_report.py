@@ -60,14 +60,14 @@ def test_the_page_is_complete_and_escaped_and_runs_nothing():
     assert "No request succeeded" in page
 
 
-def test_what_a_token_costs_is_reported_where_the_same_load_had_none():
+def test_token_cost_is_reported_against_the_same_load_without_tokens():
     runs = [run(Load("send", 4), 100), run(Load("send-token", 4), 80), run(Load("send-token", 16), 100)]
     assert report.token_costs(results.make_report([], runs).rows) == [
         "4 clients: a message with a token costs the leader +25% CPU time."
     ]
 
 
-def test_what_logins_do_to_messages_is_reported_where_the_same_load_had_none():
+def test_login_impact_is_reported_against_the_same_load_without_logins():
     log_ins_ms = [[40.0, 60.0], [80.0]]
     background_logins = [replace(run(Load("send-beside-log-ins", 4), 200), log_ins_ms=one) for one in log_ins_ms]
     assert report.login_costs(results.make_report([], background_logins).rows) == []
@@ -138,7 +138,7 @@ NOT_DONE = json.dumps({"type": "urn:telegraft:problem:not-done", "reason": "no-l
         (ReadMessages(1, 2, 0, 5), answer(504), True, "fail"),
     ],
 )
-def test_an_outcome_is_that_of_the_client(command, response, sent, outcome):
+def test_load_outcomes_match_those_of_the_client(command, response, sent, outcome):
     assert completion_of(Exchange(0, command, 0.0, 1.0, response, sent)).outcome == outcome
 
 

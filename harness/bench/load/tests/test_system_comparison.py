@@ -46,6 +46,7 @@ def test_etcd_is_loaded_and_ends_with_the_block(program, tmp_path, monkeypatch):
         system_comparison.etcd_endpoints(endpoints.addresses)
 
 
+@pytest.mark.long
 def test_a_program_that_ends_at_once_is_quoted(tmp_path):
     file = tmp_path / "etcd"
     file.write_text("#!/bin/sh\necho no such option >&2\nexit 1\n")
@@ -54,7 +55,7 @@ def test_a_program_that_ends_at_once_is_quoted(tmp_path):
         pass
 
 
-def test_without_etcd_the_command_says_how_to_get_it(tmp_path, monkeypatch):
+def test_missing_etcd_is_reported_with_install_advice(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     result = runner.invoke(bench_app, ["peers"])
@@ -93,6 +94,7 @@ def replicated(change):
 """
 
 
+@pytest.mark.long
 def test_pysyncobj_is_loaded_and_compared_where_it_can_be(tmp_path, monkeypatch):
     (tmp_path / "pysyncobj.py").write_text(PYSYNCOBJ)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))  # of the nodes

@@ -5,6 +5,7 @@ import trio
 from typer.testing import CliRunner
 
 from harness.bench.cli import bench_app
+from harness.bench.load import workloads
 from harness.bench.load.results import Load
 from harness.bench.load.runner import (
     run_loads,
@@ -45,6 +46,7 @@ def url(tmp_path, monkeypatch):
 
 @pytest.mark.long
 def test_a_load_registers_logs_in_and_uses_tls(url, monkeypatch):
+    monkeypatch.setattr(workloads, "CHATS", 10)
     trio.run(ask_for_sessions, url)
     loads = [Load("send", 2), Load("original", 2), Load("listen-to-many", 3), Load("send-beside-log-ins", 1)]
     loads = run_loads([telegraft_system([url], loads)], loads, seconds=0.2, warm_up_s=0.0, rounds=1)

@@ -91,6 +91,7 @@ def test_every_argument_that_names_a_kind_has_a_version_for_each():
     assert {kind: (*DECLARATIONS[kind].values["kind"].since,) for kind in KINDS} == KINDS
 
 
+@pytest.mark.long
 def test_a_new_kind_needs_a_new_version(monkeypatch):
     following = SCHEMA_VERSION + 1
     monkeypatch.setitem(KINDS, SendAbout, (*ABOUT, "pin"))
@@ -103,7 +104,7 @@ def test_a_new_kind_needs_a_new_version(monkeypatch):
     assert [*problems(dict(known()), released(), following)] == wanted
 
 
-def test_what_was_released_stays_as_it_is():
+def test_released_versions_cannot_change():
     before = {"Send.text": 1, "Send.actor": 1}
     assert [*problems({"Send.text": 2, "Send.actor": 1}, before)] == ["Send.text is of version 1, and not 2"]
     assert [*problems({"Send.text": 1}, before)] == ["Send.actor has gone, and logs have it"]
@@ -123,13 +124,13 @@ def test_an_argument_that_was_added_later_counts_if_it_is_used(monkeypatch):
     assert [schema_of(Send(1, 2, "t", text)) for text in ("", "x")] == [1, 4]
 
 
-def test_the_version_of_a_command_in_a_session():
+def test_session_wrapper_counts_toward_the_command_version():
     inner = CreateUser("t", "ann"), SendAbout(1, 2, "t", "edit", 3, ""), SetRegistration(1, True)
     assert [schema_of(command) for command in inner] == [1, 2, 4]
     assert [schema_of(WriteInSession(7, command)) for command in inner] == [2, 2, 4]
 
 
-def test_commands_that_some_readers_of_batch_entries_do_not_know_have_their_own():
+def test_commands_newer_than_the_batch_format_get_their_own_entries():
     plain = WriteInSession(7, Send(1, 2, "t", "x"))
     assert can_batch([plain, plain])
     assert not can_batch([plain, WriteInSession(7, SetRegistration(1, True))])

@@ -26,6 +26,8 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.runtime.config import is_loopback
 
+pytestmark = pytest.mark.long
+
 
 class Reachable(ScriptedCluster):
     """Of nodes that serve clients of other machines. The third does not stand for election."""
@@ -191,5 +193,5 @@ async def entries_of_three(leader, name):
     ("address", "is_one"),
     [("127.0.0.1:1", True), ("[::1]:1", True), ("localhost:1", True), ("0.0.0.0:1", False), ("chat.corp:1", False)],
 )
-def test_only_the_loopback_is_out_of_reach(address, is_one):
+def test_only_loopback_addresses_count_as_unreachable(address, is_one):
     assert is_loopback(address) is is_one

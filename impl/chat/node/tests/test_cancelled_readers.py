@@ -26,6 +26,7 @@ async def search(chat, timeout_s):
     await chat.leader.search(SearchQuery(chat.user, words_in("tea"), ID_MAX, 9), timeout_s=timeout_s)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("request_", [backup, search])
 async def test_a_request_that_times_out_closes_its_connection(request_, tmp_path, virtual_clock, monkeypatch):
     opened, open_snapshot, open_reader = [], ChatStateMachine.open_snapshot, state_machine.open_reader

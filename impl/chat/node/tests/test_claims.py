@@ -19,6 +19,8 @@ from impl.chat.secrets import CLAIM_FILE, CLAIM_REQUEST_FILE, digest_of
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.storage.checksummed_file import replace_file
 
+pytestmark = pytest.mark.long
+
 WRONG_CLAIM = Rejected("wrong-claim", 0)
 WRONG_CODE = Rejected("wrong-reset-code", 0)
 

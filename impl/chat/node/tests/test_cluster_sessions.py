@@ -1,11 +1,15 @@
 """Sessions and administrators at nodes that are behind: a token counts from its beginning to its end."""
 
+import pytest
+
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.chat.commands import EndSession, LogIn, Register, SetAdministrator, WriteInSession
 from impl.chat.secrets import digest_of
 from impl.http.header_formats import token_of
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+
+pytestmark = pytest.mark.long
 
 SECRET = "s" * 43
 
@@ -40,9 +44,7 @@ async def test_a_node_that_is_behind_takes_a_new_token_and_refuses_one_that_has_
         assert await status_of(app, "GET", "/v1/users/me?consistency=stale", new) == 200
 
 
-async def test_nobody_changes_the_cluster_through_a_node_that_has_not_heard_of_its_administrator(
-    tmp_path, virtual_clock
-):
+async def test_lagging_node_refuses_cluster_changes_without_an_administrator(tmp_path, virtual_clock):
     async with ScriptedCluster(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
         ann = (await ask(leader, Register("t", "ann", "hash"))).user_id

@@ -10,6 +10,8 @@ from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ask
 from impl.storage.errors import DiskFull
 
+pytestmark = pytest.mark.long
+
 LIMIT_H = 16
 
 
@@ -121,7 +123,7 @@ async def test_without_a_limit_everything_stays_until_the_log_is_long(tmp_path, 
         assert kept(chat.cluster, b"a secret")
 
 
-async def test_without_room_for_another_file_the_log_goes_on_in_the_old_one(tmp_path, virtual_clock, monkeypatch):
+async def test_log_continues_in_the_old_segment_on_a_full_disk(tmp_path, virtual_clock, monkeypatch):
     async with chatting(tmp_path, 1, erase_hours=LIMIT_H) as chat:
         await deleted(chat, "a secret")
         wal = chat.leader.raft.persistence._wal

@@ -14,6 +14,8 @@ from impl.client import requests
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ask
 
+pytestmark = pytest.mark.long
+
 YEAR_MS = 365 * 24 * HOUR_MS
 
 
@@ -59,7 +61,6 @@ async def test_client_decodes_the_corrected_time(tmp_path, virtual_clock):
     assert requests.event_of(event(chat.chat, page.items[-1])).message == page.items[-1]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("error_ms", [5 * YEAR_MS, -YEAR_MS, HOUR_MS // 2])
 async def test_clock_that_jumps_back_and_forth_keeps_stored_responses_and_ids(error_ms, tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:

@@ -20,6 +20,7 @@ from impl.runtime.limits import Limits
 TINY_BUDGET = Limits(max_query_instructions=8)
 
 
+@pytest.mark.long
 async def test_a_list_beyond_the_budget_is_complete_and_current(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, limits=TINY_BUDGET) as chat:
         node, ann, page = chat.leader, chat.user, commands.Page(0, 9)
@@ -40,6 +41,7 @@ async def test_a_list_beyond_the_budget_is_complete_and_current(tmp_path, virtua
             assert await node.execute(query, timeout_s=3) == node.raft.machine.query(query)
 
 
+@pytest.mark.long
 async def test_a_view_that_cannot_be_opened_fails_the_query_and_not_the_node(tmp_path, virtual_clock, monkeypatch):
     def failing(_):
         raise sqlite3.OperationalError("unable to open database file")
@@ -62,6 +64,7 @@ def test_a_view_that_outlives_its_database_leaves_the_next_wal_file_alone(tmp_pa
     assert not (tmp_path / "chat.db-shm").exists()
 
 
+@pytest.mark.long
 def test_views_that_follow_each_other_without_a_pause_do_not_let_the_wal_file_grow(tmp_path):
     machine = ChatStateMachine.open(tmp_path / "chat.db")
     machine.set_limits(Limits(checkpoint_bytes=100_000, max_wal_bytes=200_000))
@@ -78,6 +81,7 @@ def test_views_that_follow_each_other_without_a_pause_do_not_let_the_wal_file_gr
     machine.close()
 
 
+@pytest.mark.long
 def test_a_state_machine_process_keeps_the_budget_and_answers_from_a_view(tmp_path):
     path = tmp_path / "chat.db"
     machine = opened(InThread(path), path)

@@ -8,6 +8,8 @@ from impl.chat.node import maintenance
 from impl.chat.rules import accounts
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 
+pytestmark = pytest.mark.long
+
 STEP_MS = 50 * 60 * 1000
 
 STEPS = 10
@@ -15,7 +17,7 @@ STEPS = 10
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_session_expires_though_nobody_writes(tmp_path, virtual_clock, monkeypatch):
+async def test_session_expires_in_an_idle_cluster(tmp_path, virtual_clock, monkeypatch):
     monkeypatch.setattr(maintenance, "LOG_TIME_CHECK_S", 0.1)
     monkeypatch.setattr(accounts, "IDLE_MS", STEPS * STEP_MS)
     async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:

@@ -18,6 +18,8 @@ from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.storage.identity import read_identity_file
 from impl.storage.initialization import format_directory
 
+pytestmark = pytest.mark.long
+
 LOOPBACK = {"http": "127.0.0.1:8101", "proxies": ()}
 OPEN_ADDRESS = {"http": "10.0.0.1:8101"}
 BEHIND_A_PROXY = {"proxies": ("127.0.0.1",)}
@@ -69,7 +71,7 @@ async def quick_answer(node, user, *headers):
 
 
 @pytest.mark.parametrize("place", [OPEN_ADDRESS, BEHIND_A_PROXY])
-async def test_nobody_is_served_without_a_login_where_others_can_reach_the_cluster(tmp_path, virtual_clock, place):
+async def test_reachable_cluster_serves_no_user_without_login(tmp_path, virtual_clock, place):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         ann = (await ask(node, Register("t", "ann", "hash"))).user_id
@@ -98,7 +100,7 @@ async def test_nobody_is_served_without_a_login_where_others_can_reach_the_clust
         assert await status_of(node, Authorization=token) == await status_of(node, "/readyz") == 200
 
 
-async def test_what_a_proxy_has_forwarded_is_not_trusted(tmp_path, virtual_clock):
+async def test_proxied_request_is_not_trusted(tmp_path, virtual_clock):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         ann = (await ask(node, CreateUser("t", "ann"))).user_id
@@ -108,7 +110,7 @@ async def test_what_a_proxy_has_forwarded_is_not_trusted(tmp_path, virtual_clock
         assert await status_of(node, user=ann) == 200
 
 
-async def test_an_older_cluster_goes_on_wherever_it_is(tmp_path, virtual_clock, without_accounts):
+async def test_older_cluster_keeps_serving_on_any_address(tmp_path, virtual_clock, without_accounts):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         ann = (await ask(await cluster.leader(), CreateUser("t", "ann"))).user_id
         node = await cluster.move(OPEN_ADDRESS)
@@ -143,7 +145,7 @@ async def test_a_request_that_arrives_before_a_node_has_joined_is_not_served(tmp
 
 
 @pytest.mark.parametrize("path", ["/v1/users/me", BACKUP])
-async def test_a_node_that_has_lost_its_database_serves_nobody(tmp_path, virtual_clock, path):
+async def test_node_that_lost_its_database_serves_no_user(tmp_path, virtual_clock, path):
     async with Moving(tmp_path, 3, seed=1).running() as cluster:
         ann = (await ask(await cluster.leader(), CreateUser("t", "ann"))).user_id
         await cluster.settled()
@@ -196,7 +198,6 @@ async def test_a_change_whose_body_arrives_after_the_node_has_joined_is_rejected
 # --- a node that is cut off --------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 async def test_a_node_that_is_cut_off_trusts_callers_for_a_minute_at_most(tmp_path, virtual_clock, without_accounts):
     async with Moving(tmp_path, 3, seed=1).running() as cluster:
         ann = (await ask(await cluster.leader(), Register("t", "ann", "hash"))).user_id
@@ -214,7 +215,7 @@ async def test_a_node_that_is_cut_off_trusts_callers_for_a_minute_at_most(tmp_pa
         assert await status_of(away, stale, user=ann) == await status_of(away, BACKUP) == 401
 
 
-async def test_on_the_loopback_a_node_that_is_cut_off_goes_on_with_stale_reads(tmp_path, virtual_clock):
+async def test_partitioned_loopback_node_keeps_serving_stale_reads(tmp_path, virtual_clock):
     async with Moving(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
         ann = (await ask(leader, CreateUser("t", "ann"))).user_id

@@ -18,6 +18,8 @@ from impl.plugin import process
 from impl.runtime.config import ConfigError
 from impl.runtime.output import leaf_exceptions
 
+pytestmark = pytest.mark.long
+
 
 def command(asked, txn_id):
     return CustomCommand(0, txn_id, json.dumps(asked))
@@ -32,9 +34,8 @@ async def got(node, key):
     return json.loads(reply.value)
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("everywhere")
-async def test_a_cluster_goes_on_when_processes_and_nodes_are_killed(tmp_path, virtual_clock):
+async def test_cluster_survives_killed_processes_and_nodes(tmp_path, virtual_clock):
     async with ScriptedCluster(tmp_path, 3, seed=1, state_machine=KV).running() as cluster:
         leader = await cluster.leader()
         for number in range(9):
@@ -73,7 +74,6 @@ done
 """
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("everywhere")
 async def test_each_command_counts_once_whatever_is_killed_while_snapshots_are_taken(tmp_path, virtual_clock):
     (tmp_path / "deaths").mkdir()

@@ -11,10 +11,12 @@ from structlog.testing import capture_logs
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.chat.commands import RULES_V6, RULES_V7, SCHEMA_VERSION, STEPS_SINCE, CreateUser
-from impl.chat.node.tests.test_steps import entries_after
+from impl.chat.node.tests.log_entries import entries_after
 from impl.node.node import Node
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ask
+
+pytestmark = pytest.mark.long
 
 
 class Upgrading:
@@ -124,7 +126,7 @@ async def test_withdrawal_and_narrow_scopes_wait_for_the_last_member(tmp_path, v
         assert (await cluster.request(cat, "PUT", f"{path}/members/me"))[1]["reason"] == "not-invited"
 
 
-async def test_invitations_and_bans(tmp_path, virtual_clock):
+async def test_invitations_and_bans_work_in_a_cluster(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         request, ann = Upgrading(chat, {}).request, chat.user
         bob = (await ask(chat.leader, CreateUser("t", "another"))).user_id

@@ -24,6 +24,8 @@ from impl.node.tests.scripted_cluster import ask
 from impl.runtime.config import DEFAULT_WRITES_PER_S
 from impl.runtime.limits import Limits
 
+pytestmark = pytest.mark.long
+
 
 async def found(node, user, text):
     assert not isinstance(await node.execute(MaySearch(user), timeout_s=3.0), Rejected)
@@ -32,7 +34,7 @@ async def found(node, user, text):
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_each_node_finds_what_was_acknowledged_before(tmp_path, virtual_clock, monkeypatch):
+async def test_search_on_each_node_finds_acknowledged_messages(tmp_path, virtual_clock, monkeypatch):
     limits = Limits(search_index_batch=5)
     monkeypatch.setattr(server, "SearchIndex", partial(SearchIndex, limits=limits))  # that process has the defaults
     async with chatting(tmp_path, limits=limits) as chat:
@@ -42,7 +44,7 @@ async def test_each_node_finds_what_was_acknowledged_before(tmp_path, virtual_cl
             assert await found(node, chat.user, "CUP") == [f"cup {n}" for n in range(number, -1, -1)]
 
 
-async def test_what_cannot_be_searched_now_is_not_done(tmp_path, virtual_clock, monkeypatch):
+async def test_unavailable_search_is_not_done(tmp_path, virtual_clock, monkeypatch):
     async with chatting(tmp_path, 1) as chat:
         await chat.send(chat.leader, "tea")
         with pytest.raises(NotDone) as late:

@@ -23,6 +23,7 @@ async def new_leader(chat):
     return await chat.cluster.leader()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("changes_leader", [False, True])
 async def test_ids_keep_their_group_while_the_clock_is_behind_them(changes_leader, tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
@@ -36,6 +37,7 @@ async def test_ids_keep_their_group_while_the_clock_is_behind_them(changes_leade
     assert {decode(one).group for one in ids} == {0}
 
 
+@pytest.mark.long
 async def test_a_new_leader_continues_after_the_entries_that_it_has_not_applied(tmp_path, virtual_clock, monkeypatch):
     async with chatting(tmp_path) as chat:
         follower = chat.cluster.nodes[chat.followers[0]]
@@ -47,7 +49,7 @@ async def test_a_new_leader_continues_after_the_entries_that_it_has_not_applied(
         assert follower._stamper.stamp(Send(chat.user, chat.chat, "next", "x")) > ids[-1]
 
 
-async def test_nothing_is_stamped_before_a_received_snapshot_is_loaded(tmp_path, virtual_clock, monkeypatch):
+async def test_stamping_waits_until_a_received_snapshot_is_loaded(tmp_path, virtual_clock, monkeypatch):
     async with chatting(tmp_path, snapshot_entries=5, keep_entries=0) as chat:
         await chat.send_many(chat.leader, "m", 8)
         await chat.cluster.settled()

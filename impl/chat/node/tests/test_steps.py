@@ -12,18 +12,15 @@ from harness.simulation.cluster.machines import SIMULATED_LIMITS
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.chat.commands import STEPS_SINCE, CreateChat, ListChats, Rejected
+from impl.chat.node.tests.log_entries import entries_after
 from impl.node.node import Node
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ask
 
+pytestmark = pytest.mark.long
+
 LIMITS = replace(SIMULATED_LIMITS, step_units=1)
 COUNT = 12
-
-
-def entries_after(node, index):
-    """The schema versions of the commands in a node's log."""
-    log = node.raft.driver.core.log
-    return [entry.payload[0] for entry in log.slice(index + 1, log.last_index) if entry.payload]
 
 
 @pytest.mark.parametrize("job", ["texts", "account"])

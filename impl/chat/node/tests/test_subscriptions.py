@@ -7,6 +7,8 @@ from impl.chat.subscriptions.subscriber import Ended
 from impl.node.tests.chatting import chatting
 from impl.runtime.limits import DEFAULT_LIMITS
 
+pytestmark = pytest.mark.long
+
 
 async def test_a_node_that_loses_its_leader_ends_its_subscriptions(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:

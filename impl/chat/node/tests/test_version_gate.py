@@ -12,6 +12,7 @@ from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ask
 
 
+@pytest.mark.long
 async def test_a_new_kind_of_a_command_waits_until_all_members_know_it(tmp_path, virtual_clock, monkeypatch):
     """Otherwise the members would carry it out by different rules, and their states would differ."""
     introduce = Node.introduce

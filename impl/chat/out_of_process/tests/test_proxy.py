@@ -67,6 +67,7 @@ def fed(machine, log, replies):
     machine.commit()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_done_first", [False, True], ids=["before", "after"])
 def test_a_process_that_dies_at_any_moment_loses_and_repeats_nothing(is_done_first, tmp_path):
     """Every entry has its effect once, and its reply is given once."""
@@ -87,6 +88,7 @@ def test_a_process_that_dies_at_any_moment_loses_and_repeats_nothing(is_done_fir
     assert deaths > LENGTH / BATCH
 
 
+@pytest.mark.long
 def test_a_node_that_dies_at_any_moment_continues_from_where_the_process_is(tmp_path):
     """The process rolls back what was not committed: the node may not have got the replies."""
     log = the_log()
@@ -116,6 +118,7 @@ def test_a_graceful_shutdown_commits(tmp_path):
     after.close()
 
 
+@pytest.mark.long
 def test_a_file_that_was_replaced_while_the_process_was_away_stops_the_node(tmp_path):
     path = tmp_path / "chat.db"
     process = InThread(path)
@@ -188,6 +191,7 @@ def test_real_processes_are_killed_in_the_middle_of_a_stream(tmp_path):
     machine.close()
 
 
+@pytest.mark.long
 def test_a_process_started_separately_accepts_only_its_owner(tmp_path):
     path = tmp_path / "chat.db"
     umask = os.umask(0)
@@ -203,6 +207,7 @@ def test_a_process_started_separately_accepts_only_its_owner(tmp_path):
         os.umask(umask)
 
 
+@pytest.mark.long
 def test_a_snapshot_that_the_node_cannot_connect_to_is_closed(tmp_path, monkeypatch):
     def no_descriptors():
         raise OSError("too many open files")

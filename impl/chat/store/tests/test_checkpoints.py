@@ -81,7 +81,8 @@ def test_a_checkpoint_begins_only_after_a_commit_that_began_after_the_last_one(t
     assert len(copied) == 2
 
 
-def test_the_wal_does_not_grow_for_ever_if_nobody_makes_checkpoints(machine, tmp_path):
+@pytest.mark.long
+def test_wal_is_bounded_without_background_checkpoints(machine, tmp_path):
     machine.set_limits(Limits(checkpoint_bytes=1, max_wal_bytes=200_000))
     longest = 0
     for entry in the_log():
@@ -91,6 +92,7 @@ def test_the_wal_does_not_grow_for_ever_if_nobody_makes_checkpoints(machine, tmp
     assert machine.digest() == digest_after(the_log(), LENGTH)
 
 
+@pytest.mark.long
 def test_the_wal_is_restarted_after_a_checkpoint(machine):
     empty_bytes = machine.statistics().database_bytes  # no single entry changes as many pages
     for entry in the_log():

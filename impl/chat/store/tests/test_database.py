@@ -6,7 +6,6 @@ import shutil
 import sqlite3
 import subprocess
 import sys
-from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -32,7 +31,8 @@ from impl.chat.store.database import (
     is_corruption,
 )
 from impl.chat.store.snapshots import prepare_state
-from impl.chat.tests.logs import LENGTH, applied, digest_after, the_log
+from impl.chat.store.tests.files import check_every_transaction
+from impl.chat.tests.logs import applied, the_log
 from impl.raft.messages import Entry
 
 STAMP = 1 << 40
@@ -43,19 +43,7 @@ def log() -> list[Entry]:
     return list(the_log())
 
 
-def in_batches(machine: ChatStateMachine, log: list[Entry], size: int) -> None:
-    for start in range(machine.applied_index, len(log), size):
-        machine.apply(log[start : start + size])
-
-
-def copy_of(path: Path, target: Path) -> Path:
-    """The files as a crash at this moment would leave them: neither closed nor checkpointed."""
-    target.mkdir()
-    for file in path.parent.glob(f"{path.name}*"):
-        shutil.copy(file, target / file.name)
-    return target / path.name
-
-
+@pytest.mark.long
 def test_a_file_of_release_0_1_0_gets_the_index_that_it_lacks(tmp_path: Path, log: list[Entry]) -> None:
     path = tmp_path / "chat.db"
     for _ in range(2):
@@ -76,6 +64,7 @@ def test_the_log_exercises_the_state_machine(log: list[Entry]) -> None:
     machine.close()
 
 
+@pytest.mark.long
 def test_replies_do_not_depend_on_batches(log: list[Entry]) -> None:
     one, many = ChatStateMachine.open(":memory:"), ChatStateMachine.open(":memory:")
     assert one.apply(log) == [reply for entry in log for reply in many.apply([entry])]
@@ -83,32 +72,7 @@ def test_replies_do_not_depend_on_batches(log: list[Entry]) -> None:
     many.close()
 
 
-def check_every_transaction(folder: Path) -> None:
-    """Copy the files when each transaction begins and before it is committed, as a crash would leave them: a copy holds
-    the effects of exactly the entries up to its applied index, and the log can be replayed from there."""
-    log, path = the_log(), folder / "chat.db"
-    copies: list[Path] = []
-    wal_bytes = []
-    machine = ChatStateMachine.open(path)
-    # So little cache that a transaction spills into the -wal file before it is committed.
-    machine.database.conn.execute("PRAGMA cache_size = 2")
-
-    def crash(statement: str) -> None:
-        if statement.startswith(("BEGIN", "COMMIT")):
-            copies.append(copy_of(path, folder / f"crash-{len(copies)}"))
-            wal_bytes.append(copies[-1].with_name("chat.db-wal").stat().st_size)
-
-    machine.database.conn.set_trace_callback(crash)
-    in_batches(machine, log, 40)
-    machine.close()
-    assert len(set(wal_bytes)) > LENGTH // 40 + 1, "nothing had reached the file before a commit: this shows nothing"
-    for copy in copies:
-        with closing(ChatStateMachine.open(copy)) as survivor:
-            assert survivor.digest() == digest_after(log, survivor.applied_index)
-            in_batches(survivor, log, 13)
-            assert survivor.digest() == digest_after(log, LENGTH)
-
-
+@pytest.mark.long
 def test_after_a_crash_the_index_and_the_effects_agree(tmp_path: Path):
     check_every_transaction(tmp_path)
 
@@ -116,7 +80,7 @@ def test_after_a_crash_the_index_and_the_effects_agree(tmp_path: Path):
 # --- files that are refused --------------------------------------------------------------------------------------
 
 
-def test_the_settings_are_those_that_were_reasoned_about(tmp_path: Path) -> None:
+def test_database_has_the_documented_pragmas(tmp_path: Path) -> None:
     machine = ChatStateMachine.open(tmp_path / "chat.db")
     settings = {
         name: machine.database.conn.execute(f"PRAGMA {name}").fetchone()[0]
@@ -132,6 +96,7 @@ def test_the_settings_are_those_that_were_reasoned_about(tmp_path: Path) -> None
     machine.close()
 
 
+@pytest.mark.long
 def test_the_files_are_readable_only_by_their_owner(tmp_path: Path, log: list[Entry]) -> None:
     """Also where the directory is open to others, as the root of a disk often is."""
     machine = ChatStateMachine.open(tmp_path / "chat.db")
@@ -147,6 +112,7 @@ def test_the_files_are_readable_only_by_their_owner(tmp_path: Path, log: list[En
     machine.close()
 
 
+@pytest.mark.long
 def test_no_file_is_mapped_into_memory(tmp_path: Path, log: list[Entry]) -> None:
     """On a full disk a write through a mapping ends the process. SQLite maps -shm files, and no others."""
     machine = ChatStateMachine.open(tmp_path / "chat.db")
@@ -176,7 +142,7 @@ def test_a_newer_database_is_refused(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "command", [AskForSessions("claim", STAMP), Register("t", "ann", "hash", STAMP), MakePrivate(STAMP, STAMP + 1, "u")]
 )
-def test_a_file_that_says_who_may_do_what_is_refused_by_earlier_releases(command: Write) -> None:
+def test_file_with_permissions_is_refused_by_earlier_releases(command: Write) -> None:
     """They would let everybody do everything. The state marks its file wherever it arrives."""
     machine = ChatStateMachine.open(":memory:")
     before = [CreateUser("t", "bob", STAMP), CreateChat(STAMP, "t", "a", STAMP + 1)]
@@ -203,7 +169,7 @@ def test_the_database_of_another_program_is_left_alone(tmp_path: Path) -> None:
     assert path.read_bytes() == before
 
 
-def test_a_file_that_is_no_database_is_refused(tmp_path: Path) -> None:
+def test_non_database_file_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "chat.db"
     path.write_bytes(b"these are not the rows you are looking for" * 50)
     with pytest.raises(StateUnusable, match="the node rebuilds it from its newest snapshot and its log"):
@@ -211,6 +177,7 @@ def test_a_file_that_is_no_database_is_refused(tmp_path: Path) -> None:
     assert path.read_bytes().startswith(b"these are not")
 
 
+@pytest.mark.long
 def test_damage_in_a_file_that_is_too_large_for_a_check_is_found_by_the_next_snapshot(
     tmp_path: Path, log: list[Entry], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -250,6 +217,7 @@ def test_a_file_in_use_is_refused(tmp_path: Path) -> None:
     ChatStateMachine.open(tmp_path / "chat.db").close()
 
 
+@pytest.mark.long
 def test_a_start_does_not_take_a_file_that_is_being_read_for_an_empty_one(
     tmp_path: Path, log: list[Entry], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -15,7 +15,7 @@ ANN, BOB, TEA = 1, 2, 3
 
 # An earlier release has written the last message and nothing more, or has recorded the mentions by its own rules.
 @pytest.mark.parametrize("index", ["applied_index - 1", "(SELECT applied_index FROM progress)"])
-def test_a_file_on_which_an_earlier_release_went_on_is_caught_up_with(tmp_path, index):
+def test_mentions_are_rebuilt_after_an_earlier_release_wrote_the_file(tmp_path, index):
     path = tmp_path / "chat.db"
     commands = [
         CreateUser("t", "ann"),

@@ -6,16 +6,9 @@ from contextlib import closing
 import pytest
 
 from impl.chat.store import snapshots
+from impl.chat.store.tests.files import pinned_pages
 from impl.chat.tests.logs import LENGTH, applied, the_log
 from impl.node.state_machine import SnapshotAbandoned
-from impl.raft.messages import Entry
-
-
-def pinned_pages(machine):
-    """After one more commit: the pages of the -wal file that a read transaction keeps from being checkpointed."""
-    machine.apply([Entry(machine.applied_index + 1, 99, b"")])
-    _, pages, copied = machine.database.conn.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
-    return pages - copied
 
 
 @pytest.fixture
@@ -39,6 +32,7 @@ def test_an_abandoned_snapshot_releases_the_wal_at_once(machine):
     assert pinned_pages(machine) == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("step", ["progress_of", "tables_of", "encode_rows"])
 def test_a_snapshot_that_fails_releases_the_wal(machine, step, monkeypatch):
     def fail(*_):

@@ -64,6 +64,7 @@ PAGE_BYTES = 4096
 # --- taking ------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("in_memory", [False, True])
 def test_a_snapshot_is_the_state_when_it_was_opened(tmp_path: Path, in_memory):
     """Entries applied before the first block is read, and between any two, are not in it."""
@@ -82,6 +83,7 @@ def test_a_snapshot_is_the_state_when_it_was_opened(tmp_path: Path, in_memory):
     prepared.discard()
 
 
+@pytest.mark.long
 def test_a_snapshot_is_read_in_one_thread_while_another_applies(tmp_path: Path):
     machine = applied(tmp_path / "chat.db", the_log()[:MIDDLE])
     snapshot = machine.open_snapshot()
@@ -98,6 +100,7 @@ def test_a_snapshot_is_read_in_one_thread_while_another_applies(tmp_path: Path):
     prepared.discard()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("log_of", [the_log, night_log])
 def test_replicas_export_the_same_bytes(tmp_path: Path, log_of):
     """However the entries fell into batches, and however many expired answers still wait to be deleted."""
@@ -124,6 +127,7 @@ def test_the_file_of_a_snapshot_is_that_of_release_0_1_0(tmp_path: Path):
     assert hashlib.sha256(content).hexdigest() == "4eaf3d210a5a405f2fbba9193273234d384b65f620d55517d3f01c59860fb45b"
 
 
+@pytest.mark.long
 def test_checkpoints_wait_for_the_snapshot(tmp_path: Path):
     """While it is read nothing touches the database file; afterwards the next commit is copied there."""
     path = tmp_path / "chat.db"
@@ -140,6 +144,7 @@ def test_checkpoints_wait_for_the_snapshot(tmp_path: Path):
     machine.close()
 
 
+@pytest.mark.long
 def test_under_constant_load_a_snapshot_comes_to_its_end(tmp_path: Path):
     """Here more is written with each block that is read than a snapshot may cost at first: the next one may cost twice
     as much. Once one is whole, the first bound is in force again."""
@@ -206,8 +211,9 @@ def test_a_snapshot_is_read_once(tmp_path: Path):
 # --- importing ---------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("in_memory", [False, True])
-def test_an_import_has_everything(tmp_path: Path, in_memory):
+def test_import_restores_the_whole_state(tmp_path: Path, in_memory):
     """State, index, term and digest; and what is applied to it from there on ends in the same state."""
     log, blocks = the_log(), snapshot_of(the_log()[:MIDDLE])
     path = ":memory:" if in_memory else tmp_path / "chat.db"
@@ -223,6 +229,7 @@ def test_an_import_has_everything(tmp_path: Path, in_memory):
     machine.close()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("log_of", [the_log, night_log])
 def test_a_retry_after_the_import_gets_its_stored_response(tmp_path: Path, log_of):
     """Every write of the log, sent again to the machine that applied it and to one that got its snapshot."""
@@ -238,6 +245,7 @@ def test_a_retry_after_the_import_gets_its_stored_response(tmp_path: Path, log_o
     other.close()
 
 
+@pytest.mark.long
 def test_the_stream_may_come_in_pieces_of_any_size():
     data = b"".join(snapshot_of(the_log()))
     chance = Random(5)
@@ -252,6 +260,7 @@ def test_the_stream_may_come_in_pieces_of_any_size():
         prepared.discard()
 
 
+@pytest.mark.long
 def test_every_cut_and_every_missing_or_repeated_block_is_refused():
     blocks = snapshot_of(the_log())
     data = b"".join(blocks)
@@ -267,6 +276,7 @@ def test_every_cut_and_every_missing_or_repeated_block_is_refused():
             prepare_state(":memory:", pieces, Origin())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("number", "old"), [(1, b"user-"), (-3, b"create")])
 def test_a_state_that_is_not_the_exported_one_is_refused(tmp_path: Path, number, old):
     """A byte of a name or a text is another one: the digest tells, and the old state is untouched."""
@@ -292,6 +302,7 @@ def test_the_snapshot_of_another_cluster_is_refused():
     prepare_state(":memory:", blocks, Origin("ours", 0, 77)).discard()
 
 
+@pytest.mark.long
 def test_a_full_disk_during_an_import_leaves_nothing_behind(tmp_path: Path):
     blocks = snapshot_of(the_log())
 
@@ -307,6 +318,7 @@ def test_a_full_disk_during_an_import_leaves_nothing_behind(tmp_path: Path):
 # --- installing --------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_a_prepared_state_is_durable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """SQLite has synced nothing of it. A power cut would leave holes in it, which a later start does not see."""
     synced = []
@@ -320,6 +332,7 @@ def test_a_prepared_state_is_durable(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert synced == [prepared.path.read_bytes(), tmp_path]
 
 
+@pytest.mark.long
 def test_after_a_crash_there_is_the_old_state_or_the_new(tmp_path: Path):
     log, blocks = the_log(), snapshot_of(the_log())
     outcomes = []
@@ -368,6 +381,7 @@ def test_the_auxiliary_files_of_the_old_database_are_gone_for_good_before_the_ne
     assert steps == ["sync", "rename", "sync"]
 
 
+@pytest.mark.long
 def test_a_state_that_is_not_ahead_or_of_another_machine_is_not_installed(tmp_path: Path):
     machine = applied(tmp_path / "chat.db", the_log()[:MIDDLE])
     prepared = prepare_state(tmp_path / "chat.db", exported(machine), Origin())
@@ -381,6 +395,7 @@ def test_a_state_that_is_not_ahead_or_of_another_machine_is_not_installed(tmp_pa
     machine.close()
 
 
+@pytest.mark.long
 def test_an_install_keeps_the_counters_and_ends_snapshots(tmp_path: Path):
     machine = applied(tmp_path / "chat.db", the_log()[:MIDDLE])
     snapshot = machine.open_snapshot()

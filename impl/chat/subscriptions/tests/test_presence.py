@@ -36,6 +36,7 @@ class Listening:
         subscriber.close()
 
 
+@pytest.mark.long
 async def test_presence_is_gathered_from_all_nodes(tmp_path, virtual_clock, monkeypatch):
     for name, seconds in (("REPORT_EXPIRY_S", 6.0), ("REPEAT_S", 3.0), ("GRACE_S", 2.0), ("TYPING_S", 4.0)):
         monkeypatch.setattr(presence, name, seconds)
@@ -99,7 +100,7 @@ async def test_presence_is_gathered_from_all_nodes(tmp_path, virtual_clock, monk
 
 
 @pytest.mark.long
-async def test_nothing_is_broadcast_without_presence_subscribers(tmp_path, virtual_clock):
+async def test_presence_is_not_broadcast_without_subscribers(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
         payload = []
         for node in chat.cluster.nodes.values():
@@ -119,6 +120,7 @@ async def test_nothing_is_broadcast_without_presence_subscribers(tmp_path, virtu
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.long
 async def test_a_large_chat_is_left_out(tmp_path, virtual_clock, monkeypatch):
     monkeypatch.setattr(presence, "LARGE_CHAT", 1)
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
@@ -134,6 +136,7 @@ async def test_a_large_chat_is_left_out(tmp_path, virtual_clock, monkeypatch):
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("payload", [b"", b"\xc1", msgspec.msgpack.encode([1, 2]), b"\x91" * 5000])
 async def test_an_invalid_report_is_ignored(payload, tmp_path, virtual_clock):
     async with chatting(tmp_path, count=1) as chat:

@@ -15,7 +15,8 @@ from impl.ui.terminal.tty import handle_key
 TIME = re.compile(r"\d\d:\d\d")
 
 
-async def test_two_people_talk():
+@pytest.mark.long
+async def test_two_users_exchange_messages():
     async with serving(2) as nodes:
         service = nodes.service
         async with Client(nodes.urls) as client, trio.open_nursery() as people:
@@ -60,6 +61,7 @@ async def test_two_people_talk():
                 handle_key(person.controller, "ctrl-d")
 
 
+@pytest.mark.long
 async def test_a_message_that_is_typed_before_the_chats_are_read_waits_for_them():
     async with serving(1) as nodes, Client(nodes.urls) as client, trio.open_nursery() as people:
         service = nodes.service
@@ -73,6 +75,7 @@ async def test_a_message_that_is_typed_before_the_chats_are_read_waits_for_them(
         handle_key(ann.controller, "ctrl-d")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ["/quit", "ctrl-d"])
 async def test_pending_messages_are_sent_before_exit(end):
     async with serving(1) as nodes, Client(nodes.urls) as client:
@@ -102,6 +105,7 @@ async def test_unacknowledged_messages_are_reported_and_do_not_block_exit(autoju
             assert ann.controller.unsent() == ["is anybody there?"]
 
 
+@pytest.mark.long
 async def test_page_down_leaves_the_top_at_once_however_often_page_up_was_pressed():
     with refusing_address() as address:
         async with Client([f"http://{address}"]) as client:
@@ -117,6 +121,7 @@ async def test_page_down_leaves_the_top_at_once_however_often_page_up_was_presse
             assert "line 39" in ann.screen()
 
 
+@pytest.mark.long
 async def test_the_title_bar_reports_an_outage_before_a_call_fails(autojump_clock):
     with refusing_address() as address:
         async with Client([f"http://{address}"]) as client, trio.open_nursery() as people:
@@ -127,6 +132,7 @@ async def test_the_title_bar_reports_an_outage_before_a_call_fails(autojump_cloc
             people.cancel_scope.cancel()
 
 
+@pytest.mark.long
 async def test_the_title_bar_reports_a_lost_subscription_until_it_resumes():
     async with serving(1) as nodes, Client(nodes.urls, timeout_s=0.3) as client, trio.open_nursery() as people:
         service = nodes.service
@@ -143,6 +149,7 @@ async def test_the_title_bar_reports_a_lost_subscription_until_it_resumes():
         handle_key(ann.controller, "ctrl-d")
 
 
+@pytest.mark.long
 async def test_the_title_bar_reports_a_disconnect_at_once():
     a_day = 86400.0  # no call ends before
     async with serving(1) as nodes, Client(nodes.urls, timeout_s=a_day) as client, trio.open_nursery() as people:
@@ -194,6 +201,7 @@ async def test_the_client_keeps_running_during_an_outage():
                 handle_key(person.controller, "ctrl-c")
 
 
+@pytest.mark.long
 async def test_a_chat_that_was_deleted_is_gone_from_the_list():
     async with serving() as nodes:
         service = nodes.service
@@ -217,6 +225,7 @@ async def test_a_chat_that_was_deleted_is_gone_from_the_list():
                 handle_key(person.controller, "ctrl-d")
 
 
+@pytest.mark.long
 async def test_search_results_are_shown_with_context():
     async with serving() as nodes, Client(nodes.urls) as client, trio.open_nursery() as people:
         service = nodes.service
@@ -244,6 +253,7 @@ async def test_search_results_are_shown_with_context():
         handle_key(ann.controller, "ctrl-d")
 
 
+@pytest.mark.long
 async def test_after_a_restore_the_chat_is_reloaded_and_nothing_refers_to_a_lost_message():
     async with serving(1) as nodes, Client(nodes.urls) as client, trio.open_nursery() as people:
         await nodes.service.say("lost")

@@ -62,6 +62,7 @@ def test_entered_lines_can_be_recalled():
     assert typed(b"\x1b[B!", line)[1].text == "two!"
 
 
+@pytest.mark.long
 @given(st.lists(st.sampled_from(["ab", "ü", "👋", "\x1b[D", "\x1b[200~x\ry\x1b[201~", "\x7f", "\x1b[5~"])), st.data())
 def test_keys_may_come_in_pieces(parts, data):
     whole = "".join(parts).encode()

@@ -43,6 +43,7 @@ async def test_a_new_name_is_registered_once_the_password_is_valid():
         await typed(service, OTHER, GOOD)
 
 
+@pytest.mark.long
 async def test_registration_repeats_the_password_if_lookups_require_login():
     service = InMemoryService()
     await typed(service, GOOD, GOOD)

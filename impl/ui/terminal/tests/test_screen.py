@@ -27,7 +27,7 @@ VIEW = View(
 )
 
 
-def test_the_screen():
+def test_screen_renders_the_view():
     lines, column = Screen(40, 12, colors=False).draw(VIEW)
     assert (
         "\n".join(line.rstrip() for line in lines)
@@ -48,7 +48,7 @@ def test_the_screen():
     assert column == 4
 
 
-def test_scrolling_up():
+def test_scrolling_up_shows_older_lines():
     lines, _ = Screen(60, 7, colors=False).draw(VIEW, ScrollPosition(2))
     assert [line.rstrip() for line in lines[1:6]] == [
         "12:00 * ann created this chat",
@@ -119,9 +119,10 @@ def test_a_joiner_between_letters_does_not_hide_their_width():
 PIECES = st.lists(st.sampled_from(["a", "word", " ", " " * 9, "\t", "\n", "漢", "e\u0301", "👩\u200d💻", "❤\ufe0f"]))
 
 
+@pytest.mark.long
 @settings(max_examples=30, derandomize=True, deadline=None)
 @given(PIECES, st.integers(20, 30), st.integers(0, 50))
-def test_nothing_is_lost_or_wider_than_the_terminal(pieces, width, at):
+def test_wrapped_text_is_complete_and_fits_the_terminal(pieces, width, at):
     text = "".join(pieces)
     view = View(text, "node 2 leads", [Row(NOON, text, text)], [Tab(text, 1, True)] * 2, text, min(at, len(text)))
     lines, column = Screen(width, 30, colors=False).draw(view)
@@ -133,7 +134,7 @@ def test_nothing_is_lost_or_wider_than_the_terminal(pieces, width, at):
     assert not any(line.startswith(("\u0301", "\u200d", "\ufe0f", "💻")) for line in shown)
 
 
-def test_what_does_not_fit_ends_in_an_ellipsis():
+def test_overlong_text_ends_in_an_ellipsis():
     view = View("t" * 50, "", [], [Tab("n" * 50, 100, True, True)], "x" * 200, 100)
     lines, _ = Screen(40, 8, colors=False).draw(view)
     assert lines[0].strip() == "t" * 36 + "…"
@@ -141,6 +142,7 @@ def test_what_does_not_fit_ends_in_an_ellipsis():
     assert lines[-1] == f"> …{'x' * 35}…"
 
 
+@pytest.mark.long
 def test_the_open_chat_is_always_in_the_tab_bar():
     for current in range(30):
         tabs = [Tab(f"chat{number}", 0, number == current) for number in range(30)]
@@ -155,6 +157,7 @@ def calls_per_key(rows, text, scrolled=0):
     return calls.total()
 
 
+@pytest.mark.long
 def test_the_work_per_key_does_not_grow_with_what_is_not_visible():
     pastes = [Row(NOON, "ann", f"{number} 漢\n" * 500) for number in range(10)]
     usual = calls_per_key([Row(NOON, "ann", "0 漢\n" * 30)], "漢" * 3000)

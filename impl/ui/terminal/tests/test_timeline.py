@@ -11,6 +11,8 @@ from impl.ui.terminal.tests.people import bob_in_two_chats, shows_tabs
 from impl.ui.terminal.timeline_window import SPARE_ROWS
 from impl.ui.terminal.tty import handle_key
 
+pytestmark = pytest.mark.long
+
 SKIPPED = "unread above: /unread or /read"
 
 
@@ -46,7 +48,7 @@ async def scroll(person, key):
     return numbers_on(person.screen())
 
 
-@pytest.mark.parametrize("edits", [120, pytest.param(2100, marks=pytest.mark.long)])
+@pytest.mark.parametrize("edits", [120, 2100])
 async def test_a_chat_that_ends_in_edits_opens_with_its_messages(edits):
     async with bob_in_two_chats() as (ann, bob, _, milk):
         seq = (await ann.send(milk, "build: 0")).seq
@@ -125,7 +127,6 @@ async def test_a_message_taller_than_the_screen_stays_unread_until_its_start_is_
         assert await unread_at_node(bob, tea) == 0
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("height", [8, 60])
 async def test_scrolling_from_the_first_unread_message_skips_nothing_and_holds_one_page(height):
     async with bob_in_two_chats() as (ann, bob, _, milk):

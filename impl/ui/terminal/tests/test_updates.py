@@ -19,6 +19,7 @@ def polling(no_polling, monkeypatch):
     monkeypatch.setattr(chat_state, "POLL_INTERVAL_S", 0.05, raising=False)
 
 
+@pytest.mark.long
 async def test_a_deleted_message_loses_its_badge_and_its_mention():
     async with bob_in_two_chats() as (ann, bob, _, milk):
         first, second = [(await ann.send(milk, text)).seq for text in ("hello", "tea, @Bob?")]
@@ -31,6 +32,7 @@ async def test_a_deleted_message_loses_its_badge_and_its_mention():
         await shows_tabs(bob, "1 tea 2 milk (2)")
 
 
+@pytest.mark.long
 async def test_names_topics_and_removals_show_at_once():
     async with bob_in_two_chats() as (ann, bob, tea, milk):
         await ann.rename(tea, "mate")
@@ -40,7 +42,7 @@ async def test_names_topics_and_removals_show_at_once():
         await bob.sees(" · bitter")
         await ann.set_topic(tea, "")
         await bob.sees("ann removed the topic")
-        assert "bitter" not in bob.screen().splitlines()[0]
+        await bob.waits_until(lambda screen: "bitter" not in screen.splitlines()[0])  # another request updates it
         await ann.set_profile(name="Ann Lee")
         bob.types("/people")
         await bob.sees("ann [Ann Lee] (owner)")
@@ -49,6 +51,7 @@ async def test_names_topics_and_removals_show_at_once():
         await shows_tabs(bob, "1 mate")
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("polling")
 async def test_changes_without_an_event_are_found():
     async with bob_in_two_chats() as (ann, bob, tea, milk):
@@ -69,6 +72,7 @@ async def test_changes_without_an_event_are_found():
         await bob.sees("(closed account) created this chat")
 
 
+@pytest.mark.long
 async def test_an_invitation_is_announced_once_and_can_be_declined():
     async with bob_in_two_chats() as (ann, bob, tea, _):
         chats = [(await ann.create_chat(name)).chat_id for name in ("plans", "games")]
@@ -97,6 +101,7 @@ async def test_bans_and_declined_invitations_are_described():
             await bob.sees(text)
 
 
+@pytest.mark.long
 async def test_pasted_code_is_sent_as_it_is_and_overlong_text_is_kept():
     texts = ["/* one */\n\ttwo()", "// one\n// two", "// one", "    one\n    two"]
     async with bob_in_two_chats() as (ann, bob, tea, _):

@@ -2,37 +2,11 @@
 
 import pytest
 
+from impl.ui.web.tests.chat_data import OPEN, RECEIVE, SHOW, entry, listed
 from impl.ui.web.tests.engine import Engine
 from impl.ui.web.tests.fake_node import FakeNode
 
-OPEN = """(item) => {
-  globalThis.chats = {
-    me: { user_id: "7", username: "ann" },
-    presence: new Map(),
-    outbox: { of: () => [] },
-    nameOf: (id) => `user ${id}`,
-    draw: () => {},
-  };
-  globalThis.tea = new chat.Chat(chats, item);
-  tea.roles = { owner: "7", moderators: [] };
-  document.body.append(tea.element);
-}"""
-RECEIVE = "(item) => tea.receive(item)"
 COUNTS = "() => [tea.marker.unread, tea.marker.mentions]"
-
-
-def listed(as_of, *, read=1, unread=0, mentions=0):
-    """The chat in the list of the user's chats."""
-    counts = {"as_of": as_of, "read": read, "unread": unread, "mentions": mentions}
-    return {"chat_id": "5", "name": "tea", "topic": "", "user_id": None, **counts}
-
-
-def entry(seq, text="hello", *, kind="text", author="8", about=None):
-    sent_at = f"2026-01-01T10:00:{seq % 60:02}Z"
-    return {"seq": seq, "message_id": str(seq), "kind": kind, "author": author, "text": text, "about": about} | {
-        "chat_id": "5",
-        "sent_at": sent_at,
-    }
 
 
 @pytest.fixture
@@ -50,17 +24,11 @@ def test_a_list_from_before_a_message_leaves_it_unread(page):
     assert page.call(COUNTS) == [0, 0]
 
 
-def test_the_name_of_another_user_that_begins_alike_is_no_mention(page):
+def test_similar_username_is_not_a_mention(page):
     page.call(RECEIVE, entry(2, "@anna, tea?"))
     assert page.call(COUNTS) == [1, 0]
     page.call(RECEIVE, entry(3, "and you, @Ann?"))
     assert page.call(COUNTS) == [2, 1]
-
-
-SHOW = """(entries) => {
-  tea.list.timeline.items = entries.map((entry) => ({ ...entry, reactions: [] }));
-  tea.redraw();
-}"""
 
 
 def test_names_that_arrive_replace_only_the_messages_that_show_them(page):
@@ -76,6 +44,7 @@ def test_the_numbers_of_new_messages_have_a_name_for_screen_readers(page):
     assert [(one["aria-label"], one["role"]) for one in page.call(named)] == [("mentions you", "img"), ("1 new", "img")]
 
 
+@pytest.mark.long
 def test_a_chat_that_moves_up_in_the_list_keeps_the_focus():
     page = Engine("chat_list.js", answer=lambda request: {})
     page.call(
@@ -93,6 +62,7 @@ def test_a_chat_that_moves_up_in_the_list_keeps_the_focus():
     assert page.call(shown) == [["chat-5", True], ["chat-6", False]]
 
 
+@pytest.mark.long
 def test_chats_are_ordered_by_their_last_activity_which_an_edit_does_not_change():
     activity = {"4": "100", "5": "99", "6": "20"}
     node = FakeNode(
@@ -103,7 +73,7 @@ def test_chats_are_ordered_by_their_last_activity_which_an_edit_does_not_change(
 
 
 @pytest.mark.parametrize("departure", [entry(2, "", kind="leave"), entry(2, "8", kind="remove", author="7")])
-def test_a_member_who_departs_is_no_longer_online(page, departure):
+def test_departed_member_is_shown_offline(page, departure):
     present = "() => tea.header.present.textContent + tea.writing.textContent"
     page.call("() => (chats.presence.set('5', { here: ['7', '8'], typing: ['8'] }), tea.drawPresence())")
     assert page.call(present).startswith("Online: user 8")

@@ -2,8 +2,10 @@
 
 import pytest
 
+from impl.ui.web.tests.chat_data import entry, listed
 from impl.ui.web.tests.fake_node import FakeNode, page_of
-from impl.ui.web.tests.test_chat import entry, listed
+
+pytestmark = pytest.mark.long
 
 DIALOGS = """
   Element.prototype.showModal = () => {};

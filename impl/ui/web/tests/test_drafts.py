@@ -2,8 +2,8 @@
 
 import pytest
 
+from impl.ui.web.tests.chat_data import listed
 from impl.ui.web.tests.fake_node import OPEN, FakeNode
-from impl.ui.web.tests.test_chat import listed
 
 TEA = "all.chats.get('5').composer"
 EDIT = f"{TEA}.compose('edit', {{ seq: 1, text: 'old' }})"

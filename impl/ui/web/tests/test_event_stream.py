@@ -48,6 +48,7 @@ class Nodes:
         return {"status": 200, "pieces": pieces, "ends": ends}
 
 
+@pytest.mark.long
 @given(st.lists(st.tuples(st.integers(0, 800), st.integers(1, 300), st.booleans()), max_size=6))
 def test_each_message_is_delivered_once_and_in_order(cuts):
     nodes = Nodes(cuts)

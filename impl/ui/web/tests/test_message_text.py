@@ -12,8 +12,8 @@ from impl.chat.tests.formatting import AS_TYPED, PIECES, TEXTS, lost_and_added
 from impl.chat.tests.texts import SEEDED
 from impl.http import limits
 from impl.ui.web.static_files import assets
+from impl.ui.web.tests.chat_data import OPEN, RECEIVE, SHOW, entry, listed
 from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.test_chat import OPEN, RECEIVE, SHOW, entry, listed
 
 CONNECT = "() => { chats.cluster = tea.markdown.cluster = new cluster.Cluster('http://a'); }"
 FIND = """(tag) => tea.messages.querySelectorAll(tag).map(
@@ -62,6 +62,7 @@ def test_texts_are_plain_until_one_request_brings_their_trees():
     assert node.batches == [["*b*", "*a*"]]
 
 
+@pytest.mark.long
 def test_many_and_long_texts_are_split_within_the_limits():
     node, texts = Node(), [f"*{n}*" for n in range(110)] + [f"*{n}{'茶' * 3990}*" for n in range(8)]
     page = showing(node, *texts)
@@ -84,6 +85,7 @@ def test_a_node_without_markdown_is_asked_rarely_until_it_is_upgraded():
 cache = Engine("markdown_cache.js")
 
 
+@pytest.mark.long
 @given(st.lists(st.sampled_from([*PIECES, "    ", "+", "1)", "a", "é"]), max_size=8).map("".join))
 def test_a_text_that_is_not_requested_has_no_markup(text):
     is_requested = (
@@ -110,6 +112,7 @@ def test_bare_links_end_before_punctuation_and_are_not_made_in_code_or_labels():
     assert hrefs == ["http://a.example/b_(c)", "http://d.example", "http://g.example"]
 
 
+@pytest.mark.long
 def test_mentions_of_members_are_highlighted():
     node = Node()
     page = showing(node, "@Ann, **@bob**. @cid `@bob` x@bob")
@@ -226,6 +229,7 @@ def test_preview_keeps_the_markers_that_carry_meaning(text, preview):
     assert message_and_preview(text)[1] == preview
 
 
+@pytest.mark.long
 @SEEDED
 @given(TEXTS.filter(lambda text: "](http" not in text))
 def test_messages_and_previews_lose_only_markers(text):

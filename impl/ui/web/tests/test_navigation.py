@@ -5,9 +5,11 @@ import re
 import pytest
 
 from impl.ui.web.static_files import assets
+from impl.ui.web.tests.chat_data import entry, listed
 from impl.ui.web.tests.engine import Engine
 from impl.ui.web.tests.fake_node import FakeNode, page_of
-from impl.ui.web.tests.test_chat import entry, listed
+
+pytestmark = pytest.mark.long
 
 INVITATION = {"chat_id": "5", "name": "tea", "private": False, "invited_by": "8"}
 INVITATIONS_EVENT = "all.stream.handle({ event: 'invitations', data: '{}' })"
@@ -43,7 +45,7 @@ def test_a_double_click_answers_an_invitation_once(button, route):
     ("reason", "words"),
     [("not-invited", "invite you as ann"), ("banned", "You are banned"), ("unknown-chat", "does not exist")],
 )
-def test_an_outsider_is_told_what_to_do(reason, words):
+def test_non_member_sees_how_to_join(reason, words):
     node = FakeNode()
     node.routes["PUT /v1/chats/5/members/me"] = lambda _: reason
     node.go_to("5")

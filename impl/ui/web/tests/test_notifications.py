@@ -2,8 +2,8 @@
 
 import pytest
 
+from impl.ui.web.tests.chat_data import entry, listed
 from impl.ui.web.tests.fake_node import FakeNode
-from impl.ui.web.tests.test_chat import entry, listed
 
 BROWSER = """
   globalThis.notified = [];
@@ -26,6 +26,7 @@ def notified(node):
     return node.page.call("() => notified")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("chat", "message", "notifications", "title"),
     [
@@ -53,12 +54,14 @@ def test_the_first_message_of_a_new_direct_chat_notifies():
     assert notified(node) == ["bob: hi"]
 
 
+@pytest.mark.long
 def test_messages_that_were_missed_while_disconnected_share_one_notification():
     node = opened(listed(1))
     node.receive(*(entry(seq, f"@ann {seq}") for seq in range(2, 40)), entry(40, "to all"))
     assert notified(node) == ["bob in tea: @ann 39"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("change", [{"read": 2}, {"muted": True}])
 def test_a_chat_that_another_device_has_read_or_muted_does_not_notify(change):
     node = opened(listed(1))
@@ -67,12 +70,14 @@ def test_a_chat_that_another_device_has_read_or_muted_does_not_notify(change):
     assert notified(node) == []
 
 
+@pytest.mark.long
 def test_a_message_that_is_deleted_at_once_does_not_notify():
     node = opened(listed(1))
     node.receive(entry(2, "@ann oops"), entry(3, "", kind="delete", about=2))
     assert notified(node) == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_focus", [True, False])
 def test_the_open_chat_notifies_only_from_a_window_in_the_background(has_focus):
     node = opened(listed(1))

@@ -4,6 +4,8 @@ import pytest
 
 from impl.ui.web.tests.fake_chat import ANN, BOB, CHAT, CY, TIMELINE, FakeChat
 
+pytestmark = pytest.mark.long
+
 POLL_MS = 15_000
 
 

@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -47,8 +48,9 @@ def opened(service, storage=None):
     return page
 
 
+@pytest.mark.long
 @given(st.lists(st.sampled_from(OUTCOMES), max_size=8), st.lists(STEPS, max_size=8))
-def test_it_is_sent_once_and_in_its_order(outcomes, steps):
+def test_messages_are_sent_once_and_in_order(outcomes, steps):
     service, written = Service(outcomes), []
     page = opened(service)
     for step in steps:
@@ -98,7 +100,7 @@ def test_a_message_written_as_the_session_ends_is_sent_after_the_next_login():
     assert list(service.texts.values()) == ["hello"]
 
 
-def test_nothing_is_sent_after_a_log_out():
+def test_logout_stops_pending_messages():
     service = Service(["lost before"])
     page = opened(service)
     page.call(WRITE, "hello")

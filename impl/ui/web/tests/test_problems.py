@@ -19,6 +19,7 @@ def describe():
     return lambda problem: page.call("(problem) => new cluster.RequestRejected(400, problem).message", problem)
 
 
+@pytest.mark.long
 def test_no_problem_is_described_in_terms_of_the_api(describe):
     for kind in problems.KINDS:
         sentence = describe({"type": kind.type, "title": kind.title, "detail": "Send PUT /v1/chats/5."})

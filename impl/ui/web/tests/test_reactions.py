@@ -31,6 +31,7 @@ def test_a_deleted_reaction_disappears():
     assert tab.value(SHOWN) == ["+ 1"]
 
 
+@pytest.mark.long
 def test_further_reactions_are_behind_a_button():
     tab = showing(*((BOB, str(number)) for number in range(23)))
     assert tab.value(SHOWN)[19:] == ["19 1", "more …"]
@@ -38,6 +39,7 @@ def test_further_reactions_are_behind_a_button():
     assert tab.value("document.body.lastChild.querySelectorAll('li').length") == 23
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("own", "count"), [([], 1), ([PLAIN_HEART], 2), ([PLAIN_HEART, RED_HEART], 2)])
 @pytest.mark.parametrize("button", [f"{RED_HEART} {{}}", f"React with {RED_HEART}"], ids=["reaction", "action bar"])
 def test_the_spellings_of_an_emoji_share_a_button_that_takes_back_the_users_own(button, own, count):
@@ -47,6 +49,7 @@ def test_the_spellings_of_an_emoji_share_a_button_that_takes_back_the_users_own(
     assert sent(tab, "text") == (own or [RED_HEART])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("text", "variant"), [(SPAM, SPAM), (PLAIN_HEART, RED_HEART)], ids=["overlong", "emoji"])
 @pytest.mark.parametrize(
     ("owner", "moderators", "deleted"), [("7", [], [2, 3, 4, 6]), ("9", [], [2, 4, 6]), ("8", ["7"], [2, 4, 6])]

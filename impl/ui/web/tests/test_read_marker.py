@@ -7,6 +7,7 @@ from impl.ui.web.tests.fake_chat import ANN, CHAT, MARKER, TIMELINE, FakeChat
 ABOVE = ["↑ Unread", "Mark all read"]
 
 
+@pytest.mark.long
 def test_a_chat_opens_at_its_first_unread_message_and_is_read_by_scrolling():
     tab = FakeChat(150, read=40).open()
     assert (tab.on_screen[:2], tab.read, tab.buttons) == ([40, 41], 48, ["↓ 99+ new"])
@@ -14,6 +15,7 @@ def test_a_chat_opens_at_its_first_unread_message_and_is_read_by_scrolling():
     assert (tab.read, tab.buttons) == (56, ["↓ 94 new"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "jump",
     ["list.showEnd()", "find(28)", "messages.scrollTop = 1e6", f"composer.text.value = 'hi'; {CHAT}.composer.send()"],
@@ -26,6 +28,7 @@ def test_messages_that_a_jump_skips_stay_unread_until_they_are_seen(jump):
     assert (tab.read, tab.buttons, tab.title) == (30, ["↓ Newest"], "Telegraft")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("jump", ["list.showEnd()", f"composer.text.value = 'hi'; {CHAT}.composer.send()"])
 def test_the_end_of_the_window_is_not_seen_while_the_end_of_the_chat_loads(jump):
     tab = FakeChat(200, read=50).open()
@@ -36,6 +39,7 @@ def test_the_end_of_the_window_is_not_seen_while_the_end_of_the_chat_loads(jump)
     assert not tab.value(f"{CHAT}.marker.isCleared({last})")
 
 
+@pytest.mark.long
 def test_a_new_member_starts_at_the_end_and_can_mark_all_read():
     tab = FakeChat(200, read=0).open()
     assert (tab.on_screen[-1], tab.read, tab.buttons) == (200, 0, ABOVE)
@@ -43,6 +47,7 @@ def test_a_new_member_starts_at_the_end_and_can_mark_all_read():
     assert (tab.read, tab.buttons) == (200, [])
 
 
+@pytest.mark.long
 def test_a_mention_below_the_screen_is_announced_and_stays_unread():
     tab = FakeChat(15).open()
     tab.scroll(-1)
@@ -54,6 +59,7 @@ def test_a_mention_below_the_screen_is_announced_and_stays_unread():
     assert (tab.read, tab.buttons, tab.title) == (16, ["↓ 1 new"], "• Telegraft")
 
 
+@pytest.mark.long
 def test_a_mention_that_a_burst_pushes_past_the_screen_stays_unread():
     tab = FakeChat(1).open()
     tab.post("@ann look")
@@ -62,6 +68,7 @@ def test_a_mention_that_a_burst_pushes_past_the_screen_stays_unread():
     assert (tab.read, tab.buttons[0]) == (1, "↑ Unread @")
 
 
+@pytest.mark.long
 def test_a_hidden_tab_reads_nothing_until_it_is_shown():
     tab = FakeChat(1).open()
     tab.do("document.visibilityState = 'hidden'")
@@ -72,6 +79,7 @@ def test_a_hidden_tab_reads_nothing_until_it_is_shown():
     assert tab.read == 2
 
 
+@pytest.mark.long
 def test_own_messages_outside_the_window_do_not_hold_the_marker_back():
     tab = FakeChat(0)
     tab.post_many(100, author=ANN)

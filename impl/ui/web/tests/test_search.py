@@ -2,9 +2,9 @@
 
 import pytest
 
+from impl.ui.web.tests.chat_data import entry, listed
 from impl.ui.web.tests.engine import Engine
 from impl.ui.web.tests.fake_node import FakeNode
-from impl.ui.web.tests.test_chat import entry, listed
 
 SEARCH = """() => {
   const session = { user_id: "7", username: "ann" };
@@ -57,6 +57,7 @@ def test_the_progress_stays_when_the_request_gives_up(page):
     assert page.call(NOTE) == "25% done"
 
 
+@pytest.mark.long
 def test_the_progress_does_not_replace_the_chats_once_the_field_is_empty(page):
     page.run(1000)
     page.call("() => { shown.words.value = ''; shown.search(); }")
@@ -64,6 +65,7 @@ def test_the_progress_does_not_replace_the_chats_once_the_field_is_empty(page):
     assert page.call(NOTE).startswith("No chats yet")
 
 
+@pytest.mark.long
 def test_another_refusal_is_not_shown_as_progress(node):
     node.refuse("no-leader", "there is no leader")
     page = Engine("chat_list.js", answer=node.answer)
@@ -85,12 +87,14 @@ def searched(pages):
     return node
 
 
+@pytest.mark.long
 def test_results_after_empty_and_short_pages_are_shown_with_their_authors():
     text = searched([[], [entry(1, "green tea")], [], [entry(2, "black tea", author="9")]]).text("all.list")
     assert [part for part in ("bob in tea", "green tea", "cy in tea", "black tea") if part not in text] == []
     assert "No results" not in text
 
 
+@pytest.mark.long
 def test_a_long_search_pauses_without_claiming_that_nothing_matches():
     node = searched([[]] * 60 + [[entry(1, "green tea")]])
     assert node.text("all.list") == "Nothing so far.Show more"

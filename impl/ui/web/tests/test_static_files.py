@@ -52,13 +52,15 @@ async def test_the_policy_stays_valid_for_hosts_that_it_cannot_name(url, sources
     assert [source for source in allowed if "127.0.0.1" not in source] == sources
 
 
-@pytest.mark.parametrize("name", assets())
-async def test_a_file_is_sent_once_as_long_as_it_stays_the_same(name):
-    answer = await get(f"/page/{name}")
-    assert (answer.status, answer.body) == (200, assets()[name].content)
-    assert (answer.headers["cache-control"], answer.headers["x-content-type-options"]) == ("no-cache", "nosniff")
-    again = await get(f"/page/{name}", **{"If-None-Match": answer.headers["etag"]})
-    assert (again.status, again.body) == (304, b"")
+@pytest.mark.long
+async def test_a_file_is_sent_once_as_long_as_it_stays_the_same():
+    app = create_app(FakeService())
+    for name, asset in assets().items():
+        answer = await call(app, "GET", f"/page/{name}", user=None)
+        assert (answer.status, answer.body) == (200, asset.content), name
+        assert (answer.headers["cache-control"], answer.headers["x-content-type-options"]) == ("no-cache", "nosniff")
+        again = await call(app, "GET", f"/page/{name}", user=None, headers={"If-None-Match": answer.headers["etag"]})
+        assert (again.status, again.body) == (304, b""), name
 
 
 async def test_after_a_node_was_added_the_page_is_sent_again_with_its_new_policy():
@@ -83,6 +85,8 @@ def test_the_login_form_states_the_minimum_password_length():
     assert f"PASSWORD_MIN = {PASSWORD_MIN_CHARACTERS};" in TEXTS["credentials.js"]
 
 
-@pytest.mark.parametrize("name", [name for name in TEXTS if name.endswith(".js")])
-def test_texts_never_become_markup(name):
-    assert not re.search(r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(|new Function", TEXTS[name])
+def test_texts_never_become_markup():
+    unsafe = re.compile(r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(|new Function")
+    scripts = [name for name in TEXTS if name.endswith(".js")]
+    assert scripts
+    assert [name for name in scripts if unsafe.search(TEXTS[name])] == []

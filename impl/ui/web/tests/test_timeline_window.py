@@ -2,10 +2,10 @@
 
 import pytest
 
+from impl.ui.web.tests.chat_data import listed
 from impl.ui.web.tests.engine import Engine
 from impl.ui.web.tests.fake_chat import CHAT, CY, TIMELINE, FakeChat
 from impl.ui.web.tests.fake_node import OPEN, page_of
-from impl.ui.web.tests.test_chat import listed
 
 pytestmark = pytest.mark.long
 
@@ -93,7 +93,7 @@ def test_missed_events_are_made_up_for(sign):
 @pytest.mark.parametrize(
     ("failure", "status"), [(None, "be loaded."), ("too-many-requests", "be loaded."), ("not-found", "is upgraded")]
 )
-def test_a_chat_that_fails_to_open_says_so_stays_unread_and_loads_later(failure, status):
+def test_chat_that_fails_to_open_shows_an_error_stays_unread_and_loads_later(failure, status):
     tab = FakeChat(2, read=0)
     tab.do("clearInterval(all.polling)")
     working = tab.routes[TIMELINE]
@@ -135,7 +135,7 @@ def test_a_later_load_that_fails_is_shown_and_retried(load):
 @pytest.mark.parametrize(
     ("fragment", "route"), [("mentions", "GET /v1/users/me/mentions"), ("6", "PUT /v1/chats/6/members/me")]
 )
-def test_a_page_or_link_without_a_response_says_so_and_is_retried(fragment, route):
+def test_unanswered_page_or_link_shows_an_error_and_is_retried(fragment, route):
     tab = FakeChat(1)
     tab.routes[route] = lambda _: None
     tab.go_to(fragment)

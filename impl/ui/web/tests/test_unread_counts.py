@@ -2,8 +2,8 @@
 
 import pytest
 
+from impl.ui.web.tests.chat_data import entry, listed
 from impl.ui.web.tests.engine import Engine
-from impl.ui.web.tests.test_chat import entry, listed
 
 OPEN = """(items) => {
   globalThis.all = new chat_list.ChatList(new cluster.Cluster("http://a"), { user_id: "7", username: "ann" }, {});
@@ -41,6 +41,7 @@ def page():
     return Page()
 
 
+@pytest.mark.long
 def test_deleted_messages_lose_their_badge_and_their_mention(page):
     page.summaries = [listed(5)]
     page.receive(entry(4, "", kind="delete", about=2), entry(5, "", kind="delete", about=3))
@@ -48,6 +49,7 @@ def test_deleted_messages_lose_their_badge_and_their_mention(page):
     assert page.requests == 1
 
 
+@pytest.mark.long
 def test_a_count_that_a_new_message_overtook_is_fetched_again(page):
     page.summaries = [listed(4, unread=1), listed(5, unread=2)]
     page.receive(entry(4, "", kind="delete", about=2), entry(5))
@@ -60,6 +62,7 @@ def test_edits_and_reactions_leave_the_counts_alone(page):
     assert page.requests == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("summary", [listed(3), listed(3, read=3)], ids=["erased", "read on another device"])
 def test_counts_are_polled_only_while_any_is_shown(page, summary):
     page.summaries = [summary]

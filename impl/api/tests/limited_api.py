@@ -1,0 +1,24 @@
+"""An API with quotas, and requests to it."""
+
+from impl.api.quotas import Quotas
+from impl.api.rate_limiter import RateLimiter
+from impl.api.tests.asgi import head_of
+from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES
+from impl.runtime.config import DEFAULT_WRITES_PER_S
+
+SEND, TEXT = "/v1/chats/9/messages/t", b'{"text":"a"}'
+ANN, BOB = "7", "8"
+
+
+def limited(burst, refill_s, *, reads=(0, 0.0)):
+    quotas = Quotas(DEFAULT_WRITES_PER_S)
+    quotas.writes.rate = RateLimiter(burst, refill_s, TOO_MANY_WRITES)
+    quotas.reads.rate = RateLimiter(*reads, TOO_MANY_REQUESTS)
+    return quotas
+
+
+async def via_fast_path(fast_path, user, method="PUT", target=SEND, body=TEXT):
+    answer = await fast_path(
+        head_of(method, target.encode(), [(b"host", b"a"), (b"telegraft-user", user.encode())]), body
+    )
+    return answer.status, answer.headers

@@ -1,0 +1,42 @@
+"""Builds the smallest valid request for each operation."""
+
+import json
+from urllib.parse import urlencode
+
+from harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS
+from impl.api import openapi
+from impl.api.tests.fake_service import WEBHOOK_TOKEN
+
+DOCUMENT = json.loads(openapi.document())
+
+
+def minimal_value(schema):
+    """The smallest value that fits a schema, so that it is not for its values that a request is refused."""
+    if "$ref" in schema:
+        return minimal_value(DOCUMENT["components"]["schemas"][schema["$ref"].rpartition("/")[2]])
+    if "enum" in schema:
+        return schema["enum"][0]
+    match schema.get("type"):
+        case "object":
+            return {name: minimal_value(schema["properties"][name]) for name in schema.get("required", ())}
+        case "array":
+            return [minimal_value(schema["items"])]
+        case "integer":
+            return schema.get("minimum", 0)
+        case "boolean":
+            return False
+    return "1" if "pattern" in schema else "kettle drums"[: schema.get("minLength", 1)]
+
+
+def minimal_request(operation, user, chat):
+    """The smallest request for an operation: its target, its body and its headers."""
+    path = openapi.template(operation.path).format(
+        user=user, chat=chat, session=1, txn_id=1, seq=1, token=WEBHOOK_TOKEN
+    )
+    needed = [parameter for parameter in operation.parameters if parameter["in"] == "query" and parameter["required"]]
+    query = {one["name"]: minimal_value(one["schema"]) for one in needed} | (
+        {"ids": 1} if operation.endpoint == "users" else {}
+    )
+    told = DOCUMENT["paths"][openapi.template(operation.path)][operation.method.lower()].get("requestBody")
+    body = json.dumps(minimal_value(told["content"]["application/json"]["schema"])).encode() if told else b""
+    return f"{path}?{urlencode(query)}", body, HANDSHAKE_HEADERS if operation.endpoint == "socket" else {}
