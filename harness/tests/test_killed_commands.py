@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.bench.tests.test_explorer import SKETCH
+from harness.bench.tests.tla_sketch import SKETCH
 
 pytestmark = pytest.mark.long
 

@@ -50,7 +50,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import derived
 from impl.chat.store.database import FORMAT_3_USER_VERSION, FORMAT_4_USER_VERSION, Origin, open_read_only
 from impl.chat.store.migration import FORMAT_3_SCHEMA, FORMAT_5_SCHEMA, FORMAT_6_SCHEMA
-from impl.chat.store.tests.test_database import copy_of
+from impl.chat.store.tests.files import copy_of
 from impl.cli.app import build
 from impl.cli.restore import restore
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask

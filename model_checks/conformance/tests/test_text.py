@@ -8,7 +8,7 @@ from hypothesis import given
 from impl.chat import text as rules
 from impl.chat import unicode_14
 from impl.chat.tests import texts
-from impl.chat.tests.test_text import every_character
+from impl.chat.tests.texts import every_character
 from spec.chat import mentions, search
 
 

@@ -49,7 +49,11 @@ def edit(monkeypatch):
 
 @pytest.mark.long
 def test_a_moderator_who_may_act_on_a_moderator_is_shown_in_the_fewest_steps(edit):
-    edit(chats.manage, "rank <= other", "not rank or other == 2 or command.actor == command.user_id")
+    edit(
+        chats.manage,
+        "actor_rank <= user_rank",
+        "not actor_rank or user_rank == OWNER or command.actor == command.user_id",
+    )
     result = check({"roles": scenarios_with_two_moderators()})
     assert result.verdict == "invalid"
     assert "at step 9," in result.reason  # three users, a chat, two joins, two promotions and the removal
@@ -60,7 +64,9 @@ def test_a_moderator_who_may_act_on_a_moderator_is_shown_in_the_fewest_steps(edi
 @pytest.mark.long
 def test_a_difference_that_depends_on_the_role_of_a_third_user_is_found(edit):
     moderators = "list_roles(state, commands.ListRoles(command.actor, command.chat_id), membership).moderators"
-    edit(chats.manage, "rank <= other", f"rank <= other or (kind == 'ban' and len({moderators}) > 1)")
+    edit(
+        chats.manage, "actor_rank <= user_rank", f"actor_rank <= user_rank or (kind == 'ban' and len({moderators}) > 1)"
+    )
     assert failure_of(*scenarios_with_two_moderators()).divergence.found.reason == "not-allowed"
 
 
