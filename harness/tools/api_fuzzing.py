@@ -18,14 +18,12 @@ from __future__ import annotations
 import argparse
 import json
 import os
-import ssl
 import subprocess
 import sys
 import tempfile
 import time
 import tomllib
 import uuid
-from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -164,17 +162,11 @@ def succeeded_operations(events: Path) -> set[str]:
     return done
 
 
-@cache
-def _tls_context() -> ssl.SSLContext:
-    """Return one context for all clients, because loading the trusted CAs costs more than a request."""
-    return ssl.create_default_context()
-
-
 def request(url: str, method: str, path: str, headers: dict[str, str], body: object = None) -> httpx2.Response:
     """Send a request, retrying on 429, 503 and 504: fuzzing may have hit the login rate limit or changed the leader."""
     if method == "POST":
         headers = headers | {header_formats.TXN_HEADER: uuid.uuid4().hex}
-    with httpx2.Client(trust_env=False, timeout=60, verify=_tls_context()) as client:
+    with httpx2.Client(trust_env=False, timeout=60) as client:
         for _ in range(ATTEMPTS):
             response = client.request(method, url + path, headers=headers, json=body)
             if response.status_code not in (429, 503, 504):
