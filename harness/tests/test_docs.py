@@ -111,8 +111,8 @@ async def test_metrics_exist(tmp_path: Path, virtual_clock: trio.abc.Clock) -> N
 
 def test_the_readme_puts_the_command_into_the_path_before_it_uses_it() -> None:
     before, _, after = TEXTS["README.md"].partition('export PATH="$PWD/.venv/bin:$PATH"\n')
-    assert "\ntelegraft " not in before
-    assert "\ntelegraft " in after
+    assert not list(commands_in(before))
+    assert list(commands_in(after))
 
 
 def test_targets_of_make_exist() -> None:
