@@ -3,6 +3,15 @@
 The event and effects determine the action, so there is no search. A step is one action or none (a *stutter*), followed
 by spontaneous actions that its effects reveal: sending entries, starting a round, transferring leadership, stepping
 down. Delay, loss, duplication and reordering need no actions, because any message ever sent may arrive.
+
+    core event                      action
+    Tick at the election timeout    Timeout, or Abandon if the server may not campaign
+    Tick on a leader                BeginRound, AppendEntries; StepDown without a quorum
+    Receive                         Receive; Disregard for a vote request while a leader is active
+    Propose, Read                   ClientRequest, ReadRequest; none if refused
+    Reconfigure, Transfer, Compact  the action of that name; none if refused
+    Persisted                       Fsync
+    ChunkStored                     Install if the snapshot is complete, else Acknowledge
 """
 
 from __future__ import annotations

@@ -7,6 +7,8 @@ runs/campaign/20260801T120000Z-1/
   run/              the folders of the seeds' runs that are kept; named by --name
   shrink/           the run with the smallest schedule that reproduced the violation
   counterexample    a link to that run, or to the first invalid one
+
+Runs count in order of completion, not of seeds, so that a stalled run cannot hide another's violation.
 """
 
 from __future__ import annotations

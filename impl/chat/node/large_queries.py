@@ -2,6 +2,9 @@
 
 Such a query first runs like any other, but within a budget of SQLite instructions. If it needs more, it runs again on a
 thread, on a fixed view of the state, while entries are applied. Either way its result is that of a single state.
+
+Pages that are read between entries would mix states. The view has a cost: it needs a commit, so the query is refused if
+the disk is too full to commit, and it waits for other large queries.
 """
 
 from __future__ import annotations
