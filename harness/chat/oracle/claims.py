@@ -117,7 +117,7 @@ def _reported_claims(call: Call, reply: spec.Reply, repeated: bool) -> dict[int,
         return claims
 
     acknowledged = acknowledged_entry(command, reply)
-    if acknowledged is None or call.is_query:
+    if acknowledged is None or call.is_query:  # a query has no entry, whatever its reply says
         may_be_stored = repeated and not is_reuse(reply)  # ``transaction-reused`` is never stored
         most = None if may_be_stored else reply.as_of
         entries = reply.items if isinstance(reply, spec.Messages) else ()

@@ -688,10 +688,10 @@ TWO_STEP_QUERIES: dict[str, Callable[[Question, State, Sequence[State], Json], I
 """The allowed responses of each endpoint that may first read one of the ``earlier`` states, which include the last."""
 
 
-def responses_to_query(q: Question, states: Sequence[State], found: Json) -> Iterator[Json]:
+def responses_to_query(q: Question, states: Sequence[State], response: Json) -> Iterator[Json]:
     """Yield the responses that a query may get from these successive states, the newest first."""
     for count in range(len(states), 0, -1):
-        yield from responses_at_last(q, states[:count], found)
+        yield from responses_at_last(q, states[:count], response)
 
 
 def responses_at_last(q: Question, states: Sequence[State], response: Json) -> Iterator[Json]:

@@ -268,7 +268,7 @@ class Ledger(Generic[P]):
         response = part.response
         states = self._log.states
         chat_id = part.question.path.get("chat")
-        allowed_in = partial(api_model.responses_to_query, part.question, found=response)
+        allowed_in = partial(api_model.responses_to_query, part.question, response=response)
         expected = response | next(allowed_in(states.between(low, high)))
 
         for index in indices_before(low):

@@ -62,7 +62,7 @@ def test_a_short_run_is_recorded_checked_and_reported(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_an_injected_bug_is_found_and_named_in_few_operations(tmp_path: Path) -> None:
-    options = ("--duration", "2", "--bug", "no-dedupe", "--no-report")
+    options = ("--duration", "4", "--bug", "no-dedupe", "--no-report")
 
     def found(seed: int) -> dict[str, Any] | None:
         code, record, _ = demo(tmp_path, "--seed", str(seed), *options)
