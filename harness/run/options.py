@@ -15,7 +15,7 @@ from harness.faults.corrupt_file import DamageFamily
 from harness.faults.family import TARGETS, group_sizes
 from harness.faults.registry import FAMILIES
 from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RUNS, RunParams
-from impl.cli.options import given_arguments
+from impl.cli.arguments import given_arguments
 from model_checks.mutants.demo_bug_names import IN_SESSIONS
 
 LINK_FAULTS = frozenset({"partition", "partial-partition", "slow-link", "client-link"})

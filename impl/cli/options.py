@@ -5,7 +5,7 @@ from __future__ import annotations
 import codecs
 import os
 import shlex
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
@@ -128,20 +128,3 @@ def _with_advice(message: str, reason: str, urls: list[str]) -> str:
     if urls == [DEFAULT_CLUSTER]:
         return f"{message}. The default node is {DEFAULT_CLUSTER}; use `--cluster URL` to choose another"
     return message
-
-
-def given_arguments(context: typer.Context, *, without: Collection[str]) -> list[str]:
-    """Return the arguments that repeat the running command, with canonical names and ``without`` some options."""
-    words = []
-    for parameter in context.command.params:
-        name = parameter.opts[0]
-        value = context.params[parameter.name or ""]
-        if value is None or str(value) == str(parameter.default) or name in without:
-            continue
-
-        for item in value if isinstance(value, list | tuple) else [value]:
-            if parameter.param_type_name == "option":
-                words.append(name)
-            if item is not True:
-                words.append(str(item))
-    return words

@@ -21,7 +21,7 @@ from typing import Literal
 
 import typer
 
-from impl.cli.options import given_arguments
+from impl.cli.arguments import given_arguments
 from linearizability.ci_report import CheckResult, write_ci_reports
 from linearizability.output import OutputLost, writing_to
 from linearizability.verdict import EXIT_CODES, ExitCode, Verdict
