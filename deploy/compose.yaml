@@ -1,4 +1,4 @@
-# Three nodes with TLS on one machine. See docs/operations/deployment.md.
+# Three nodes with TLS on one machine. See docs/operations/containers.md.
 name: telegraft
 
 x-container: &container

@@ -1,4 +1,4 @@
-# Needs the secret telegraft-certs, and an image that the cluster can pull. See docs/operations/deployment.md.
+# Needs the secret telegraft-certs, and an image that the cluster can pull. See docs/operations/containers.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

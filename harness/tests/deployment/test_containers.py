@@ -27,7 +27,7 @@ WAITING = "waiting for initial members"
 
 
 class Cluster:
-    """Three containers, and what docs/operations/deployment.md tells their operator to do."""
+    """Three containers, and what docs/operations/containers.md tells their operator to do."""
 
     def __init__(self, engine, nodes):
         self.engine, self.nodes = engine, nodes
