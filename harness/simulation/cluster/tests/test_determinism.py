@@ -9,15 +9,12 @@ from hashlib import blake2b
 import msgspec
 import pytest
 
-from harness.simulation.cluster.draw import FEATURES, THEMES, draw_plan
+from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.run import run_plan
 
 pytestmark = pytest.mark.long
 
-DISTINCT_SEEDS = (1, 2, 5, 6, 8, 9, 3)
-"""Episodes, a tour with logins, a storm with httpx2, a calm run, a separate state machine, TLS, and traces."""
-
-FURTHER_SEEDS = ((0, 4, 7), range(10, 15), range(15, 20))
+SEEDS_PER_TEST = 5
 
 
 def summary(seed):
@@ -29,17 +26,9 @@ def summary(seed):
     return f"{seed} {outcome.digest} {rest} {outcome.failure and outcome.failure.property}"
 
 
-def test_distinct_seeds_cover_every_theme_and_feature():
-    assert {THEMES[seed] for seed in DISTINCT_SEEDS} == set(THEMES)
-    features = [FEATURES.get(seed) for seed in DISTINCT_SEEDS]
-    assert all(feature in features for feature in FEATURES.values())
-
-
-@pytest.mark.parametrize(
-    "numbers", [DISTINCT_SEEDS, *(pytest.param(numbers, marks=pytest.mark.slow) for numbers in FURTHER_SEEDS)]
-)
-def test_an_outcome_depends_on_neither_the_hash_seed_nor_earlier_runs(numbers):
-    seeds = [str(seed) for seed in numbers]
+@pytest.mark.parametrize("first", [0, 5, *(pytest.param(first, marks=pytest.mark.slow) for first in (10, 15))])
+def test_an_outcome_depends_on_neither_the_hash_seed_nor_earlier_runs(first):
+    seeds = [str(seed) for seed in range(first, first + SEEDS_PER_TEST)]
     with ExitStack() as stack:
         children = [
             stack.enter_context(
