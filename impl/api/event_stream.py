@@ -59,7 +59,7 @@ class EventStream:
                 subscriber.is_readable
                 or subscriber.presence_updates
                 or subscriber.has_invitation_news
-                or await stream.pause()
+                or await stream.pause()  # waits to be woken; False once the client has disconnected
             ):
                 events = await subscriber.read()
                 notices = b""

@@ -54,9 +54,11 @@ class ApiMiddleware:
                 started = True
             await send(message)
 
-        if origin and scope["method"] == "OPTIONS" and "Access-Control-Request-Method" in headers:
+        is_preflight = scope["method"] == "OPTIONS" and "Access-Control-Request-Method" in headers
+        if origin and is_preflight:
             await Response(status_code=204, headers=dict(PREFLIGHT))(scope, receive, send_with_headers)
             return
+
         try:
             reject_cross_site(scope["method"], headers, self._urls, self._allowed_origins, path=scope["path"])
             await self._app(scope, receive, send_with_headers)
@@ -78,10 +80,15 @@ def urls_of(service: ChatService) -> list[str]:
 
 
 def _in_origin_form(scope: Scope) -> Scope:
+    """Rewrite a request for ``http://host/path`` as one for ``/path`` with that ``Host`` header."""
     if not scope["path"].lower().startswith(("http://", "https://")):
         return scope
-    host, _, path = scope["path"].partition("://")[2].partition("/")
-    raw_path = scope.get("raw_path", b"").partition(b"://")[2].partition(b"/")[2]
+
+    _, _, target = scope["path"].partition("://")
+    host, _, path = target.partition("/")
+    _, _, raw_target = scope.get("raw_path", b"").partition(b"://")
+    _, _, raw_path = raw_target.partition(b"/")
+
     others = [(name, value) for name, value in scope["headers"] if name != b"host"]
     headers = [(b"host", host.encode("ascii", "replace")), *others]
     return {**scope, "path": f"/{path}", "raw_path": b"/" + raw_path, "headers": headers}

@@ -326,6 +326,7 @@ def _socket_key(request: Request) -> str:
     if missing := ", ".join(name for name, is_met in requirements.items() if not is_met):
         detail = f"This endpoint requires a WebSocket handshake; the request lacks {missing}."
         raise Problem(problems.UPGRADE_REQUIRED, f"{detail} A proxy must be configured to forward it.")
+
     key = ",".join(request.headers.getlist("Sec-WebSocket-Key"))
     if _SOCKET_KEY.fullmatch(key) is None:
         raise Problem(problems.MALFORMED_REQUEST, "Send one Sec-WebSocket-Key header with 16 random bytes in base64.")

@@ -100,38 +100,46 @@ class Quota:
             return 0.0
 
         began_s = current_time()
-        await self._take_turn(client, weight, began_s + timeout_s)
+        deadline = began_s + timeout_s
+        await self._take_turn(client, weight, deadline)
 
         # Only a part is paid in advance and the rest on credit, or cheaper requests could starve this one.
-        needed = 1 if self._is_paced else min(units, BATCH_MAX_MESSAGES)
-        self.paced[client] += 1
+        advance = 1 if self._is_paced else min(units, BATCH_MAX_MESSAGES)
         try:
-            while over_s := self.rate.take(client, needed):
-                if not self._is_paced or current_time() + over_s > began_s + timeout_s:
-                    await trio.sleep(REJECTION_PAUSE_S)
-                    raise self.rate.problem(over_s)
-                await trio.sleep(max(over_s, MIN_PAUSE_S))
+            await self._pay(client, advance, deadline)
         except BaseException:
             self.leave(client, weight)
             raise
+
+        if self._is_paced:  # a declared cost, such as that of a backup, may be out of proportion to a low rate
+            units = min(units, self.rate.burst)
+        self.rate.take(client, units - advance, on_credit=True)
+        return current_time() - began_s
+
+    async def _pay(self, client: Key, units: int, deadline: float) -> None:
+        """Take units from the rate limiter. Only a paced quota waits for them. Raises ``Problem`` (429)."""
+        self.paced[client] += 1
+        try:
+            while over_s := self.rate.take(client, units):
+                can_wait = self._is_paced and current_time() + over_s <= deadline
+                if not can_wait:
+                    await trio.sleep(REJECTION_PAUSE_S)  # slows down a client that ignores rejections
+                    raise self.rate.problem(over_s)
+                await trio.sleep(max(over_s, MIN_PAUSE_S))
         finally:
             self.paced[client] -= 1
             if not self.paced[client]:
                 del self.paced[client]
 
-        if self._is_paced:  # a declared cost, such as that of a backup, may be out of proportion to a low rate
-            units = min(units, self.rate.burst)
-        self.rate.take(client, units - needed, on_credit=True)
-        return current_time() - began_s
-
     async def _take_turn(self, client: Key, weight: int, deadline: float) -> None:
+        """Wait until this request is the client's next and there is room, and add it to the work in flight."""
         queue = self._waiting.setdefault(client, deque())
         waiter = Waiter[bool]()
         queue.append(waiter)
         try:
             with trio.move_on_at(deadline):
                 while queue[0] is not waiter or self._in_flight.get(client, 0) >= self.max_in_flight:
-                    waiter.value = None
+                    waiter.value = None  # so that it can be woken again
                     await waiter.outcome()
                 self._in_flight[client] = self._in_flight.get(client, 0) + weight
                 return
@@ -200,9 +208,12 @@ class Turn:
         self._is_write = cost.is_write
         self.units = max(cost.units, units)
         self.waited_s = 0.0
+
         self._quota = quotas.writes if cost.is_write else quotas.reads
         self._max_weight = quotas.max_entry_cost  # a request has one log entry in flight at a time
-        self._weight = min(max(cost.weight, units), self._max_weight) if cost.units else 0
+        self._weight = 0  # a free request needs no turn
+        if cost.units:
+            self._weight = min(max(cost.weight, units), self._max_weight)
         self._timeout_s = timeout_s or quotas.wait_s
 
     async def __aenter__(self) -> Self:

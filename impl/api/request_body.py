@@ -91,6 +91,7 @@ async def read_body(request: Request, max_bytes: int = limits.BODY_MAX_BYTES) ->
     if _LENGTH.fullmatch(declared) and int(declared) > limits.BODY_DRAIN_MAX_BYTES:
         raise _too_large(max_bytes, f"{int(declared):,} bytes")
 
+    # An oversized body is still drained, up to a limit, or the client would see a reset instead of the 413.
     body = bytearray()
     size_bytes = 0
     with trio.move_on_after(limits.BODY_TIMEOUT_S) as scope:
@@ -152,7 +153,7 @@ def validation_problem(details: Iterable[ErrorDetails]) -> Problem:
 
 
 def _is_own_error(detail: ErrorDetails) -> bool:
-    """A list also counts as too short if its items are invalid, which is reported separately."""
+    """Return False for a list that pydantic calls too short only because its items are invalid."""
     return detail["type"] != "too_short" or len(detail["input"]) < detail["ctx"]["min_length"]
 
 
@@ -233,9 +234,11 @@ def _encoding_error(body: bytes, headers: Headers) -> str | None:
     compression = next((name for start, name in COMPRESSIONS.items() if body.startswith(start)), declared)
     if compression != "identity":
         return f"it is compressed ({compression[:64]}): send it uncompressed, without Content-Encoding"
+
     encoding = json.detect_encoding(body)
     if not encoding.startswith("utf-8"):
-        return f"it is in {encoding[:6].upper()}: send it in UTF-8"
+        return f"it is in {encoding[:6].upper()}: send it in UTF-8"  # the name without its byte order
+
     try:
         body.decode("utf-8")
     except UnicodeDecodeError as error:

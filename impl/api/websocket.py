@@ -102,13 +102,13 @@ class WebSocket:
                     else:
                         await self._take_frame(stream, frame)
             except ParseFailed as error:
-                await self._execute_batch(stream)
+                await self._execute_batch(stream)  # the earlier frames still get their responses
                 await self._close(stream, error.code, str(error))
                 return
             await self._execute_batch(stream)
 
     async def _take_frame(self, stream: ClientStream, frame: Frame) -> None:
-        """Handle an unusual frame. Raises ``ParseFailed`` with the code and the reason if the WebSocket must close."""
+        """Handle any frame but a complete, plain text. Raises ``ParseFailed`` with a code and a reason to close."""
         if frame.opcode is Opcode.TEXT:
             assert isinstance(frame.payload, str)
             self._text += frame.payload
@@ -133,14 +133,16 @@ class WebSocket:
         try:
             request = _frame.validate_json(text)
         except ValidationError as error:
-            await self._execute_batch(stream)
+            await self._execute_batch(stream)  # first, because responses come in the order of the frames
             await self._write_texts(stream, _frame_problem(error).body())
             return
+
         if isinstance(request, schemas.Credits):
             self._credits += request.credits
             self._subscriber.wake()
-            await trio.lowlevel.checkpoint()
+            await trio.lowlevel.checkpoint()  # one read may hold thousands of frames
             return
+
         if self._batch_messages + len(request.messages) > BATCH_MAX_MESSAGES:
             await self._execute_batch(stream)
         self._batch.append(request)
@@ -172,6 +174,7 @@ class WebSocket:
     # --- to the client -----------------------------------------------------------------------------------------------
 
     async def _send_events(self, stream: ClientStream) -> None:
+        """Write messages, notices and keep-alives as they become due, until the subscription ends."""
         subscriber = self._subscriber
         try:
             while True:

@@ -51,6 +51,7 @@ def pairs(runs: Iterable[Run], markers: Collection[str]) -> Iterator[tuple[Run, 
         opener = openers.pop(marker, None)  # only the next such run can close it, so *a*b* is a pattern
         if opener is not None and _closes(run, opener):
             yield opener, run
+            # Emphases cannot overlap, so the openers inside this one stay unclosed.
             openers = {key: outer for key, outer in openers.items() if outer.start() < opener.start()}
         elif _opens(run):
             openers[marker] = run
@@ -65,6 +66,7 @@ def is_escaped(run: Run) -> bool:
 
 
 def _opens(run: Run) -> bool:
+    """Return whether a run can begin an emphasis."""
     text = run.string
     start, end = run.span()
     starts_word = _WORD_START.search(text, max(start - MAX_PUNCTUATION, 0), start)
@@ -74,6 +76,7 @@ def _opens(run: Run) -> bool:
 
 
 def _closes(run: Run, opener: Run) -> bool:
+    """Return whether a run can end the emphasis that ``opener`` began."""
     text = run.string
     start, end = run.span()
     inside = text[opener.end() : start]

@@ -120,14 +120,17 @@ def _parser(block_rules: frozenset[str]) -> MarkdownIt:
     parser = Parser("zero", {"maxNesting": 2 * MAX_DEPTH}).enable(
         [*block_rules, "autolink", "backticks", "emphasis", "link"]
     )
+
     parser.block.ruler.before("table", "step", _step)
     parser.block.ruler.before("paragraph", "quote_end", _quote_end, {"alt": ["blockquote"]})
     parser.block.ruler.before("paragraph", "item_end", _item_end, {"alt": ["paragraph"]})
+
     parser.inline.ruler.before("text", "step", _step)
     parser.inline.ruler.after("text", "literal", _literal)
     parser.inline.ruler.at("backticks", _code_span)
     parser.inline.ruler.at("emphasis", _marker_run)
     parser.inline.ruler.at("link", _link)
+
     parser.parse("*a*")  # compiles the rules, which is not thread-safe
     return parser
 
@@ -203,6 +206,7 @@ def _link(state: StateInline, silent: bool) -> bool:
         return False
 
     if not silent:
+        # The label has markup of its own, so the parser runs again, confined to it.
         end = state.posMax
         state.pos += 1
         state.posMax = label_end
@@ -226,8 +230,10 @@ def _misread_blocks(tokens: Sequence[Token], lines: Sequence[str]) -> Iterator[s
         match token.type:
             case "ordered_list_open":
                 numbers[token.level + 1] = int(token.attrs.get("start", 1))
-            case "list_item_open" if token.info:
-                if is_empty or token.info + token.markup != f"{numbers[token.level]}.":
+            case "list_item_open" if token.info:  # a numbered item
+                typed_marker = token.info + token.markup
+                displayed_marker = f"{numbers[token.level]}."
+                if is_empty or typed_marker != displayed_marker:
                     yield "list"
                 numbers[token.level] += 1
             case "list_item_open" if _is_misread_bullet(token.markup, lines, first, end):
@@ -258,7 +264,7 @@ def _blocks(tokens: Sequence[Token], lines: Sequence[str]) -> list[MarkdownNode]
         if token.nesting > 0:
             if len(path) > MAX_DEPTH:
                 raise _TooComplex
-            node = _opened(token, lines)
+            node = _new_element(token, lines)
             children.append(node)
             path.append(node)
         elif token.nesting < 0:
@@ -278,15 +284,20 @@ def _blocks(tokens: Sequence[Token], lines: Sequence[str]) -> list[MarkdownNode]
     return [block for block in path[0].children if isinstance(block, MarkdownNode)]
 
 
-def _opened(token: Token, lines: Sequence[str]) -> MarkdownNode:
+def _new_element(token: Token, lines: Sequence[str]) -> MarkdownNode:
+    """Return the element that an opening token begins."""
     node = MarkdownNode(_TAGS[token.tag], [])
     if "href" in token.attrs:
         node.href = str(token.attrs["href"])
     if "start" in token.attrs:
         node.start = int(token.attrs["start"])
-    if token.tag == "p" and token.level == 0 and token.map:  # the parser strips the first line's indentation
-        first = lines[token.map[0]]
-        if indentation := first.removesuffix(first.lstrip()):
+
+    # Restore the indentation of a top-level paragraph's first line, which the parser strips.
+    if token.tag == "p" and token.level == 0 and token.map:
+        line_number, _ = token.map
+        line = lines[line_number]
+        indentation = line.removesuffix(line.lstrip())
+        if indentation:
             node.children.append(indentation)
     return node
 

@@ -161,7 +161,7 @@ def open_or_rebuild(
             machine.install(prepare_state(IN_MEMORY, newest(), origin))
             return machine, reason
         machine.close()
-        is_damaged = machine.applied_index >= log.base_index  # one that is only behind must not replace the last copy
+        is_damaged = machine.applied_index >= log.base_index  # a file that is only behind is not worth keeping
     except StateDamaged as error:
         reason = str(error)
         is_damaged = True
@@ -258,12 +258,14 @@ def replayed(
 
 
 def _compare(actual: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:
+    """Describe each difference between the database ``actual`` and the rebuilt copy."""
     rebuilt = copy.database.conn
     problems = []
     horizon_ms = copy.statistics().time_ms - RETENTION_MS
     try:
         if progress_of(actual) != progress_of(rebuilt):
             problems.append(f"its progress is {progress_of(actual)}, but the log gives {progress_of(rebuilt)}")
+
         known = {name for (name,) in actual.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
         for table in (*LOGICAL_TABLES, *ADDED_TABLES):
             expected = _digest_of_table(rebuilt, table, horizon_ms)

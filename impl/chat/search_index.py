@@ -157,8 +157,10 @@ class SearchIndex:
     def step(
         self, state: sqlite3.Connection, query: SearchQuery | None, expired_ms: int = 0
     ) -> tuple[FoundMessages | None, IndexStatus]:
-        """Index a batch of new messages. If none remain, run the query; or, without one, work on the replacement if a
-        deletion is older than the leader timestamp ``expired_ms``. Return the results, if any, and the status.
+        """Index one batch of new messages, and return the query's results, if any, and the status.
+
+        The query runs only once the index has caught up. A step without a query then works on the file's replacement
+        instead, if ``IndexStatus.has_expired(expired_ms)``.
 
         ``state`` must be a consistent view, and is used up. Raises ``sqlite3.Error`` and ``OSError``; the next call
         rebuilds a damaged file.
@@ -175,31 +177,36 @@ class SearchIndex:
             return None, self._status()
         except sqlite3.DatabaseError as error:
             self.close()
+            is_damaged = not isinstance(error, sqlite3.OperationalError)
             # An index that cannot follow the state would miss deletions, and keep their words.
-            if not isinstance(error, sqlite3.OperationalError) or self._current.clean_until_ms < expired_ms:
+            may_hold_expired_words = self._current.clean_until_ms < expired_ms
+            if is_damaged or may_hold_expired_words:
                 self._current.remove()
             raise
 
     def _open(self, state: sqlite3.Connection) -> None:
         if self._is_first_step:
-            batch = (self._limits.search_index_batch,)
-            if not state.execute("SELECT 1 FROM messages LIMIT 1 OFFSET ?", batch).fetchall():
+            select = "SELECT 1 FROM messages LIMIT 1 OFFSET ?"
+            exceeds_one_batch = state.execute(select, (self._limits.search_index_batch,)).fetchall()
+            if not exceeds_one_batch:
                 self._current.remove()  # one step rebuilds it, which also repairs any damage
             self._is_first_step = False
 
         is_new = self._current.open(state)
         if is_new:
-            self._next.remove()  # the new file knows of no deletion that would get this one replaced
+            self._next.remove()  # it may hold deleted words, and the new file would never trigger their erasure
 
     def _status(self) -> IndexStatus:
         return self._current.status._replace(is_old=self._timer_s() >= self._old_at_s)
 
     def _extend_replacement(self, state: sqlite3.Connection, expired_ms: int) -> None:
+        """Index one batch into the replacement, and switch to that file once it has caught up."""
         must_erase = self._current.status.has_expired(expired_ms)
         state.execute("BEGIN")  # a new view
         try:
             self._next.open(state)
-            if not self._next.extend(state).backlog:
+            status = self._next.extend(state)
+            if not status.backlog:
                 self._current.replace_with(self._next)
                 self._old_at_s = self._timer_s() + MAX_AGE_S
                 log.info("replaced the search index", reason="erasure" if must_erase else "age")
@@ -211,6 +218,7 @@ class SearchIndex:
             raise
 
     def _find(self, index: sqlite3.Connection, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages:
+        """Search one window after another, newest first, until the page is full or its time is up."""
         deadline = self._timer_s() + self._limits.search_page_time_s
         (users,) = state.execute("SELECT users FROM progress").fetchone()
         items: list[Found] = []
@@ -279,6 +287,7 @@ def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> 
     ).fetchone()
     if row is None:
         return None
+
     chat_id, seq, kind, author, txn_id, text, id_ahead_ms, edit = row
     remark = _remark(kind, text)
     if not remark:
@@ -380,8 +389,11 @@ class _IndexFile:
             other._path.rename(self._path)
 
     def extend(self, state: sqlite3.Connection, *, keeps_view: bool = False) -> IndexStatus:
-        """Index the next batch. End the view first, so that it does not pin the state's -wal file while the index is
-        written, unless ``keeps_view`` is set and no messages remain."""
+        """Index the next batch.
+
+        The read transaction of ``state`` ends first, so that it does not pin the -wal file while the index is written.
+        With ``keeps_view``, it stays open if no messages remain.
+        """
         began_id, erasure, after, indexed, deleted_ms = self.connection.execute(
             "SELECT began_id, erasure, last_id, indexed, deleted_ms FROM progress"
         ).fetchone()
@@ -425,6 +437,7 @@ class _IndexFile:
             return 0
         if self.status.backlog > batch.messages:
             return self.status.backlog - batch.messages
+
         most = self._limits.search_max_backlog + 1
         count = "SELECT count(*) FROM (SELECT 1 FROM messages WHERE message_id > ? LIMIT ?)"
         backlog = int(state.execute(count, (batch.last_id, most)).fetchone()[0])
@@ -449,16 +462,20 @@ class _Batch(msgspec.Struct):
 
 
 def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch:
+    """Read the messages that follow the id ``after``, up to the limits of one batch."""
+    edited_id = """
+        SELECT message_id FROM messages
+        WHERE new.kind = 'edit' AND chat_id = new.chat_id AND seq = CAST(new.text AS INTEGER)
+    """
+
     batch = _Batch(after)
     size_bytes = 0
     while batch.messages < limits.search_index_batch and size_bytes < limits.search_index_bytes:
+        # Each column comes as one JSON array, because every row would have to win back the GIL.
         count, last_id, kinds, texts, message_ids, chat_ids = state.execute(
-            """
-            SELECT count(*), max(message_id), json_group_array(kind), json_group_array(text), json_group_array(coalesce(
-                (SELECT message_id FROM messages
-                 WHERE new.kind = 'edit' AND chat_id = new.chat_id AND seq = CAST(new.text AS INTEGER)),
-                message_id
-            )), json_group_array(chat_id)
+            f"""
+            SELECT count(*), max(message_id), json_group_array(kind), json_group_array(text),
+                   json_group_array(coalesce(({edited_id}), message_id)), json_group_array(chat_id)
             FROM (SELECT * FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?) AS new
             """,
             (batch.last_id, min(READ_MESSAGES, limits.search_index_batch - batch.messages)),
@@ -491,6 +508,8 @@ def _insert(index: sqlite3.Connection, batch: _Batch, first_id: int, window_mess
     index.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (window_id, messages + batch.messages))
 
     texts = dict(sorted(batch.texts.items()))  # FTS5 begins a new segment whenever the id does not increase
+
+    # Each text gets the word of its window. For an edit, that may be an earlier window.
     index.execute(
         """
         INSERT INTO texts (rowid, words)

@@ -224,7 +224,7 @@ def _folded(text: str) -> str:
     spaced = " ".join(_SIGNS.split(_IGNORED.sub("", text)))
     known = separators.sub(" ", spaced)
 
-    # Twice, because case folding can produce accented letters.
+    # Twice, because Unicode does not promise that case folding keeps a text normalized.
     plain = _ACCENTS.sub("", unicodedata.normalize("NFKD", known)).casefold()
     plain = _ACCENTS.sub("", unicodedata.normalize("NFKD", plain)).translate(_PLAIN_LETTERS)
 

@@ -41,8 +41,10 @@ async def check(service: ChatService, names: Collection[bytes], timeout_s: float
     refuses = partial(users_refused_by(service), is_forwarded=is_forwarded(names))
     if not refuses(if_empty=True):
         return
-    is_rejected = is_operation and b"authorization" not in names and service.status().membership == "waiting"
-    if not refuses() and not is_rejected:
+
+    is_state_empty = not refuses()
+    is_rejected_anyway = is_operation and b"authorization" not in names and service.status().membership == "waiting"
+    if is_state_empty and not is_rejected_anyway:
         await service.execute(FindSession(0), timeout_s=timeout_s)  # any linearizable read
     if refuses():
         raise Problem(REACHABLE, DETAIL)

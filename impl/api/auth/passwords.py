@@ -94,5 +94,5 @@ def _verify(password: str, hashed: str, cost: Cost) -> bool:
     for form in password_forms(password):
         with suppress(Argon2Error, InvalidHashError):
             hasher.verify(hashed or _dummy_hash(hasher), form)
-            return hashed != ""
+            return hashed != ""  # matching the dummy hash does not count
     return False

@@ -132,6 +132,7 @@ class AccountEndpoints(EndpointGroup):
         reply = await self._execute(commands.LookUpUsers(actor, (actor,)), commands.Users)
         if not reply.items:
             raise problems.no_such_user(str(actor))
+
         username = reply.items[0].username
         account = await self._execute(commands.FindAccount(username), commands.Account)
         if account.password and not await self._context.passwords.is_right(password, account.password):
@@ -151,8 +152,8 @@ class AccountEndpoints(EndpointGroup):
     )
     async def close_own_account(self, actor: Caller, body: schemas.ClosedAccount) -> schemas.Done:
         """Permanently close the caller's account. Messages are kept, and the username cannot be reused."""
-        _, checked = await self._reauthenticate(actor, body.password)
-        return await self._end_role(commands.CloseAccount(actor, actor, checked))
+        _, password_hash = await self._reauthenticate(actor, body.password)
+        return await self._end_role(commands.CloseAccount(actor, actor, password_hash))
 
     @Operation(
         "PUT",

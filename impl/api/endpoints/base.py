@@ -74,7 +74,7 @@ class EndpointGroup:
         return Turn(self._context.quotas, self._turn.client, cost, units, timeout_s, self._turn.has_ended)
 
     def _warn_if_grants_stay(self, user_id: int, remedy: str) -> None:
-        """Tell the operator if a user has lost a right under the earlier rules, which end nothing that it granted."""
+        """Warn that a user's invitations or reset codes outlast a ban or demotion, as they do before ``RULES_V7``."""
         if not self._context.supports_schema(RULES_V7):
             log.warning("a user's grants stay valid because not all nodes are upgraded", user=user_id, remedy=remedy)
 
@@ -116,7 +116,7 @@ class EndpointGroup:
         return reply
 
     async def _encode_list(self, empty: schemas.Body, items: Sequence[Item], encode: Callable[[Item], bytes]) -> bytes:
-        """Encode, in steps, the response ``empty`` with these items in its only list."""
+        """Encode a response with a long list, in steps. ``empty`` is the response with its only list still empty."""
         steps = in_steps(items, self._context.environment.limits.encode_batch)
         pieces = [b",".join(map(encode, step)) async for step in steps]
         before, after = empty.model_dump_json().encode().split(b"[]")

@@ -20,6 +20,7 @@ class DirectoryEndpoints(EndpointGroup):
         if not self._context.supports_schema(commands.RULES_V6):
             problem = "a member runs an earlier release, whose private chats are open at first: upgrade all nodes"
             raise NotDone(reasons.EARLIER_RELEASE, problem)
+
         query = commands.ListOpenChats(actor, commands.Page(page.after, page.limit + 1))
         reply = await self._execute(query, commands.OpenChats, consistency)
         chats, cursor = cut(reply.items, page, lambda chat: chat.chat_id)

@@ -53,16 +53,20 @@ class ExportEndpoints(EndpointGroup):
         return _Export(f"chat-{chat}", partial(self._write_chat, actor, summary), self._charge)
 
     async def _write_chat(self, actor: int, chat: commands.OwnChat, write: Write) -> None:
+        """Write a chat and its messages. The record of each author precedes that author's first message."""
         await write([(b"chat", schemas.own_chat(chat))])
+
         known: set[int] = set()
         for after in range(0, chat.as_of, PAGE_ITEMS):
             query = commands.ReadMessages(actor, chat.chat_id, after, min(PAGE_ITEMS, chat.as_of - after))
             messages = (await self._page(query, commands.Messages)).items
-            if authors := {message.author for message in messages} - known:
+
+            new_authors = {message.author for message in messages} - known
+            if new_authors:
                 if len(known) >= MAX_KNOWN_AUTHORS:
                     known.clear()
-                known |= authors
-                users = await self._page(commands.LookUpUsers(actor, tuple(sorted(authors))), commands.Users)
+                known |= new_authors
+                users = await self._page(commands.LookUpUsers(actor, tuple(sorted(new_authors))), commands.Users)
                 await write((b"user", schemas.user_item(user)) for user in users.items)
             await write((b"message", schemas.event(chat.chat_id, message)) for message in messages)
 
@@ -71,6 +75,7 @@ class ExportEndpoints(EndpointGroup):
         """Download the caller's profile, sessions, invitations, chats and own texts as JSON lines."""
         sessions = await self._execute(commands.ListSessions(actor), commands.Sessions)  # rejects API tokens
         users = await self._execute(commands.LookUpUsers(actor, (actor,)), commands.Users)
+
         head: list[Record] = [(b"user", schemas.user_item(user)) for user in users.items]
         current_id = session_id_of(self._service)
         for session in sessions.items:
@@ -78,6 +83,7 @@ class ExportEndpoints(EndpointGroup):
         return _Export(f"user-{actor}", partial(self._write_account, actor, head), self._charge)
 
     async def _write_account(self, actor: int, head: list[Record], write: Write) -> None:
+        """Write ``head``, and then the user's invitations, chats and texts. Each list ends at an empty page."""
         await write(head)
         first = commands.Page(0, PAGE_ITEMS)
 
@@ -152,4 +158,4 @@ class _Export(Response):
 
 def _line(kind: bytes, fields: schemas.Body | bytes) -> bytes:
     encoded = fields if isinstance(fields, bytes) else fields.model_dump_json().encode()
-    return b'{"type":"%b",%b\n' % (kind, encoded[1:])
+    return b'{"type":"%b",%b\n' % (kind, encoded[1:])  # without the object's opening brace

@@ -84,6 +84,7 @@ class SubscriptionEndpoints(EndpointGroup):
             await _or_close(subscriber, subscriber.read())
         elif wants_invitations or self._dispatcher().is_restored:  # reject the caller or a lost position at once
             await _or_close(subscriber, subscriber.check())
+
         socket = WebSocket(subscriber, partial(self._send_frame, actor))
         headers = {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key), **subprotocol}
         return _Stream(subscriber, socket.run, 101, headers)
@@ -103,6 +104,7 @@ class SubscriptionEndpoints(EndpointGroup):
             with trio.move_on_after(wait_s):
                 while not events and await _wait_for_news(subscriber, disconnect):
                     events = await _read(subscriber, subscriber.read())
+
             assert not isinstance(events, Gap)
             items = [event.encoded(schemas.event) for event in events]
             return schemas.event_page(items, subscriber.position, subscriber.has_more)
@@ -132,7 +134,7 @@ class SubscriptionEndpoints(EndpointGroup):
         wants_presence: bool = False,
         wants_invitations: bool = False,
     ) -> Subscriber:
-        self._turn.release()
+        self._turn.release()  # the request stays open, so each of its queries takes its own turn
         subscriber = self._dispatcher().subscribe(
             actor,
             session_id=session_id_of(self._service),
@@ -173,6 +175,7 @@ async def _or_close(subscriber: Subscriber, first_read: Awaitable[T]) -> T:
 
 
 async def _read(subscriber: Subscriber, read: Awaitable[T]) -> T:
+    """Await a subscriber's read, and convert the end of its subscription to ``Problem`` or ``NotDone``."""
     try:
         return await read
     except Ended as end:
@@ -185,7 +188,7 @@ async def _wait_for_news(subscriber: Subscriber, disconnect: Callable[[], Awaita
     """Wait until the subscriber may have something to read, or its client disconnects. Return False for the latter."""
     while not subscriber.is_readable:
         with trio.CancelScope() as scope:
-            subscriber.wake = scope.cancel
+            subscriber.wake = scope.cancel  # news interrupts the wait, and the loop checks again
             await disconnect()
             return False
     return True
@@ -207,13 +210,13 @@ class _Stream(Response):
                 self._subscriber.close()
                 await super().__call__(scope, receive, send)
                 return
-            reason = "This server does not support streams"
-            if handover is not None:
-                reason = handover.prepare()
-            if reason:
-                raise NotDone(reasons.OVERLOADED, f"{reason}: use GET /v1/sync, or try another node")
+
+            refusal = "This server does not support streams" if handover is None else handover.prepare()
+            if refusal:
+                raise NotDone(reasons.OVERLOADED, f"{refusal}: use GET /v1/sync, or try another node")
             await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
         except BaseException:
-            self._subscriber.close()
+            self._subscriber.close()  # ``run`` will not be called
             raise
-        handover.run = self._run
+
+        handover.run = self._run  # the server calls it once the application has returned

@@ -36,7 +36,7 @@ _ID = re.compile(ID_PATTERN)
 
 
 def _visible(text: str) -> str:
-    """An empty chat name would mean a direct chat, and an empty reaction a deleted one."""
+    """Replace an empty text, which would mean a direct chat as a name, and a deletion as a reaction."""
     return text or "\N{REPLACEMENT CHARACTER}"
 
 

@@ -172,7 +172,7 @@ def message_page(reply: commands.Messages) -> bytes:
 
 def event(chat_id: int, message: commands.Message) -> bytes:
     """Encode a message together with its chat id as JSON (schema ``Event``)."""
-    return b'{"chat_id":"%d",%b' % (chat_id, _message_item(message)[1:])
+    return b'{"chat_id":"%d",%b' % (chat_id, _message_item(message)[1:])  # without the item's opening brace
 
 
 def event_page(events: Iterable[bytes], position: int, more: bool) -> bytes:
@@ -197,6 +197,7 @@ def _message_item(message: commands.Message) -> bytes:
         about = b'"about":%b,' % number.encode("ascii")
     if message.kind in CLEANERS:  # earlier releases stored any text
         text = CLEANERS[message.kind](text)
+
     ahead = b',"id_ahead_ms":%d' % message.id_ahead_ms if message.id_ahead_ms else b""
     return b'{"seq":%d,"message_id":"%d","kind":%b,%b"author":"%d","txn_id":%b,"text":%b,"sent_at":"%b"%b}' % (
         message.seq,

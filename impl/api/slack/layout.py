@@ -48,6 +48,7 @@ def message_text(payload: SlackPayload) -> str:
 
 
 def _cut(text: str, limit: int) -> str:
+    """Shorten a text to at most ``limit`` characters, between two words unless the last one is very long."""
     if len(text) <= limit:
         return text
     space = max(text.rfind(separator, 0, limit + 1) for separator in " \n")
@@ -140,6 +141,7 @@ class _Reader:
         return "".join(map(self._span, self._elements(section.get("elements"))))
 
     def _span(self, span: Element) -> str:
+        """Translate one element of rich text: a name, or a text with its link and styles."""
         if name := _NAMES.get(str(span.get("type"))):
             field, template = name
             return template.format(self._string(span.get(field)))
@@ -167,6 +169,7 @@ class _Reader:
         return mrkdwn.from_plain_text(mrkdwn.decode_entities(self._string(value)))
 
     def _string(self, value: Any) -> str:
+        """Return a value as text, cut to the characters that may still be read."""
         whole = str(value) if isinstance(value, str | int | float) else ""
         text = _cut(whole, self._characters_left)
         self._characters_left = max(self._characters_left - len(whole), 0)
@@ -178,6 +181,7 @@ class _Reader:
         return (item for item in self._items(value) if isinstance(item, dict))
 
     def _items(self, value: Any) -> Iterator[Any]:
+        """Yield the items of a list, until ``MAX_ELEMENTS`` have been read from the payload."""
         if not isinstance(value, list):
             return
         for item in value:

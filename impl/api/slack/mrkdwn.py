@@ -79,7 +79,8 @@ def _reference(reference: re.Match[str]) -> str:
         needs_space = reference.string.endswith(("!", "\\"), 0, reference.start())  # or it is an image, or escaped
         return (" " if needs_space else "") + link(label, target)
     if target.startswith(("@", "#")):
-        return target[0] + (label or target).removeprefix(target[0])
+        sigil = target[0]
+        return sigil + (label or target).removeprefix(sigil)
     if target in _BROADCASTS:
         return "@" + target[1:]
     if target.startswith("!") and label:  # a date or a group
@@ -94,7 +95,7 @@ def _with_double_markers(text: str) -> str:
 
 def _pairs(text: str, markers: Collection[str]) -> Iterator[tuple[emphasis.Run, emphasis.Run]]:
     runs = (match for match in _CODE_URL_OR_RUN.finditer(text) if match["run"])
-    return (pair for pair in emphasis.pairs(runs, markers) if not emphasis.is_escaped(pair[0]))
+    return ((opener, closer) for opener, closer in emphasis.pairs(runs, markers) if not emphasis.is_escaped(opener))
 
 
 def _inserted(text: str, insertions: Mapping[int, str]) -> str:

@@ -93,9 +93,11 @@ class AuthBootstrap:
 
         raft_log = node.driver.core.log
         commit_index = node.driver.core.commit_index
-        may_require_login = commit_index < raft_log.evicted or any(
-            map(_may_require_login, raft_log.slice(commit_index + 1, raft_log.last_index))
-        )
+        may_require_login = True  # if the entries to replay are not all in memory
+        if commit_index >= raft_log.evicted:
+            to_replay = raft_log.slice(commit_index + 1, raft_log.last_index)
+            may_require_login = any(map(_may_require_login, to_replay))
+
         self.confirms_trust = self.is_reachable or (may_require_login and not self._machine.needs_sessions)
         """Whether stale reads without a session must use ``stale_index``. On loopback that is only until the log is
         replayed, if a crash may have rolled the database back to before login became mandatory."""
@@ -146,14 +148,16 @@ class AuthBootstrap:
 
         While the state is empty, return ``if_empty``: the cluster may be new, or this node may not have caught up.
         """
-        if not (self.is_reachable or is_forwarded) or self._machine.needs_sessions:
+        is_exposed = self.is_reachable or is_forwarded
+        if not is_exposed or self._machine.needs_sessions:
             return False
         if self._is_new or not self._machine.applied_index:
             return if_empty
-        return self._snapshots.has_accounts
+        return self._snapshots.has_accounts  # an older cluster keeps serving its clients
 
     @property
     def _is_new(self) -> bool:
+        """Whether this is a reachable node of a cluster that has no data and does not require login yet."""
         if self._may_be_new:
             self._may_be_new = not self._machine.last_id and not self._machine.needs_sessions
         return self._may_be_new

@@ -85,9 +85,11 @@ class Claims:
         self._node.clock.on_check.remove(check)
 
     async def _hold_first_claim(self) -> None:
+        """Ensure that this node's file has a secret that the cluster accepts, and tell the operator once."""
         machine = self._node.machine
         secret = await self._node.run_blocking(self._read)
-        if digest_of(secret) not in (machine.claim, *machine.offered_claims):
+        is_accepted = digest_of(secret) in (machine.claim, *machine.offered_claims)
+        if not is_accepted:
             self._first_secret = self._first_secret or new_secret(self._environment.entropy)
             secret = self._first_secret
             if not await self._offer(secret, is_requested=False):

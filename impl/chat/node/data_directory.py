@@ -66,7 +66,8 @@ def open_stored_state(database: Path | str, identity: Identity) -> Iterator[Stor
         with suppress(StateDamaged):
             if applied_in(database, origin_of(identity)):
                 machine = stack.enter_context(closing(ChatStateMachine.open(database, origin_of(identity))))
-                state = StoredState(machine.applied_term, stack.enter_context(closing(machine.open_snapshot())))
+                snapshot = stack.enter_context(closing(machine.open_snapshot()))
+                state = StoredState(machine.applied_term, snapshot)
         yield state
 
 
@@ -95,7 +96,7 @@ def open_chat_directory(
             _start_plugin(machine, config.state_machine)
         return machine
 
-    file = read_identity_file(disk, config.data_dir)
+    identity_file = read_identity_file(disk, config.data_dir)
     opened = open_directory(
         disk,
         config,
@@ -116,7 +117,7 @@ def open_chat_directory(
             opened = msgspec.structs.replace(opened, machine=machine, was_state_replaced=True)
         on_failure.pop_all()
 
-    opened.snapshots.has_accounts = file is not None and file.has_accounts
+    opened.snapshots.has_accounts = identity_file is not None and identity_file.has_accounts
     return opened
 
 

@@ -84,10 +84,12 @@ class IdClock:
     def stamp_ms(self) -> int:
         """Return the id time for a new entry. Raises ``NotDone`` while it is unknown or being corrected."""
         now_ms = self._clock.now_ms() - EPOCH_MS
-        if self._term != self._core.term or not 0 <= now_ms - self._checked_at_ms < CHECK_INTERVAL_MS:
+        is_check_recent = 0 <= now_ms - self._checked_at_ms < CHECK_INTERVAL_MS
+        if self._term != self._core.term or not is_check_recent:
             now_ms = self._check()
+
         stamp_ms = now_ms + self._ahead_ms
-        if stamp_ms > LAST_MS:
+        if stamp_ms > LAST_MS:  # a correction must not use up the last ids
             return max(now_ms, LAST_MS)
         if stamp_ms > self._latest_ms:
             self._latest_ms = stamp_ms
@@ -117,25 +119,29 @@ class IdClock:
         raise NotDone(reasons.NOT_READY, "the leader is correcting the cluster's time; retry shortly")
 
     def _leader_now_ms(self) -> int:
-        if self._term != self._core.term:
+        """Return the cluster time, after rereading the log if it may hold a new correction. Raises ``NotDone``."""
+        if self._term != self._core.term:  # other leaders may have written to the log
             self._clock.check_compared()
             self._read_log(latest_ms=0)
             self._base_ms = None
-        elif self._proposed_at_ms is not None:
+        elif self._proposed_at_ms is not None:  # this leader has proposed a correction, which may have failed
             self._read_log(self._latest_ms)  # within a term, ids also follow the stamps that reached no log
             self._base_ms = self._latest_ms - self._proposed_at_ms
         self._proposed_at_ms = None
 
-        self._clock.note_logged(EPOCH_MS + self._latest_ms - self._ahead_ms)
+        logged_unix_ms = EPOCH_MS + self._latest_ms - self._ahead_ms
+        self._clock.note_logged(logged_unix_ms)  # first, because it helps to decide between clocks that disagree
         return self._clock.now_ms() - EPOCH_MS
 
     def _read_log(self, latest_ms: int) -> None:
+        """Set ``_ahead_ms`` and ``_latest_ms`` as of the end of the log. The latter is at least ``latest_ms``."""
         progress = self._node.machine.progress
         entries = unapplied_commands(self._node, progress.applied_index)
         self._term = self._core.term
 
         last_stamp = writes_of(entries[-1]).proposed_id if entries else 0
-        self._latest_ms = max(latest_ms, progress.stamp_ms, max(last_stamp, progress.last_id) >> TIME_SHIFT)
+        greatest_id = max(last_stamp, progress.last_id)
+        self._latest_ms = max(latest_ms, progress.stamp_ms, greatest_id >> TIME_SHIFT)
 
         self._ahead_ms = progress.correction.ahead_ms
         for entry in entries:
@@ -156,7 +162,10 @@ class IdClock:
             expected_ms = max(self._base_ms + self._monotonic_ms(), self._latest_ms)
             max_gain_ms = TOLERANCE_MS
 
-        if self._latest_ms - TOLERANCE_MS <= now_ms + self._ahead_ms <= expected_ms + max_gain_ms:
+        id_time_ms = now_ms + self._ahead_ms
+        has_jumped_back = id_time_ms < self._latest_ms - TOLERANCE_MS
+        has_jumped_forward = id_time_ms > expected_ms + max_gain_ms
+        if not has_jumped_back and not has_jumped_forward:
             return None
 
         expected_ms = min(expected_ms, self._latest_ms + LOG_TIME_STEP_MS)  # log time would not count more
@@ -181,6 +190,7 @@ class IdClock:
             self._needs_correction = trio.Event()
 
     async def _correct(self) -> None:
+        """Make one attempt to commit a correction, if this node still leads and one is still needed."""
         command = self._correction(self._leader_now_ms())
         if command is None or self._core.role != "leader":
             return
@@ -189,6 +199,7 @@ class IdClock:
 
         # Whatever the outcome, the command is afterward in this node's log or never will be.
         await self._node.writes.write(command, trio.current_time() + CORRECTION_TIMEOUT_S)
+
         skipped_ms = max(command.skip_to_ms - self._latest_ms, 0)
         jump_ms = self._ahead_ms - command.ahead_ms + skipped_ms
         log.warning("the log's time was corrected to match the clock", by_s=jump_ms / 1000)

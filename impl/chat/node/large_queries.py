@@ -59,6 +59,7 @@ class LargeQueries:
         reply: Reply = await self._raft.query(limited, consistency, deadline, stale_index)
         if reply != OVER_BUDGET:
             return reply
+
         with trio.move_on_at(deadline), suppress(sqlite3.Error, OSError):
             async with self._lock:  # so that the -wal file can restart between two views
                 commit_error = await self._raft.applier.between_batches(try_commit)  # a view shows only commits

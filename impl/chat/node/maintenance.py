@@ -135,6 +135,7 @@ class LogEraser:
         self._on_check(self._expired_ms())
         self._node.persistence.begin_file()
         await self._node.snapshotter.remove_older()
+
         index = await self._last_expired_index()
         if index > self._node.driver.core.log.base.index:
             snapshot = await self._node.snapshotter.cover(index)
@@ -145,7 +146,7 @@ class LogEraser:
         """Return the leader timestamp before which deleted data must be erased now."""
         now_ms = self._id_time_ms()
         progress = self._node.machine.progress
-        if progress.stamp_ms > now_ms + self._interval_s * 1000:
+        if progress.stamp_ms > now_ms + self._interval_s * 1000:  # stamps in the future give no age
             return progress.stamp_ms + 1
         return max(now_ms - self.age_ms, progress.correction.stamp_ms + 1)
 
@@ -176,7 +177,9 @@ class LogEraser:
             entries = await self._node.log_reader.read(near, near)
             if not entries:
                 return 0  # compacted meanwhile
-            if entries[0].payload and entries[0].kind == NORMAL:
-                return writes_of(entries[0]).proposed_id
+            entry = entries[0]
+            if entry.payload and entry.kind == NORMAL:
+                return writes_of(entry).proposed_id
+
         spans_segments = self._node.persistence.statistics().log.segments > 1
         return 0 if spans_segments else self._id_time_ms() << TIME_SHIFT

@@ -249,6 +249,7 @@ class ChatNode:
         """Execute writes in one log entry if all members support that; see ``impl.chat.service.execute_many``."""
         if not can_batch(commands):
             return await execute_each(self, commands, timeout_s=timeout_s)
+
         deadline = trio.current_time() + timeout_s
         try:
             self.raft.alarms.check_in_service()
@@ -298,10 +299,12 @@ class ChatNode:
         self._auth.check(command)
         self._versions.check(command)
         proposed_id = self._stamper.stamp(command)
+
         if not isinstance(command, BatchEntry):
             if type(command) is not Send and self._versions.supports(STEPS_SINCE):
                 command = with_step_limit(command, self.raft.limits.step_units, self._versions.rules_version())
             return encode_command(stamped(command, proposed_id))
+
         payload = encode_batch(BatchEntry(command.commands, proposed_id))
         if len(payload) > MAX_ENTRY_BYTES:
             raise NotDone(

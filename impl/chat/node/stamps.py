@@ -66,7 +66,7 @@ class Stamper:
             if greatest_id <= epochs[-1].after_id:  # this is the first leader since the restore
                 group = self._entropy.choice([other for other in range(1, GROUP_MAX + 1) if other != group])
         self._snowflakes = Snowflakes(lambda: EPOCH_MS + self._time_ms, group)
-        return greatest_id | SEQUENCE_MAX
+        return greatest_id | SEQUENCE_MAX  # the last entry may assign more ids of its millisecond
 
     def _greatest_id(self) -> int:
         """Return an id from the last millisecond that earlier leaders have used."""
@@ -85,5 +85,5 @@ def _most_ids(command: Write | BatchEntry) -> int:
         case CloseAccount():
             return SEQUENCE_MAX + 1
         case CreateChat(private=True) | Manage(kind="ban"):
-            return 2
+            return 2  # each may post a second message
     return 1

@@ -21,7 +21,9 @@ from impl.storage.wal import Wal
 
 def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> list[str]:
     """Describe how the database differs from the snapshot and the log. Return nothing if it cannot be compared.
-    One that is older than the snapshot, as after a power loss, is replaced by it. Raises ``SnapshotDamaged``."""
+
+    A database that is older than the snapshot, as after a power loss, is replaced by it. Raises ``SnapshotDamaged``.
+    """
     machine = opened.machine
     newest = opened.newest if machine.applied_index else None  # an empty database must equal the initial state
     first = newest.base.index + 1 if newest else 1
@@ -37,7 +39,8 @@ def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> li
 
     try:
         blocks = list(opened.snapshots.open(newest.base)) if newest else None
-        if blocks is not None and machine.applied_index < first - 1:
+        is_behind_snapshot = machine.applied_index < first - 1
+        if blocks is not None and is_behind_snapshot:
             machine.restore(blocks)
             return []
         entries = _entries(opened.wal, first, machine.applied_index)

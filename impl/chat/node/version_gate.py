@@ -27,9 +27,10 @@ class VersionGate:
         if type(command) is Send:
             return  # every release knows it
         if isinstance(command, BatchEntry):
-            if not self.supports(SCHEMA_VERSION):
+            if not self.supports(SCHEMA_VERSION):  # only an upgrade needs a look at each command
                 self.check_schema(max([BATCH_SCHEMA, *map(schema_of, command.commands)]))
             return
+
         self.check_schema(schema_of(command))
         _, request = in_session(command)
         if isinstance(request, CustomCommand):

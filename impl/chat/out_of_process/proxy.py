@@ -177,7 +177,7 @@ class StateMachineProxy(BaseStateMachine):
     def open(self, origin: Origin) -> None:
         """Make the process open the database, which must be fully committed. Raises as ``ChatStateMachine.open``."""
         self.origin = origin
-        self._with_retries(lambda channel: None)
+        self._with_retries(lambda channel: None)  # connecting opens it
 
     def _disconnect(self) -> None:
         channel = self._channel
@@ -209,17 +209,18 @@ class StateMachineProxy(BaseStateMachine):
 
     def _resume(self, opened: protocol.Opened) -> None:
         """After the state-machine process opens the database, use its applied index to decide what to resend."""
-        reached = opened.status.statistics.applied_index
-        begin = reached if self._committed_index is None else self._committed_index
-        if not begin <= reached <= begin + self._replied:
+        applied_index = opened.status.statistics.applied_index
+        committed_index = applied_index if self._committed_index is None else self._committed_index
+        replied_index = committed_index + self._replied
+        if not committed_index <= applied_index <= replied_index:
             raise StateUnusable(
-                f"{self.path} has entries applied up to {reached}, and the node was at {begin + self._replied}: it was "
+                f"{self.path} has entries applied up to {applied_index}, and the node was at {replied_index}: it was "
                 "replaced meanwhile. Restart the node to replay its log or rebuild the file"
             )
 
         self._credit_bytes = opened.credit_bytes
-        self._committed_index = begin
-        self._applied = reached - begin
+        self._committed_index = committed_index
+        self._applied = applied_index - committed_index
         self._remember_files()
         self._is_open = True
         self._cache_status(opened.status)
@@ -261,12 +262,13 @@ class StateMachineProxy(BaseStateMachine):
     def apply(self, entries: Sequence[Entry], *, commit: bool = True) -> list[EntryReply]:
         """Apply entries in the process and return their replies. After an error, the next call must begin with the same
         entries, because some may have been applied."""
-        self._entries += entries[len(self._replies) :]
+        self._entries += entries[len(self._replies) :]  # skips those that a failed call has applied
         try:
             self._with_retries(lambda channel: self._send(channel, len(self._entries)))
         except BaseException:
-            del self._entries[self._replied :]
+            del self._entries[self._replied :]  # the next call passes them again
             raise
+
         if commit:
             self.commit()  # if it fails, the replies stay for the retry
         replies = self._replies
@@ -274,17 +276,24 @@ class StateMachineProxy(BaseStateMachine):
         return replies
 
     def _send(self, channel: Channel[Response], end: int) -> None:
-        """Send the state-machine process those of the first ``end`` uncommitted entries that it lacks; keep replies."""
+        """Have the process apply ``_entries[:end]``, except those that it has applied already, and collect the replies.
+
+        Frames are sent without waiting for their responses, as long as the credit lasts.
+        """
         sent = self._applied
         credit_bytes = self._credit_bytes
         failed = None
         in_flight: deque[int] = deque()  # sizes of unacknowledged frames
 
         # After a failure nothing more is sent, but the outstanding responses must still be read.
-        while in_flight or (sent < end and failed is None):
-            if sent < end and failed is None:
+        while True:
+            has_more_to_send = sent < end and failed is None
+            if not has_more_to_send and not in_flight:
+                break
+
+            if has_more_to_send:
                 frame, frame_bytes = self._next_frame(sent, end)
-                if frame_bytes <= credit_bytes or not in_flight:
+                if frame_bytes <= credit_bytes or not in_flight:  # a frame larger than the whole credit goes alone
                     channel.send(protocol.Apply(frame, self.changes.is_enabled))
                     in_flight.append(frame_bytes)
                     credit_bytes -= frame_bytes
@@ -314,6 +323,7 @@ class StateMachineProxy(BaseStateMachine):
         return frame, frame_bytes
 
     def _on_applied(self, applied: protocol.Applied) -> None:
+        """Record the response to one frame of entries."""
         for replies in applied.replies:
             if self._applied == self._replied:  # otherwise the reply was given before
                 payload = self._entries[self._applied].payload
@@ -382,7 +392,7 @@ class StateMachineProxy(BaseStateMachine):
         try:
             channel = Channel(self._process.connect(), protocol.response_decoder)
         except OSError:
-            self._disconnect()  # a process that still runs keeps the state's read transaction until then
+            self._disconnect()  # so that the process, if it still runs, releases the pinned state
         else:
             with suppress(Disconnected):  # the next call reports it
                 channel.send(protocol.Read(pinned.number))

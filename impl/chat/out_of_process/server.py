@@ -100,6 +100,8 @@ class StateMachineServer:
             if isinstance(request, protocol.Search | protocol.RunLargeQuery):
                 channel.send(self._respond(request))
                 return
+
+            # This is the node's main connection. The database is closed when it ends.
             with self._main_lock:
                 try:
                     while True:
@@ -162,6 +164,7 @@ class StateMachineServer:
                 "the node and its state machine process are from different releases (protocol versions "
                 f"{request.version} and {protocol.VERSION}): restart the process with the node's release"
             )
+
         self.machine = self._machine_class.open(self._database, request.origin)
         self.machine.auto_checkpoint = False
         if request.program:
@@ -206,6 +209,7 @@ class StateMachineServer:
             self._index.close()
 
     def _serve_reader(self, channel: Channel[Request], number: int) -> None:
+        """Send the pinned state with this number as a snapshot. An empty block marks its end."""
         state = self._pinned.pop(number, None)
         if state is None:
             return  # it was pinned by a previous process
@@ -241,7 +245,8 @@ def accept_forever(listener: socket.socket, serve: Callable[[socket.socket], Non
     while True:
         try:
             with ExitStack() as on_failure:
-                connection = on_failure.enter_context(listener.accept()[0])
+                connection, _ = listener.accept()
+                on_failure.enter_context(connection)
                 threading.Thread(target=serve, args=[connection], daemon=True).start()
                 on_failure.pop_all()
             has_failed = False

@@ -98,7 +98,7 @@ def check_caller(
 
 def is_unexpired(session: Session, now_ms: int) -> bool:
     """Return whether the login session or API token is still valid at ``now_ms`` on the replicated clock."""
-    if session.scope:
+    if session.scope:  # an API token
         return not session.ends_ms or now_ms < session.ends_ms
     return now_ms - session.used_ms <= IDLE_MS and now_ms - session.opened_ms <= LIFETIME_MS
 
@@ -109,10 +109,13 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
         return True
     if session.scope == "webhook":
         return type(request) is commands.Send and request.chat_id == session.only_chat
+
     if type(request) in DENIED_TO_TOKENS:
         return False
     if type(request) in NEED_WRITE_SCOPE and not _permits_write(session.scope, request):
         return False
+
+    # The token may be restricted to one chat.
     if isinstance(request, commands.LookUpUsers | commands.FindUser):
         return True  # needed to display the authors of a chat's messages
     if isinstance(request, commands.CatchUp):
@@ -121,7 +124,7 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
 
 
 def _permits_write(scope: str, request: object) -> bool:
-    """``post`` has an allow list, so that it does not gain the commands and kinds of later releases."""
+    """Return whether a scope permits a write. ``post`` has an allow list, so later releases add nothing to it."""
     if scope != "post":
         return scope == "write"
     if type(request) is commands.SendAbout:
@@ -190,6 +193,7 @@ def save_password(state: State, user_id: int, password: str) -> None:
 
 
 def log_in(state: State, progress: Progress, command: commands.LogIn, _session_id: int) -> Reply:
+    """Open a session, unless the password has changed since the API verified it. The command holds its hash."""
     if not command.password or password_hash(state, command.user_id) != command.password:
         return Rejected("password-changed", 0)
     if existing := _existing_session(state, command.secret):
@@ -309,7 +313,7 @@ def redeem_reset_code(state: State, progress: Progress, command: commands.Redeem
     user_id, ends_ms = reset_codes.find(state, command.username, command.secret)
     if user_id and password_hash(state, user_id) == command.password:  # a retry
         return Done()
-    if progress.time_ms >= ends_ms:
+    if progress.time_ms >= ends_ms:  # also for an unknown code, which ends at 0
         return Rejected("wrong-reset-code", 0)
     save_password(state, user_id, command.password)
     end_sessions_except(state, user_id, 0)
@@ -341,12 +345,14 @@ def delete_sessions(state: State, condition: str, *values: int) -> None:
 def set_administrator(state: State, _progress: Progress, command: commands.SetAdministrator, _session_id: int) -> Reply:
     if not may_administer(state, command.actor):
         return Rejected("not-an-administrator", 0)
+
     if command.is_one:
         if not password_hash(state, command.user_id):
             return Rejected("no-password", 0)
         state.database.conn.execute("INSERT OR IGNORE INTO administrators (user_id) VALUES (?)", (command.user_id,))
         state.cache.auth = None
         return Done()
+
     if load_administrators(state) == {command.user_id}:
         return Rejected("last-administrator", 0)
     demote(state, command.user_id)
@@ -384,6 +390,7 @@ def is_registration_closed(state: State, session_id: int) -> bool:
 
 
 def ask_for_sessions(state: State, progress: Progress, command: commands.AskForSessions, _session_id: int) -> Reply:
+    """Make login mandatory in a new cluster, by storing its first claim. A retry with the same claim succeeds."""
     connection = state.database.conn
     is_new_cluster = not progress.last_id
     if command.claim and is_new_cluster and not load_auth_mode(state).needs_sessions:
@@ -397,10 +404,12 @@ def ask_for_sessions(state: State, progress: Progress, command: commands.AskForS
 
 
 def offer_claim(state: State, _progress: Progress, command: commands.OfferClaim, _session_id: int) -> Reply:
+    """Add a node's claim secret to an unclaimed cluster. One that an operator has requested replaces all others."""
     auth = load_auth_mode(state)
     is_allowed = auth.needs_sessions if command.is_requested else bool(auth.claim)
     if not command.claim or not is_allowed:
         return Rejected("wrong-claim", 0)
+
     if command.is_requested:
         _end_claims(state)
     state.database.conn.execute("INSERT OR IGNORE INTO offered_claims (claim) VALUES (?)", (command.claim,))

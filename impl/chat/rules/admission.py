@@ -50,7 +50,7 @@ def add_invitation(state: State, chat_id: int, user_id: int, invited_by: int) ->
 
 
 def remember_admission(state: State, chat_id: int, user_id: int) -> None:
-    """Record why a non-member may join, before a new invitation replaces that reason. A ban may undo the new one."""
+    """Record why a non-member may join, so that this reason returns if a ban withdraws the next invitation."""
     if not is_admitted(state, chat_id, user_id) or len(_replaced_inviters(state, chat_id, user_id)) >= MAX_REPLACED:
         return
     connection = state.database.conn
@@ -90,9 +90,9 @@ def withdraw_invitation(state: State, chat_id: int, user_id: int, inviter: int, 
     other_inviters = earlier - {OWN_RIGHT}
     if inviter in earlier:  # a later invitation has replaced this one, and stays
         _forget_replaced(state, chat_id, user_id, inviter)
-    elif other_inviters:
+    elif other_inviters:  # an earlier invitation takes its place
         add_invitation(state, chat_id, user_id, min(other_inviters))
-    elif OWN_RIGHT in earlier or is_owner:
+    elif OWN_RIGHT in earlier or is_owner:  # the user needs no invitation, and stays a guest
         end_invitation(state, chat_id, user_id)
     else:
         revoke(state, chat_id, user_id)

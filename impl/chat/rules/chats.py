@@ -29,6 +29,14 @@ EDITS_OF: Final = f"""
 """
 """SQL that selects the edits of a message, given its chat and sequence number, unless they have been erased."""
 
+TOPIC: Final = "coalesce((SELECT topic FROM topics WHERE topics.chat_id = mine.chat_id), '')"
+"""SQL for the topic of the chat in the outer row ``mine``."""
+
+OTHER_USER: Final = """coalesce((
+    SELECT CASE one WHEN :user THEN other ELSE one END FROM direct_chats WHERE direct_chats.chat_id = mine.chat_id
+), 0)"""
+"""SQL for the partner of ``:user`` if the outer row ``mine`` is a direct chat, and otherwise 0."""
+
 # The ranks in a chat. A user may act on users of a lower rank.
 NO_ROLE: Final = 0
 MODERATOR: Final = 1
@@ -58,16 +66,15 @@ def create_chat(state: State, progress: Progress, command: commands.CreateChat, 
     if not user_exists(state, command.actor):
         return Rejected("unknown-user", progress.users)
     state.database.conn.execute("INSERT INTO chats (chat_id, name) VALUES (?, ?)", (new_id, command.name))
-    state.cache.add_message((new_id, new_id, 1, "create", command.actor, command.txn_id, command.name))
-    progress.last_id = new_id
+    _post_first(state, progress, command, new_id, kind="create", text=command.name)
     _add_member(state, new_id, command.actor)
 
     if not command.private:
-        return commands.ChatCreated(new_id, 1)
+        return commands.ChatCreated(new_id, as_of=1)
     second_message = commands.MakePrivate(command.actor, new_id, command.txn_id)
     creator = Membership(user_exists=True, as_of=1, is_member=True)
     make_private(state, progress, second_message, progress.next_id(new_id), creator)
-    return commands.ChatCreated(new_id, 2)
+    return commands.ChatCreated(new_id, as_of=2)
 
 
 def open_direct(state: State, progress: Progress, command: commands.OpenDirect, new_id: int) -> Reply:
@@ -80,19 +87,19 @@ def open_direct(state: State, progress: Progress, command: commands.OpenDirect, 
     pair = sorted((command.actor, command.user_id))
     existing = connection.execute("SELECT chat_id FROM direct_chats WHERE one = ? AND other = ?", pair).fetchone()
     if existing is not None:
-        return commands.ChatFound(existing[0], progress.users)
+        (chat_id,) = existing
+        return commands.ChatFound(chat_id, progress.users)
 
     connection.execute("INSERT INTO chats (chat_id, name) VALUES (?, '')", (new_id,))
     connection.execute("INSERT INTO private_chats (chat_id) VALUES (?)", (new_id,))
-    text = str(command.user_id)
-    state.cache.add_message((new_id, new_id, 1, "direct", command.actor, command.txn_id, text))
-    progress.last_id = new_id
+    _post_first(state, progress, command, new_id, kind="direct", text=str(command.user_id))
 
+    # The members come first, because a trigger on ``direct_chats`` marks their rows.
     for user_id in dict.fromkeys(pair):  # both may be the same user
         _add_member(state, new_id, user_id)
     connection.execute("INSERT INTO direct_chats (chat_id, one, other) VALUES (?, ?, ?)", (new_id, *pair))
     update_user_version(connection)
-    return commands.ChatCreated(new_id, 1)
+    return commands.ChatCreated(new_id, as_of=1)
 
 
 def send(state: State, progress: Progress, command: commands.Send, new_id: int, membership: Membership) -> Reply:
@@ -102,6 +109,7 @@ def send(state: State, progress: Progress, command: commands.Send, new_id: int, 
 def send_about(
     state: State, progress: Progress, command: commands.SendAbout, new_id: int, membership: Membership
 ) -> Reply:
+    """Reply to a message, react to it, edit it or delete it."""
     state.cache.flush()
     accepts_reaction = command.kind == "delete" and state.rules_version >= commands.RULES_V6
     kinds = "('text', 'reply', 'react')" if accepts_reaction else "('text', 'reply')"
@@ -144,6 +152,7 @@ def _may_moderate(state: State, chat_id: int, actor: int, author: int) -> bool:
 def describe(
     state: State, progress: Progress, command: commands.Describe, new_id: int, membership: Membership
 ) -> Reply:
+    """Change a chat's name or topic."""
     if _rank_of(state, command.chat_id, command.actor) < MODERATOR:
         return Rejected("not-allowed", membership.as_of)
 
@@ -160,6 +169,20 @@ def describe(
     if not connection.execute(update, row).rowcount:
         return Unchanged(membership.as_of)
     return _post(state, progress, command, membership, new_id, kind=command.kind, text=command.text)
+
+
+def _post_first(
+    state: State,
+    progress: Progress,
+    command: commands.CreateChat | commands.OpenDirect,
+    chat_id: int,
+    *,
+    kind: str,
+    text: str,
+) -> None:
+    """Add the first message of a new chat. It has the same id as the chat."""
+    state.cache.add_message((chat_id, chat_id, 1, kind, command.actor, command.txn_id, text))
+    progress.last_id = chat_id
 
 
 def _post(
@@ -209,7 +232,7 @@ def decline(state: State, progress: Progress, command: commands.Decline, new_id:
     was_invited = admission.end_invitation(state, command.chat_id, command.actor)
     if not was_invited:
         return Unchanged(membership.as_of)
-    if command.actor != owner_of(state, command.chat_id):
+    if command.actor != owner_of(state, command.chat_id):  # the owner may always return
         admission.revoke(state, command.chat_id, command.actor)
     return _post(state, progress, command, membership, new_id, kind="decline", text="")
 
@@ -262,12 +285,13 @@ def invite(state: State, progress: Progress, command: commands.Invite, new_id: i
         if state.rules_version >= commands.RULES_V7:
             admission.remember_admission(state, chat_id, user_id)
         admission.add_invitation(state, chat_id, user_id, command.actor)
-    if user_id == command.user_id:  # any other id cannot belong to a user
+    if user_id == command.user_id:  # else the id is out of range, and cannot belong to a user
         admission.add_guest(state, chat_id, user_id)
     return _post(state, progress, command, membership, new_id, kind="invite", text=str(command.user_id))
 
 
 def manage(state: State, progress: Progress, command: commands.Manage, new_id: int, membership: Membership) -> Reply:
+    """Change another user's role, membership, invitation or ban."""
     kind = command.kind
     chat_id = command.chat_id
     user_id = storable(command.user_id)
@@ -429,12 +453,10 @@ def settle_succession(state: State, chat_id: int) -> None:
 def list_chats(state: State, query: commands.ListChats) -> Reply:
     after, limit = bounds_of(query.page)
     rows = state.database.conn.execute(
-        """
-        SELECT chat_id, name, (SELECT max(seq) FROM messages WHERE messages.chat_id = chats.chat_id),
-               coalesce((SELECT topic FROM topics WHERE topics.chat_id = chats.chat_id), ''),
-               coalesce((SELECT CASE one WHEN :user THEN other ELSE one END
-                          FROM direct_chats WHERE direct_chats.chat_id = chats.chat_id), 0)
-        FROM members JOIN chats USING (chat_id)
+        f"""
+        SELECT chat_id, name, (SELECT max(seq) FROM messages WHERE messages.chat_id = mine.chat_id) AS as_of,
+               {TOPIC}, {OTHER_USER}
+        FROM members JOIN chats AS mine USING (chat_id)
         WHERE user_id = :user AND chat_id > :after ORDER BY chat_id LIMIT :limit
         """,
         {"user": query.actor, "after": after, "limit": limit},
@@ -466,6 +488,7 @@ def read_messages(state: State, query: commands.ReadMessages, membership: Member
     # No sequence number exceeds as_of, so clamping both numbers changes nothing and keeps them within 64 bits.
     after = min(max(query.after, 0), membership.as_of)
     limit = min(max(query.limit, 0), membership.as_of - after)
+
     page_key = query.chat_id, after, limit
     items = state.cache.pages.get(page_key)
     if items is None:

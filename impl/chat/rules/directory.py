@@ -29,7 +29,9 @@ def look_up_users(state: State, query: commands.LookUpUsers) -> commands.Users:
 
 def list_users(state: State, query: commands.ListUsers) -> commands.Users:
     _, limit = bounds_of(commands.Page(0, query.limit))
-    rows = state.database.conn.execute(  # no UTF-8 text has the byte 0xff
+
+    # No UTF-8 text has the byte 0xff, so the upper bound follows every name with the prefix.
+    rows = state.database.conn.execute(
         f"""
         {SELECT_USERS} WHERE username >= max(:prefix, :after) AND username < :prefix || x'ff' AND username != :after
         ORDER BY username LIMIT :limit

@@ -140,7 +140,7 @@ def _execute_once(state: State, progress: Progress, command: Transaction, scope:
     reply = run_transaction(state, progress, command, progress.next_id(proposed_id))
     if isinstance(reply, Rejected):
         progress.rejections += 1
-    if type(reply) is not commands.DoneInPart:
+    if type(reply) is not commands.DoneInPart:  # the next step repeats the transaction id
         idempotency.store_response(state, progress, scope, body, reply)
     return reply
 
@@ -261,6 +261,8 @@ def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> in
     """Return how much of a chat's ``length`` a user may see: all for a member, the length at departure for a former
     member or a user who declined an invitation, and otherwise 0."""
     state.cache.flush()
+
+    # Find the latest event that shows whether the user was a member: one by the user, or one about the user.
     row = state.database.conn.execute(
         """
         SELECT * FROM (
@@ -307,8 +309,10 @@ def send_one(state: State, progress: Progress, command: Write, scope: bytes, pro
 def send_all(
     state: State, progress: Progress, writes: Sequence[Write], scopes: Sequence[bytes], proposed_id: int
 ) -> tuple[Posted, ...] | None:
-    """Fast path: apply a non-empty batch at once if it has only first-time ``Send`` commands for one chat, from one
-    cached member in one session; these cannot affect each other's checks. Otherwise just return None."""
+    """Fast path: apply a non-empty batch of plain messages at once, or return None without any effect.
+
+    All must be new, and sent to one chat by one cached member in one session. Then they pass the same checks.
+    """
     session_id, first = in_session(writes[0])
     sends = _uniform_sends(writes, session_id)
     if sends is None or not state.cache.are_new(scopes):
@@ -319,7 +323,9 @@ def send_all(
     length = state.cache.length_for(chat_id, actor)
     first_id = progress.next_id(proposed_id)
     last_id = first_id + len(sends) - 1
-    if not length or last_id > ID_MAX or accounts.check_caller(state, progress.time_ms, session_id, first) is not None:
+    if not length or last_id > ID_MAX:
+        return None
+    if accounts.check_caller(state, progress.time_ms, session_id, first) is not None:
         return None
     if session_id:
         accounts.record_use(state, progress.time_ms, session_id)
@@ -339,7 +345,7 @@ def send_all(
 
 
 def _uniform_sends(writes: Sequence[Write], session_id: int) -> list[commands.Send] | None:
-    """Return the ``Send`` commands in ``writes`` if all are sends by one user to one chat in this session, or None."""
+    """Unwrap the writes if all are ``Send`` commands of one user to one chat in this session. Otherwise return None."""
     sends: list[commands.Send] = []
     for command in writes:
         request: object = command

@@ -91,6 +91,7 @@ def custom_query(state: State, query: commands.CustomQuery) -> Rejected | comman
         return Rejected("no-state-machine", 0)
     if query.actor and not user_exists(state, query.actor):
         return Rejected("unknown-user", state.progress.users)
+
     request_line = _request_line("query", query.query, state.progress, query.actor)
     _, outcome, reason = call_plugin(state, state.plugin, request_line, may_change=False)
     if outcome is None:
@@ -117,7 +118,7 @@ def call_plugin(
             reason = str(error)
             if may_change:
                 connection.execute("ROLLBACK TO custom")
-            elif isinstance(error, ProcessTimedOut):
+            elif isinstance(error, ProcessTimedOut):  # committed entries would wait for another timeout
                 break
     return rows, None, reason
 

@@ -44,8 +44,9 @@ def save(state: State, user_id: int, secret: str, ends_ms: int, issuer: int = UN
 
     connection.execute("DELETE FROM reset_codes WHERE user_id = ?", (user_id,))  # a trigger deletes its issuer
     connection.execute("INSERT INTO reset_codes VALUES (?, ?, ?)", (user_id, secret, ends_ms))
+
     (tenure,) = connection.execute("SELECT tenure FROM tenures WHERE issuer = ?", (issuer,)).fetchone() or (0,)
-    if issuer or tenure:
+    if issuer or tenure:  # a missing row means 0 for both
         connection.execute("INSERT INTO reset_code_issuers VALUES (?, ?, ?)", (user_id, issuer, tenure))
     update_user_version(connection)
 

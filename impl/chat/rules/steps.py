@@ -36,17 +36,22 @@ def items_per_step(state: State, units_each: int = 1) -> int:
 
 
 def last_of_step(state: State, key: str, selection: str, *values: int) -> int | None:
-    """Return the column ``key`` of the last message that this step erases, or None if it erases all. ``selection`` is
-    the SQL after ``FROM messages``, and must give an order that needs no sorting."""
+    """Find where this step must stop erasing messages.
+
+    Return the column ``key`` of the last message that fits into the step, or None if all fit. ``selection`` is the SQL
+    after ``FROM messages``, and must give an order that needs no sorting.
+    """
     if not state.step_limit:
         return None
+
     units = 0
     last = None
     with closing(state.database.conn.execute(f"SELECT {key}, text FROM messages {selection}", values)) as rows:
         for row_key, text in rows:
             if units >= state.step_limit:
                 return last
-            units += 1 + len(text.encode()) // BYTES_PER_UNIT + min(text.count("@"), MAX_MENTIONS)
+            mentions = min(text.count("@"), MAX_MENTIONS)
+            units += 1 + len(text.encode()) // BYTES_PER_UNIT + mentions
             last = row_key
     return None
 
@@ -65,7 +70,7 @@ def delete_rows(state: State, rows: str, key: str, *values: object) -> bool:
     has_more = exceeds_limit(state, rows, *values)
     table = rows.split()[0]
     delete = f"DELETE FROM {table} WHERE ({key}) IN (SELECT {key} FROM {rows} ORDER BY {key} LIMIT ?)"
-    state.database.conn.execute(delete, (*values, state.step_limit or -1))
+    state.database.conn.execute(delete, (*values, state.step_limit or -1))  # a negative limit means none
     return not has_more
 
 

@@ -43,7 +43,7 @@ LAST_EDIT: Final = """(
 def read_timeline(state: State, query: commands.ReadTimeline, membership: Membership) -> Timeline:
     length = membership.as_of
     limit = min(max(query.limit, 0), length)
-    boundary = query.seq if query.direction == "after" else query.seq - 1
+    boundary = query.seq if query.direction == "after" else query.seq - 1  # the last of the older entries
     boundary = min(max(boundary, 0), length)
 
     # One more item on each side shows whether another page follows.
@@ -66,13 +66,16 @@ def read_timeline(state: State, query: commands.ReadTimeline, membership: Member
     timeline = _timeline_of(state, query, length, page)
     if not page:
         return timeline
+
+    # A cursor is 0 if no item lies beyond that end of the page.
     previous = page[0] if page[0] > nearby[0] else 0
     following = page[-1] if page[-1] < nearby[-1] else 0
     return replace(timeline, previous=previous, next=following)
 
 
 def find_items(state: State, query: commands.FindTimelineItems, membership: Membership) -> Timeline:
-    # A change leads to its target, which is another change if it is a deleted reaction.
+    """Return the items with these numbers. The number of an edit, deletion or reaction stands for its target."""
+    # Recursive, because the target of a deletion may be a reaction, which has a target of its own.
     rows = state.database.conn.execute(
         f"""
         WITH RECURSIVE reached (seq) AS (
@@ -152,7 +155,7 @@ def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[i
             number, _, text = stored.partition(" ")
             about = int(number)
         if text and edit:  # an erasure reaches a message before its edits
-            text = edit.partition(" ")[2]
+            _, _, text = edit.partition(" ")
         items[seq] = TimelineItem(
             seq,
             message_id,
@@ -171,23 +174,27 @@ def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[i
 def _reactions_to(
     connection: sqlite3.Connection, chat_id: int, reader: int, items: list[TimelineItem]
 ) -> dict[int, list[Reaction]]:
-    """Return the oldest reactions, one more than ``MAX_REACTIONS``, by the number of each item that has any."""
+    """Return the reactions to these items by sequence number, oldest first.
+
+    Each list holds up to one more than ``MAX_REACTIONS``, which shows the caller that there are more.
+    """
+    readers_spellings = f"""
+        SELECT spelling FROM given_reactions WHERE {same_reaction("total")} AND author = :user
+        ORDER BY spelling LIMIT {MAX_OWN_SPELLINGS}
+    """
+    first_beyond_limit = f"""
+        SELECT first_seq FROM reaction_totals WHERE chat_id = :chat AND about = item.value
+        ORDER BY first_seq LIMIT 1 OFFSET {MAX_REACTIONS}
+    """
     rows = connection.execute(
         f"""
-        SELECT about, first_seq, text, count, users, (
-            SELECT json_group_array(spelling) FROM (
-                SELECT spelling FROM given_reactions WHERE {same_reaction("total")} AND author = :user
-                ORDER BY spelling LIMIT {MAX_OWN_SPELLINGS}
-            )
-        )
-        FROM json_each(:seqs) CROSS JOIN reaction_totals AS total INDEXED BY reaction_totals_by_age
-        WHERE chat_id = :chat AND about = value AND first_seq <= coalesce((
-            SELECT first_seq FROM reaction_totals WHERE chat_id = :chat AND about = value
-            ORDER BY first_seq LIMIT 1 OFFSET {MAX_REACTIONS}
-        ), {ID_MAX})
+        SELECT about, first_seq, text, count, users, (SELECT json_group_array(spelling) FROM ({readers_spellings}))
+        FROM json_each(:seqs) AS item CROSS JOIN reaction_totals AS total INDEXED BY reaction_totals_by_age
+        WHERE chat_id = :chat AND about = item.value AND first_seq <= coalesce(({first_beyond_limit}), {ID_MAX})
         """,
         {"chat": chat_id, "user": reader, "seqs": _as_json([item.seq for item in items])},
     )
+
     reactions = defaultdict(list)
     for about, _, text, count, users, own_spellings in sorted(rows):
         user_ids = sorted(msgspec.json.decode(users))

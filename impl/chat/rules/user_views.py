@@ -13,6 +13,7 @@ import msgspec
 
 from impl.chat import commands
 from impl.chat.commands import Message, Rejected, Reply
+from impl.chat.rules.chats import OTHER_USER, TOPIC
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.rules.timeline import LAST_EDIT
 from impl.chat.snowflake import ID_MAX
@@ -36,6 +37,9 @@ FROM_MENTIONS: Final = """
 """
 """SQL for other users' messages that mention ``:user``. A message older than the account meant a different user, and a
 deleted text mentions nobody."""
+
+SELECT_UNREAD_MENTIONS: Final = f"SELECT 1 {FROM_MENTIONS} AND mentions.chat_id = mine.chat_id AND mentions.seq > read"
+"""Like ``SELECT_UNREAD``, but only for the messages that mention ``:user``."""
 
 
 def move_marker(state: State, command: commands.MoveMarker, membership: Membership) -> Rejected | commands.MarkerMoved:
@@ -117,19 +121,13 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
             FROM members JOIN chats USING (chat_id) LEFT JOIN markers USING (user_id, chat_id)
             WHERE user_id = :user AND chat_id > :after ORDER BY chat_id LIMIT :limit
         )
-        SELECT mine.chat_id, name, as_of, read, (
-            SELECT count(*) FROM ({SELECT_UNREAD} LIMIT {UNREAD_WINDOW})
-        ), (
-            SELECT count(*) FROM (
-                SELECT 1 {FROM_MENTIONS} AND mentions.chat_id = mine.chat_id AND mentions.seq > read
-                LIMIT {UNREAD_WINDOW}
-            )
-        ), coalesce((SELECT topic FROM topics WHERE topics.chat_id = mine.chat_id), ''),
-        coalesce((SELECT CASE one WHEN :user THEN other ELSE one END
-                          FROM direct_chats WHERE direct_chats.chat_id = mine.chat_id), 0),
-        EXISTS (SELECT 1 FROM private_chats WHERE private_chats.chat_id = mine.chat_id),
-        EXISTS (SELECT 1 FROM mutes WHERE user_id = :user AND mutes.chat_id = mine.chat_id),
-        newest.seq, newest.message_id, {ID_AHEAD_MS}
+        SELECT mine.chat_id, name, as_of, read,
+               (SELECT count(*) FROM ({SELECT_UNREAD} LIMIT {UNREAD_WINDOW})) AS unread_messages,
+               (SELECT count(*) FROM ({SELECT_UNREAD_MENTIONS} LIMIT {UNREAD_WINDOW})) AS unread_mentions,
+               {TOPIC}, {OTHER_USER},
+               EXISTS (SELECT 1 FROM private_chats WHERE private_chats.chat_id = mine.chat_id) AS is_private,
+               EXISTS (SELECT 1 FROM mutes WHERE user_id = :user AND mutes.chat_id = mine.chat_id) AS is_muted,
+               newest.seq, newest.message_id, {ID_AHEAD_MS}
         FROM mine CROSS JOIN messages AS newest ON newest.chat_id = mine.chat_id AND newest.seq = {NEWEST_ITEM}
         ORDER BY mine.chat_id
         """,
@@ -177,16 +175,16 @@ def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundM
     )
 
     items: list[commands.Found] = []
-    before = 0
+    next_before = 0  # stays 0 on the last page
     with closing(rows):
         for scanned, (is_member, chat_id, *columns) in enumerate(rows, 1):
             message = Message(*columns)
             if is_member:
                 items.append(commands.Found(chat_id, message))
             if len(items) == query.limit or scanned == MENTION_SCAN_LIMIT:
-                before = message.message_id
+                next_before = message.message_id
                 break
-    return commands.FoundMessages(tuple(items), before, state.progress.users)
+    return commands.FoundMessages(tuple(items), next_before, state.progress.users)
 
 
 HANDLERS: Final[Handlers] = {

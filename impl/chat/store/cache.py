@@ -183,9 +183,9 @@ class TableCache:
         """Cache the responses stored under these idempotency keys, including expired ones, until the batch ends."""
         remaining = iter(scopes)
         while chunk := tuple(islice(remaining, SCOPES_PER_SELECT)):
-            if not self._new_scopes.isdisjoint(chunk):
+            if not self._new_scopes.isdisjoint(chunk):  # the lookup would miss a buffered response
                 self.flush()
-            self._responses.update(dict.fromkeys(chunk))
+            self._responses.update(dict.fromkeys(chunk))  # None unless a row is found
             rows = self._connection.execute(SELECT_RESPONSES[len(chunk)], tuple(map(bytearray, chunk)))
             for scope, *response in rows:
                 self._responses[scope] = StoredResponse(*response)
@@ -236,13 +236,16 @@ class TableCache:
         """Buffer a response for each of these idempotency keys. ``are_new`` must hold for the keys."""
         numbers = range(self._next_response, self._next_response + len(scopes))
         self._next_response = numbers.stop
+
+        # SQLite binds a ``bytearray`` faster than ``bytes``.
         self._new_responses += [
             (number, bytearray(scope), bytearray(body), bytearray(reply), time_ms)
             for number, scope, body, reply in zip(numbers, scopes, bodies, replies, strict=True)
         ]
+
         self._new_scopes.update(scopes)
         for scope in scopes:
-            del self._responses[scope]  # as above
+            del self._responses[scope]  # a retry within this batch, which is rare, looks it up again
 
     def forget_responses(self) -> None:
         """Clear the cache of stored responses. Call it after deleting responses from the database."""
@@ -263,10 +266,12 @@ class TableCache:
 
     def add_messages(self, rows: Sequence[MessageRow]) -> None:
         """Buffer one or more texts as ``add_message`` does. All must belong to one chat whose length is cached."""
+        # Only subscribers and mentions need work for each row. The text is the last column.
         if self._changes.is_enabled or any("@" in row[-1] for row in rows):
             for row in rows:
                 self.add_message(row)
             return
+
         _, chat_id, seq, *_ = rows[-1]
         self._lengths[chat_id] = seq
         self._new_messages += rows

@@ -112,7 +112,10 @@ class _Step:
         self._events: list[Event] = []
 
     def search(self, cursor: Cursor) -> Missed:
-        """Find the heads in the next page of the user's chats. After the last page, merge them and scan the rest."""
+        """Find the first missed message (the *head*) of each chat in the next page of the user's chats.
+
+        After the last page, merge the chats from their heads, and scan the messages that follow.
+        """
         horizon = cursor.horizon or self._progress.last_id
         page = self._select(_HEADS, after=cursor.searched, count=self._limits.catch_up_chats)
         candidates = [head for _, head in page if head]

@@ -41,6 +41,7 @@ class ChangeLog:
         self.current.events.append(Event(chat_id, Message(seq, message_id, kind, author, txn_id, text)))
 
     def end_entry(self, index: int, id_ahead_ms: int = 0) -> None:
+        """Finish the record of the entry ``index``, and keep it unless it is empty."""
         current = self.current
         if id_ahead_ms:
             current.events = [

@@ -51,12 +51,14 @@ _RUN_AT: Final = "coalesce((SELECT max(first_seq) FROM change_runs WHERE chat_id
 
 def add(connection: sqlite3.Connection, changes: Iterable[MessageRow]) -> None:
     """Record changes, in log order. Each extends its chat's last run or begins a new one."""
+    adjacent_run = """
+        SELECT CASE last_seq WHEN :seq - 1 THEN first_seq END FROM change_runs
+        WHERE chat_id = :chat ORDER BY first_seq DESC LIMIT 1
+    """
     connection.executemany(
-        """
-        INSERT INTO change_runs VALUES (:chat, coalesce((
-            SELECT CASE last_seq WHEN :seq - 1 THEN first_seq END FROM change_runs
-            WHERE chat_id = :chat ORDER BY first_seq DESC LIMIT 1
-        ), :seq), :seq) ON CONFLICT DO UPDATE SET last_seq = :seq
+        f"""
+        INSERT INTO change_runs VALUES (:chat, coalesce(({adjacent_run}), :seq), :seq)
+        ON CONFLICT DO UPDATE SET last_seq = :seq
         """,
         ({"chat": chat_id, "seq": seq} for _, chat_id, seq, *_ in changes),
     )
@@ -72,12 +74,13 @@ def truncate(connection: sqlite3.Connection, chat_id: int, length: int) -> None:
 
 def items_up_to(connection: sqlite3.Connection, chat_id: int, seq: int, limit: int) -> list[int]:
     """Return the numbers of the last ``limit`` items up to and including the entry ``seq``, ascending."""
-    # There is an item between any two runs.
+    # There is an item between any two runs, so ``limit + 1`` runs are enough.
     runs = connection.execute(
         "SELECT first_seq, last_seq FROM change_runs WHERE chat_id = ? AND first_seq <= ? ORDER BY 1 DESC LIMIT ?",
         (chat_id, seq, limit + 1),
     )
 
+    # The items are the gaps between the runs. A made-up run closes the gap at the chat's beginning.
     seqs: list[int] = []
     before_chat = (0, 0)
     for first_seq, last_seq in (*runs, before_chat):
@@ -97,6 +100,7 @@ def items_after(connection: sqlite3.Connection, chat_id: int, seq: int, limit: i
         {"chat": chat_id, "seq": seq + 1, "limit": limit + 1},
     )
 
+    # The items are the gaps between the runs. A made-up run closes the gap at the chat's end.
     seqs: list[int] = []
     after_chat = (length + 1, length + 1)
     for first_seq, last_seq in (*runs, after_chat):

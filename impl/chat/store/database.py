@@ -444,13 +444,15 @@ def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Conn
         with _reporting_corrupt_schema(), closing(sqlite3.connect(address, uri=True)) as connection:
             yield connection
         return
-    # The last connection to be closed moves the journal into the database, unless it is a read-only one.
+
+    # This takes two connections. The first to read must be writable, or SQLite would create a -shm file. The last to
+    # close must be read-only, or SQLite would move the -wal file into the database.
     with (
         _reporting_corrupt_schema(),
-        closing(sqlite3.connect(_uri(path, "ro"), uri=True, timeout=LOCK_TIMEOUT_S)) as last,
+        closing(sqlite3.connect(_uri(path, "ro"), uri=True, timeout=LOCK_TIMEOUT_S)) as closed_last,
         closing(open_reader(path)) as connection,
     ):
-        last.execute("SELECT applied_index FROM progress").fetchone()
+        closed_last.execute("SELECT applied_index FROM progress").fetchone()  # it counts only once it has read
         yield connection
 
 
@@ -650,7 +652,7 @@ class Checkpoints:
                 return
             connection = open_reader(self._path)
             try:
-                connection.execute("COMMIT")
+                connection.execute("COMMIT")  # ends the read transaction that ``open_reader`` began
                 connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
             finally:
                 connection.close()

@@ -51,9 +51,12 @@ def is_in_history(position: int, epochs: Sequence[Epoch], last_id: int) -> bool:
     The number just below such an id counts too: it is the position from which that message is delivered.
     """
     for after_id, first_id in reversed(epochs):
-        if position > after_id:
-            group = decode(first_id).group
-            candidates = [some_id for some_id in (position, position + 1) if 0 < first_id <= some_id <= last_id]
-            return any(decode(candidate).group == group for candidate in candidates)
-        last_id = after_id
-    return True
+        if position <= after_id:
+            last_id = after_id  # where the previous epoch ends
+            continue
+
+        # The position lies after this restore, so it must be within the epoch and have its group bits.
+        group = decode(first_id).group
+        candidates = [some_id for some_id in (position, position + 1) if 0 < first_id <= some_id <= last_id]
+        return any(decode(candidate).group == group for candidate in candidates)
+    return True  # the ids before the first restore are common to all branches

@@ -188,6 +188,7 @@ def migrate(connection: sqlite3.Connection, folder: Path) -> None:
         missing = [name for name in schema if name not in present]
         if not missing:
             continue
+
         sort_in(connection, folder)
         for number, name in enumerate(missing, 1):
             log.info(f"upgrading the database to format {version}", creating=name, step=number, steps=len(missing))

@@ -208,6 +208,7 @@ def read_blocks(chunks: Iterable[bytes]) -> Iterator[Block]:
             end = _PREFIX.size + length
             if len(buffer) < end:
                 break
+
             body = bytes(memoryview(buffer)[_PREFIX.size : end])
             del buffer[:end]
             yield Block(f"block {number}", body[0], memoryview(body)[1:])
@@ -331,6 +332,7 @@ class StateSnapshot:
         return total
 
     def _verify(self) -> None:
+        """Check the indexes and derived tables. ``end`` interrupts the check, so that it need not wait for the lock."""
         with self._lock:
             try:
                 self._connection.set_progress_handler(lambda: self._is_ending, VERIFY_STEP_INSTRUCTIONS)
@@ -339,6 +341,7 @@ class StateSnapshot:
             except sqlite3.Error:
                 if not self._is_ending:
                     raise
+
         if self._is_ending:
             raise SnapshotAbandoned(f"the snapshot of entry {self.applied_index} was ended while it was verified")
         if problems:
@@ -366,6 +369,7 @@ class StateSnapshot:
             yield Rows(count, memoryview(b"".join(pending)))
 
     def _fetch_rows(self, table: LogicalTable) -> Iterator[Rows]:
+        """Yield a table's rows, a few at a time. Between two fetches, another thread may end the snapshot."""
         is_started = False
         while True:
             with self._lock:
@@ -514,7 +518,7 @@ def place_database(disk: Disk, new: Path, path: Path) -> None:
 
 
 def set_aside(disk: Disk, file: Path) -> None:
-    """Keep a closed, damaged database in place of the last such copy, and remove the search index built from it."""
+    """Rename a closed, damaged database for inspection, replacing any earlier copy, and remove its search index."""
     with disk_operation("setting aside", file):
         for name in disk.list_directory(file.parent):
             if name.startswith(file.name + SEARCH_SUFFIX):
@@ -619,7 +623,7 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             if table.name == "messages":  # the users, whom they mention, come earlier
                 derived.add(connection, rows)
 
-        digest.update(block.content[1 + _ARRAY.size :])
+        digest.update(block.content[1 + _ARRAY.size :])  # without the table's number and the array's header
         counts[table_number] += len(rows)
         if rows:
             last_row = rows[-1]

@@ -195,9 +195,10 @@ class Dispatcher:
     def resync(self) -> None:
         """Make all subscribers reread the state, after a snapshot restore or when logins become required."""
         self._needs_sessions = self._machine.needs_sessions
-        self._machine.changes.take()
+        self._machine.changes.take()  # discards them
         self._pending.clear()
         self._dispatched_index = self._machine.applied_index
+
         users = [*self._by_user]
         self._pending.append(Change(logged_out=users, invited=users))  # handled in steps, ahead of all later changes
         self._has_work.set()
@@ -209,6 +210,7 @@ class Dispatcher:
             self._has_work = trio.Event()
             async for changed in in_steps(self.dispatch(), self.limits.fan_out_batch):
                 self._to_wake.update(dict.fromkeys(filter(None, changed)))
+
             to_wake = self._to_wake
             self._to_wake = {}
             async for subscribers in in_steps(to_wake, self.limits.wake_batch):
@@ -235,6 +237,7 @@ class Dispatcher:
             self.is_dispatching = False
 
     def _dispatch_change(self, change: Change) -> Iterator[Subscriber | None]:
+        """Pass the effects of one log entry to the subscribers. Yields as ``dispatch`` does."""
         for user_id in dict.fromkeys(change.logged_out):
             for subscriber in [*self._by_user.get(user_id, ())]:
                 self._reauthorize(subscriber)
@@ -269,8 +272,10 @@ class Dispatcher:
     def _deliver(
         self, chat_id: int, events: Iterable[Event], left: set[tuple[int, int]]
     ) -> Iterator[Subscriber | None]:
-        """Append consecutive messages of one chat to the queues of its subscribers that have caught up. A user who has
-        ``left`` the chat gets only the message that says so, which a ban follows with another."""
+        """Append consecutive messages of one chat to the queues of its live subscribers.
+
+        A user who has ``left`` the chat gets only the message of that departure, and not, say, the ban that follows it.
+        """
         audience = self._by_chat.get(chat_id)
         if not audience:
             return
@@ -290,6 +295,7 @@ class Dispatcher:
             yield subscriber
 
     def _retain(self, event: SharedMessage) -> None:
+        """Count a message toward ``recent_bytes``, and evict the oldest ones beyond that limit."""
         assert event.message is not None
         size_bytes = EVENT_BYTES + TEXT_COPIES * len(event.message.text)
         self._recent.append((event, size_bytes))
@@ -302,10 +308,11 @@ class Dispatcher:
     # --- called by subscribers ---------------------------------------------------------------------------------------
 
     def follow(self, subscriber: Subscriber, missed: Missed) -> None:
-        """Make a subscriber that has caught up follow a page of its chats, and after the last page switch it to
-        delivery through its queue. Do nothing if newer changes were already dispatched: it must then read again."""
-        if missed.index < self._dispatched_index or (subscriber.only_chat and not missed.chats):
-            return
+        """Make a subscriber that has caught up follow a page of its chats. After the last page it is live."""
+        if missed.index < self._dispatched_index:
+            return  # newer changes were dispatched without it, so it must read again
+        if subscriber.only_chat and not missed.chats:
+            return  # its user has left that chat, which the next read reports
 
         self._unfollow(len(missed.chats))  # so that reconnecting clients cannot outrun the background task
         for chat_id in missed.chats:
@@ -338,6 +345,7 @@ class Dispatcher:
             self._machine.changes.take()
 
     def _forget(self, subscriber: Subscriber) -> None:
+        """Make a subscriber follow no chats. The background task removes it from the index by chat later."""
         if subscriber.chats:
             self._unfollowed.append((subscriber, subscriber.chats))
             self._has_work.set()

@@ -158,15 +158,18 @@ class Presence:
             await trio.sleep(ROUND_S)
 
     def _broadcast(self, now: float) -> None:
+        """Drop what has expired, and send this node's report if it has changed or is due to be repeated."""
         self._seen = {user: until for user, until in self._seen.items() if until > now}
         self._seen.update(dict.fromkeys(self._dispatcher.users(), now + GRACE_S))
         self._typing = {pair: until for pair, until in self._typing.items() if until > now}
+
         report = PresenceReport(bool(self._audience), tuple(sorted(self._seen)), tuple(sorted(self._typing)))
         if report != self._last_sent.report or now - self._last_sent.at >= REPEAT_S:
             self._last_sent = _TimedReport(now, report)
             self.broadcast(msgspec.msgpack.encode(report))
 
     async def _publish(self) -> None:
+        """Merge the reports of all nodes, and update some of the chats whose presence may have changed."""
         reports = [self._last_sent.report, *[timed.report for timed in self._peer_reports.values()]]
         here = frozenset([user_id for report in reports for user_id in report.here])
         typing = frozenset([pair for report in reports for pair in report.typing])
@@ -175,20 +178,24 @@ class Presence:
             followed = (chat_id for subscriber in [*self._audience] for chat_id in [*subscriber.chats])
             async for chat_ids in in_steps(followed, self._dispatcher.limits.fan_out_batch):
                 self._mark_dirty(chat_ids)
-        self._mark_dirty(chat_id for chat_id, _ in typing ^ self._typing_now)
+        began_or_stopped_typing = typing ^ self._typing_now
+        self._mark_dirty(chat_id for chat_id, _ in began_or_stopped_typing)
         self._online = here
         self._typing_now = typing
 
-        async for (chat_id,) in in_steps([*islice(self._dirty_chats, CHATS_PER_ROUND)], 1):
-            await self._publish_chat(chat_id, is_new=self._dirty_chats.pop(chat_id))
+        due = [*islice(self._dirty_chats, CHATS_PER_ROUND)]
+        async for (chat_id,) in in_steps(due, 1):
+            is_new = self._dirty_chats.pop(chat_id)
+            await self._publish_chat(chat_id, is_new=is_new)
 
     async def _publish_chat(self, chat_id: int, *, is_new: bool) -> None:
+        """Send a chat's presence to its subscribers if it has changed, or if one of them ``is_new``."""
         last = self._last.pop(chat_id, None)
         audience = [subscriber for subscriber in self._dispatcher.followers_of(chat_id) if subscriber in self._audience]
         if not audience:
             return
 
-        reader = audience[0]
+        reader = audience[0]  # only a member may list the members
         try:
             query = ListMembers(reader.user_id, chat_id, Page(0, LARGE_CHAT + 1))
             members = await self._dispatcher.query(query, reader.session_id, False)

@@ -147,6 +147,7 @@ class Subscriber:
         return await self._catch_up(min(limit, self._limits.read_events))
 
     async def _catch_up(self, limit: int) -> Sequence[SharedMessage] | Gap:
+        """Read from the state machine, step by step, until there are messages or none was missed."""
         if self._skips and self._behind >= self._limits.skip_events:
             gap = Gap(self.position, self._dispatcher.last_id)
             self.position = gap.position
@@ -180,7 +181,8 @@ class Subscriber:
     async def _read_state(self, limit: int, cursor: Cursor | None) -> Missed:
         self.needs_auth_check = False
         query = CatchUp(self.user_id, self.position, limit, self.only_chat, cursor, self.listed)
-        reply = await self.query(query, self.session_id, not self._has_begun)
+        is_linearizable = not self._has_begun  # the client may come from a node that is ahead of this one
+        reply = await self.query(query, self.session_id, is_linearizable)
         if isinstance(reply, Rejected):
             raise Ended(reply.reason)
         assert isinstance(reply, Missed)

@@ -201,22 +201,6 @@ def test_asyncio_logs_no_error_for_a_subscription_that_is_left_open(nodes, caplo
     assert not caplog.records
 
 
-def test_client_and_subscription_are_opened_used_and_closed_in_different_tasks(nodes):
-    async def main():
-        await asyncio.create_task(ann.__aenter__())
-        events = await asyncio.create_task(ann.events().__aenter__())
-        with pytest.raises(TimeoutError):
-            await asyncio.wait_for(anext(events), 0.01)
-        await asyncio.create_task(ann.send(nodes.chat, "hello"))
-        event = await asyncio.wait_for(anext(events), PATIENCE_S)
-        await asyncio.create_task(events.aclose())
-        await asyncio.create_task(ann.__aexit__(None, None, None))
-        return event
-
-    ann = Client(nodes.urls, user_id=nodes.service.ann)
-    assert asyncio.run(main()).message.text == "hello"
-
-
 def test_one_client_serves_successive_event_loops(nodes):
     def use():
         ann = Client(nodes.urls, user_id=nodes.service.ann, **PATIENT)

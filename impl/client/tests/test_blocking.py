@@ -1,7 +1,6 @@
 """``SyncClient`` with forks, signals, threads, callbacks, event loops and the interpreter's exit."""
 
 import asyncio
-import multiprocessing
 import signal
 import socket
 import subprocess
@@ -15,35 +14,15 @@ from random import Random
 import anyio
 import pytest
 
-from impl.client import blocking_sockets, coalescing
+from impl.client import coalescing
 from impl.client.connections import Transport
+from impl.client.tests.forking import FORK_WARNING, in_child, open_streams
 from impl.client.tests.threaded import PATIENCE_S, PATIENT, raw_server
 from telegraft import Client, ClientClosed, NotDone, OutcomeUnknown, RequestRejected, SyncClient
 
-FORK_WARNING = "ignore:.*use of fork.*may lead to deadlocks:DeprecationWarning"
 pytestmark = [pytest.mark.long, pytest.mark.filterwarnings(FORK_WARNING)]
 
 TRANSPORTS = pytest.mark.parametrize("transport", [lambda: None, Transport], ids=["sockets", "async transport"])
-
-
-def in_child(function):
-    """Return the result of a function in a forked process."""
-    context = multiprocessing.get_context("fork")
-    receiver, sender = context.Pipe(duplex=False)
-    child = context.Process(target=lambda: sender.send(function()))
-    with receiver:
-        with sender:
-            child.start()
-        try:
-            assert receiver.poll(PATIENCE_S)
-            return receiver.recv()
-        finally:
-            child.kill()
-            child.join()
-
-
-def open_streams():
-    return [stream for stream in list(blocking_sockets._streams) if stream._socket.fileno() >= 0]
 
 
 def wait_until(condition):
@@ -66,20 +45,6 @@ def on_signal(handler):
         yield lambda *_: signal.pthread_kill(thread_id, signal.SIGUSR1)
     finally:
         signal.signal(signal.SIGUSR1, previous)
-
-
-def test_forked_children_share_no_transaction_id_or_connection(nodes):
-    def child():
-        inherited = len(open_streams())
-        with ann:
-            return inherited, ann.send(nodes.chat, "same").seq
-
-    with SyncClient(nodes.urls, user_id=nodes.service.ann, rng=Random(1), **PATIENT) as ann:
-        ann.send(nodes.chat, "same")
-        (connection,) = open_streams()
-        assert [in_child(child), in_child(child)] == [(0, 4), (0, 5)]
-        assert ann.send(nodes.chat, "same").seq == 6
-        assert open_streams() == [connection]
 
 
 def test_forked_async_clients_share_no_transaction_id(nodes):

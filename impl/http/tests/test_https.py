@@ -170,9 +170,7 @@ async def test_non_tls_bytes_close_the_connection(tmp_path, autojump_clock):
 
 @pytest.mark.long
 @pytest.mark.parametrize("allow_plain", [False, True])
-async def test_plain_http_on_the_https_port_is_rejected(tmp_path, allow_plain):
-    """Is answered in words, or as any other request if it is allowed."""
-
+async def test_plain_http_on_the_https_port_is_rejected_unless_allowed(tmp_path, allow_plain):
     async def fast_path(head, body):
         return CompleteResponse(200, b"", b"")
 
