@@ -32,7 +32,6 @@ DEVIATIONS = 3.0
 """
 
 
-@crash_guard()
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m harness.mutation",
@@ -56,6 +55,7 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
+@crash_guard()
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = _parser()
     options = parser.parse_args(arguments)

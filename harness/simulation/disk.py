@@ -95,6 +95,7 @@ _Node = _File | _Directory
 def _apply_to_content(
     content: bytearray, operation: _Write | _Truncate | _Allocate, fill: Callable[[int], bytes]
 ) -> None:
+    """Change ``content`` in place. ``fill`` gives the bytes of the hole that a write past the end leaves."""
     if isinstance(operation, _Truncate):
         del content[operation.size_bytes :]
     elif isinstance(operation, _Allocate):
@@ -118,7 +119,8 @@ def _pieces(write: _Write, random: Random) -> Iterator[_Write]:
     step = max(random.choice(TEAR_BYTES), math.ceil(len(write.data) / MAX_PIECES))
     start = 0
     while start < len(write.data):
-        stop = min(len(write.data), start + step - (write.offset + start) % step)
+        to_boundary = step - (write.offset + start) % step
+        stop = min(len(write.data), start + to_boundary)
         yield _Write(write.offset + start, write.data[start:stop])
         start = stop
 
@@ -126,7 +128,8 @@ def _pieces(write: _Write, random: Random) -> Iterator[_Write]:
 def _surviving_content(file: _File, random: Random) -> bytearray:
     """Return the durable content with a random subset of the pending operations applied."""
     rate = random.choice(SURVIVAL_RATES)
-    fill: Callable[[int], bytes] = random.choice((bytes, random.randbytes))
+    fill: Callable[[int], bytes] = random.choice((bytes, random.randbytes))  # zeros or garbage
+
     content = bytearray(file.durable)
     for operation in file.pending:
         if isinstance(operation, _Write):
@@ -135,13 +138,24 @@ def _surviving_content(file: _File, random: Random) -> bytearray:
                     _apply_to_content(content, piece, fill)
         elif random.random() < rate:
             _apply_to_content(content, operation, fill)
+
     # The new size may persist without the data.
     if len(content) < len(file.current) and random.random() < rate / 2:
         content.extend(fill(len(file.current) - len(content)))
     return content
 
 
+def _tear_pending_writes(file: _File, random: Random) -> None:
+    """Make a random part of the pending writes durable and forget the rest, as a failed sync does on Linux."""
+    writes_only = replace(file, pending=[operation for operation in file.pending if isinstance(operation, _Write)])
+    file.durable = _surviving_content(writes_only, random)
+
+    # Changes of the size are journaled, and stay pending.
+    file.pending = [operation for operation in file.pending if not isinstance(operation, _Write)]
+
+
 def _after_power_loss(directory: _Directory, random: Random) -> _Directory:
+    """Return a copy of a directory tree that has all durable changes, and a random part of the pending ones."""
     rate = random.choice(SURVIVAL_RATES)
     names = dict(directory.durable)
     for operation in directory.pending:
@@ -290,7 +304,7 @@ class SimulatedDisk:
         source.pending = [change for change in source.pending if old.name not in change]
 
     def remove(self, path: Path) -> None:
-        self._file(path)
+        self._file(path)  # raises unless it is a file
         self._begin("remove", path)
         self._directory(path.parent).change({path.name: None})
 
@@ -422,6 +436,7 @@ class SimulatedFile:
         if disk.capacity_bytes is not None:
             room = disk.capacity_bytes - disk.used_bytes + len(file.current)
             if size_bytes > max(room, len(file.current)):
+                # A failed allocation may still have grown the file.
                 file.change(_Allocate(disk._random.randrange(max(room, 0) + 1)))
                 raise disk._failure(errno.ENOSPC, self._path)
         file.change(_Allocate(size_bytes))
@@ -434,13 +449,11 @@ class SimulatedFile:
         disk = self._disk
         file = self._file
         if disk._sync_fails():
-            # As on Linux, the writes are not retried. Changes of the size are journaled, and stay pending.
-            torn = replace(file, pending=[operation for operation in file.pending if isinstance(operation, _Write)])
-            file.durable = _surviving_content(torn, disk._random)
-            file.pending = [operation for operation in file.pending if not isinstance(operation, _Write)]
+            _tear_pending_writes(file, disk._random)
             raise disk._failure(errno.EIO, self._path)
+
         for operation in file.pending:
-            _apply_to_content(file.durable, operation, bytes)
+            _apply_to_content(file.durable, operation, fill=bytes)  # holes read as zeros
         file.pending.clear()
 
     def close(self) -> None:

@@ -102,6 +102,7 @@ def run_campaign(
     digest = blake2b(digest_size=16)
 
     def add(plan: Plan, result: Outcome | NoResult) -> bool:
+        """Count a result, and return whether the campaign can end early."""
         _add(summary, plan, result, folder)
         seed_digest = result.digest if isinstance(result, Outcome) else None
         digest.update(f"{plan.seed} {seed_digest}\n".encode())

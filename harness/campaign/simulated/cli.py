@@ -70,9 +70,8 @@ def simulate(
     details = "\n".join(_details(summary, campaign.plan, report=report))
     if original and original_digest and not shrink_s:
         digest = replay.recorded_digest(folder.path) if campaign.plan else summary.digest
-        details += (
-            f"\n{'run':12}{replay.describe_repetition(original, original_digest, digest, campaign.state_machine)}"
-        )
+        repetition = replay.describe_repetition(original, original_digest, digest, campaign.state_machine)
+        details += f"\n{'run':12}{repetition}"
     if original and shrink_s and summary.verdict == "valid":
         details = f"The plan does not fail, so there is nothing to shrink.\n\n{details}"
     return conclude("simulate", summary, details, json=json, junit=junit, markdown=markdown)

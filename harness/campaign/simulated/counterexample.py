@@ -81,20 +81,32 @@ class _Diagram:
             cells[lane * LANE_COLUMNS] = MARKS[event.kind]
         return "".join(cells)
 
-    def svg_row(self, event: Event | None) -> str:
-        """Return the drawing of one event, or of the lanes' names if ``event`` is None."""
-        centers = [lane * LANE_PX + LANE_PX // 2 for lane in range(len(self.names))]
-        if event is None:
-            parts = [
-                f'<text x="{x}" y="19">{escaped(name)}</text>' for x, name in zip(centers, self.names, strict=True)
-            ]
-        else:
-            parts = [f'<line x1="{x}" x2="{x}" y2="100%"/>' for x in centers]
-            if arrow := self.arrow(event):
-                client, node = arrow
-                parts.append(f'<path d="M{centers[client]} 15H{centers[node]}m-7 -4l7 4l-7 4"/>')
-            parts += [f'<text x="{centers[lane]}" y="20">{MARKS[event.kind]}</text>' for lane in self.marks(event)]
-        return f'<svg width="{len(centers) * LANE_PX}" height="30" aria-hidden="true">{"".join(parts)}</svg>'
+    def svg_heading(self) -> str:
+        """Draw the names of the lanes."""
+        labels = [f'<text x="{_center_px(lane)}" y="19">{escaped(name)}</text>' for lane, name in enumerate(self.names)]
+        return self._svg(labels)
+
+    def svg_row(self, event: Event) -> str:
+        """Draw the lanes, with an event's arrow and marks on top."""
+        parts = []
+        for lane in range(len(self.names)):
+            x = _center_px(lane)
+            parts.append(f'<line x1="{x}" x2="{x}" y2="100%"/>')
+
+        if arrow := self.arrow(event):
+            client, node = arrow
+            arrowhead = "m-7 -4l7 4l-7 4"
+            parts.append(f'<path d="M{_center_px(client)} 15H{_center_px(node)}{arrowhead}"/>')
+        for lane in self.marks(event):
+            parts.append(f'<text x="{_center_px(lane)}" y="20">{MARKS[event.kind]}</text>')
+        return self._svg(parts)
+
+    def _svg(self, parts: list[str]) -> str:
+        return f'<svg width="{len(self.names) * LANE_PX}" height="30" aria-hidden="true">{"".join(parts)}</svg>'
+
+
+def _center_px(lane: int) -> int:
+    return lane * LANE_PX + LANE_PX // 2
 
 
 def _time(event: Event) -> str:
@@ -138,7 +150,7 @@ def as_html(example: Counterexample) -> str:
     rows = []
     legend = ""
     if example.events:
-        rows.append(f'<li class="lanes"><b></b>{diagram.svg_row(None)}</li>')
+        rows.append(f'<li class="lanes"><b></b>{diagram.svg_heading()}</li>')
         legend = f'<p class="note">{escaped(LEGEND)}</p>'
 
     for number, event in enumerate(example.events, 1):

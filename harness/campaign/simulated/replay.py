@@ -111,10 +111,13 @@ def explain(
     shrinking = ""
     if budget_s > 0:
         shrinker = Shrinker(plan, outcome, partial(run_plans, jobs=jobs))
+
+        def show_progress() -> None:
+            show(f"shrinking: {_size(shrinker.plan)} after {plural(shrinker.trials, 'run')}")
+
         with suppress(KeyboardInterrupt):  # keep the smallest plan so far
-            shrinker.run(
-                budget_s, lambda: show(f"shrinking: {_size(shrinker.plan)} after {plural(shrinker.trials, 'run')}")
-            )
+            shrinker.run(budget_s, show_progress)
+
         shrinking = f"Seed {plan.seed} shrunk from {_size(plan)} to {len(shrinker.plan.faults)}."
         if not shrinker.is_done:
             shrinking += f" To shrink it further: telegraft harness shrink {shlex.quote(str(folder.path))}"

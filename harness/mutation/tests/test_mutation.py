@@ -148,6 +148,16 @@ def shop(tmp_path, monkeypatch):
     return tmp_path
 
 
+def test_crash_of_the_command_exits_as_unknown(shop, monkeypatch):
+    def crash(*_):
+        raise OSError("no space left")
+
+    monkeypatch.setattr(command, "draw", crash)
+    with pytest.raises(SystemExit) as ended:
+        command.main(["shop", "--seed", "1"])
+    assert ended.value.code == 3
+
+
 @pytest.mark.long
 def test_survivors_are_reported_and_other_mutants_are_killed(shop, capsys):
     assert command.main(["shop", "--seed", "1", "--changes", "100", "--workers", "1"]) == 0

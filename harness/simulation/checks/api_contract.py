@@ -58,7 +58,7 @@ def conforms(value: Any, schema: Any) -> bool:
         return False
     if isinstance(value, str):
         return bool(low <= len(value) <= high)
-    return bool(low <= (value or 0) <= high)
+    return bool(low <= (value or 0) <= high)  # a number, a boolean or null
 
 
 def _object_conforms(value: dict[str, Any], schema: Any) -> bool:

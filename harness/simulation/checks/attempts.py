@@ -283,7 +283,10 @@ class AttemptChecker:
             attempt.socket = sock
 
     def _check_in_time(self, attempt: _Attempt, limit_s: float, waited_s: float) -> None:
-        """Count the time for which the node has had the whole request, has been serving, and has sent nothing."""
+        """Poll an attempt until it ends, and fail if its node is silent for longer than ``limit_s``.
+
+        ``waited_s`` is the time for which the node has had the whole request, has been serving, and has sent nothing.
+        """
         if attempt.end_s:
             return
 
@@ -375,7 +378,7 @@ class AttemptChecker:
         return low, high
 
     def _check_query(self, part: _Part) -> None:
-        """Check that the specification gives the response in a state that the query may have read."""
+        """Check that the response is what the specification returns in one of the states that the query could read."""
         attempt = part.attempt
         try:
             low, high = self._readable_indexes(attempt)
@@ -383,7 +386,7 @@ class AttemptChecker:
             allowed = api_model.responses_to_query(attempt.question, states, part.response)
             if any(matches(part.response, expected) for expected in allowed):
                 return
-        except Question.INVALID as error:  # as for every write that could not be translated
+        except Question.INVALID as error:  # the request cannot be translated for the specification
             if part.outcome == "done":
                 self._fail("invalid-request", f"an invalid or unauthenticated request succeeds ({error!r})", part)
             return
@@ -392,7 +395,10 @@ class AttemptChecker:
         self._fail(name, f"node {attempt.node_id} answers with {text}", *self._last_askers(causes), part)
 
     def _check_write(self, part: _Part, positions: dict[int, int]) -> None:
-        """Check that a response is the reply to a committed write that follows ``positions``, and advance that."""
+        """Check that a response is the reply to a committed write, and that a batch is committed in order.
+
+        ``positions`` has, by chat, the position of the batch's previous write. This updates it.
+        """
         question = part.attempt.question
         actual = part.response_with_digests()
         chat_id = getattr(part.commands[0], "chat_id", 0)
@@ -482,7 +488,8 @@ class CheckedClient(Client):
         with _collected_attempts(_CALLS.get()) as parts:
             try:
                 result = await super()._retry(request, timeout_s, only)
-                check(result[0].value)
+                last_attempt, _, _ = result
+                check(last_attempt.value)
             except (NotDone, RequestInvalid) as error:
                 check(error)
                 raise
@@ -504,6 +511,7 @@ class CheckedClient(Client):
             results = await super()._send_batch(sends, request)
 
         for send, result in _conclusions(sends, results):
+            # These are all fields of the command but its first and last: the sender and the proposed id.
             fields = send.chat_id, send.txn_id, send.text
             attempts = [part for part in parts if part.commands and part.commands[0][1:-1] == fields]
             if isinstance(result, commands.Posted) and not any(part.outcome == "done" for part in attempts):

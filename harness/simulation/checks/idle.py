@@ -136,19 +136,22 @@ def _log_figures(process: NodeProcess, segments: Sequence[bytes]) -> Iterator[_F
 
     # A segment that ends at or before the base must have been removed. The next one's header says where it ends.
     if len(segments) > 1:
-        header = decode_segment_header(segments[1])[0]
+        header, _, _ = decode_segment_header(segments[1])
         yield _Figure("last index of the oldest segment", header.last_index, log.base.index + 1, math.inf)
 
 
 def _overdue_snapshot_figures(process: NodeProcess, activity: _Activity) -> Iterator[_Figure]:
-    """Yield how much of the log awaits a snapshot, unless the node has a reason to postpone that."""
+    """Yield the bytes and entries applied since the last snapshot, which must be too few for another to be due."""
     raft = process.node.raft
     config = raft.config
     snapshots = raft.statistics().snapshots
-    if snapshots.failed or raft.transfers.sends_until_s() >= process.clock.now:
-        return
+    is_sending_snapshot = raft.transfers.sends_until_s() >= process.clock.now
+    if snapshots.failed or is_sending_snapshot:
+        return  # either one postpones the next snapshot
 
-    waiting_bytes = 0 if activity.restores else activity.applied_bytes - activity.compacted_bytes
+    waiting_bytes = activity.applied_bytes - activity.compacted_bytes
+    if activity.restores:
+        waiting_bytes = 0  # a restored snapshot covers an unknown part of them
     log_bytes = waiting_bytes + snapshots.entries_since * ENTRY_OVERHEAD_BYTES
     if snapshots.newest_bytes > max(config.snapshot_bytes, log_bytes // LOG_TO_SNAPSHOT_RATIO):
         return  # a large snapshot is renewed only when the log has grown in proportion
@@ -195,6 +198,7 @@ class IdleChecker:
         yield _exactly("last index of the expired entries in files", _last_index_in(segments, expired), 0)
 
     def _snapshot_figures(self, process: NodeProcess, activity: _Activity) -> Iterator[_Figure]:
+        """Compare the reported snapshots with the files, and their number with what the node's options call for."""
         raft = process.node.raft
         disk = process.machine.disk
         reported = raft.statistics().snapshots
@@ -212,6 +216,7 @@ class IdleChecker:
         if reported.taken or raft.applier.statistics().restored:
             yield _Figure("count of snapshot files", len(sizes), 1, unscheduled)
 
+        # Erasures, restores and repairs cause snapshots whose number cannot be predicted.
         has_other_causes = self._erases or activity.restores or self._cluster.has_wrong_row
         if not reported.taken or has_other_causes:
             return

@@ -87,7 +87,7 @@ class Liveness:
         last_indexes: dict[int, int] = {}  # by term
         if problem := await wait_out(lambda: unsettled(self._cluster, members(), last_indexes), self.limit_s):
             self._journal.fail("liveness", f"{self.limit_s:g} s after the last fault or action, {problem}")
-            await trio.lowlevel.checkpoint()
+            await trio.lowlevel.checkpoint()  # the failure has canceled the run
 
     async def wait_for_repairs(self, members: Callable[[], list[int]]) -> None:
         """Wait until no member is fenced or about to be, because a repair needs an answer from every voter."""
@@ -185,6 +185,7 @@ class CalmChecks:
     def check_history(self, history: bytes) -> None:
         """Check that every client operation got a response, unless its session ended while it waited."""
         for record in map(msgspec.json.decode, history.splitlines()):
-            if record["type"] in ("fail", "info") and "error" in record["value"] and not _ended_with_session(record):
+            has_failed = record["type"] in ("fail", "info") and "error" in record["value"]
+            if has_failed and not _ended_with_session(record):
                 detail = f"a {record['f']} fails although there is no fault: {record['value']['detail']}"
                 self._journal.fail("calm-request-failed", detail)

@@ -23,9 +23,11 @@ COVERAGE = (CONTAINED,)
 
 
 async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random: Random) -> None:
-    """Run the scenario, if the cluster consists of three voters."""
+    """Make two of three voters lose committed entries, and check that the third raises an alarm and keeps them."""
     leader = cluster.leader()
-    if leader is None or not len(cluster.machines) == len(leader.raft.driver.core.configuration.voters) == 3:
+    if leader is None:
+        return
+    if len(cluster.machines) != 3 or len(leader.raft.driver.core.configuration.voters) != 3:
         return
 
     holder, forgetful, absent = random.sample([*cluster.machines.values()], 3)
@@ -39,12 +41,13 @@ async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random
             machine.start()
 
     async def write_on(machine: Machine) -> None:
-        await liveness.check_serving([machine.node_id] * random.choice((1, 3, 12)), "liveness")
+        writes = random.choice((1, 3, 12))
+        await liveness.check_serving([machine.node_id] * writes, "liveness")
 
     async def require(condition: Callable[[], bool], problem: str) -> None:
         if await wait_out(lambda: not condition(), liveness.limit_s):
             journal.fail("silent-divergence", f"node {holder.node_id} has entries that the leader lacks, {problem}")
-            await trio.lowlevel.checkpoint()
+            await trio.lowlevel.checkpoint()  # the failure has canceled the run
 
     def is_alarmed() -> bool:
         node = cluster.nodes.get(holder.node_id)

@@ -219,7 +219,8 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
             health = member.pop("state")
             applied_index = member.pop("applied_index") or 0
 
-            if member["reachable"] == (health == "unreachable"):
+            is_shown_as_reachable = health != "unreachable"
+            if member["reachable"] != is_shown_as_reachable:
                 self._fail(f"GET {url} returns a state that contradicts the reachability: {member}")
             if applied_index > len(self._entries):
                 self._fail(f"GET {url} returns an applied index that is not committed: {member}")
@@ -241,21 +242,23 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
                 self._fail(f"two changes of the configuration at entry {index} are both reported as done")
 
     def check_backup(self, file: Path, index: int, applied_index: int) -> None:
-        """Check that a backup holds the committed state at ``index``, and at least that at ``applied_index``."""
+        """Check that a backup holds the committed state at ``index``, which must not be before ``applied_index``."""
         if not applied_index <= index <= len(self._entries):
             self._fail(f"a backup ends at entry {index}, outside of {applied_index} to {len(self._entries)}")
             return
 
-        base = read_header(RealDisk(), file)[0].base
+        header, _ = read_header(RealDisk(), file)
         term = self._entries[index - 1].term
         configuration_index = max(changed_at for changed_at in self._configurations if changed_at <= index)
-        if base != Base(index, term, self._configurations[configuration_index], configuration_index):
-            self._fail(f"the header of a backup at entry {index} does not match the committed log: {base}")
+        if header.base != Base(index, term, self._configurations[configuration_index], configuration_index):
+            self._fail(f"the header of a backup at entry {index} does not match the committed log: {header.base}")
 
         restored = prepare_state(IN_MEMORY, payload(RealDisk(), file), Origin(CLUSTER_NAME, 0, 1))
-        restored.discard()
-        if self._cluster.options.get("state_machine") is None:
-            with closing(ChatStateMachine.open(IN_MEMORY)) as machine:
-                machine.apply(self._entries[:index])
-                if machine.digest() != restored.digest:
-                    self._fail(f"a backup at entry {index} differs from the state that the committed log gives")
+        restored.discard()  # only its digest is needed
+        if self._cluster.options.get("state_machine") is not None:
+            return  # replaying the log would need the user's program
+
+        with closing(ChatStateMachine.open(IN_MEMORY)) as machine:
+            machine.apply(self._entries[:index])
+            if machine.digest() != restored.digest:
+                self._fail(f"a backup at entry {index} differs from the state that the committed log gives")

@@ -63,19 +63,22 @@ class RaftInvariants:
 
         def fail(property_name: str, detail: str) -> None:
             if machine.may_have_forgotten:
-                promises.forgotten = detail
+                promises.forgotten = detail  # a fault caused this, so the node only has to fence itself
             else:
                 self._journal.fail(property_name, detail)
 
         index, term = promises.entry
         is_same_term = state.term == promises.term and promises.index > 0  # so no other leader has written since
+        must_have_entry = is_same_term or self._committed.get(index) == term
+        has_lost_vote = state.term in promises.votes and promises.votes[state.term] != state.voted_for
+
         if state.term < promises.term:
             detail = f"{name} restarts in term {state.term}, but it had voted or acknowledged in term {promises.term}"
             fail("vote-durability", detail)
-        elif promises.votes.get(state.term, state.voted_for) != state.voted_for:
+        elif has_lost_vote:
             detail = f"{name} restarts without its vote for node {promises.votes[state.term]} in term {state.term}"
             fail("vote-durability", detail)
-        elif last_index < index and (is_same_term or self._committed.get(index) == term):
+        elif last_index < index and must_have_entry:
             detail = f"{name} restarts with a log that ends at entry {last_index}, but it had acknowledged {index}"
             fail("log-durability", detail)
 

@@ -145,11 +145,12 @@ class RecoveryTrials:
         after_power_loss = disk.crash(substream(self._cluster.seed, "repair"))
         with closing(_open(process, after_power_loss)) as new:
             is_empty = not (new.hard_state.term or new.entries or new.newest or new.pins.all)
-            if not is_empty or new.identity != moved.after or moved.after.incarnation == owner.incarnation:
+            has_new_identity = new.identity == moved.after and moved.after.incarnation != owner.incarnation
+            if not is_empty or not has_new_identity:
                 self._journal.fail("wrong-repair", f"{name} does not start anew after its files are set aside")
 
     async def check_verification(self, committed: Sequence[Entry]) -> None:
-        """Verify the leader's database against its snapshot and the log: as it is, or with a changed table."""
+        """Check that ``verify`` accepts the leader's database or, for odd seeds, notices a changed table."""
         machine = self._cluster.machines.get(self._cluster.leader_id())
         if machine is None or machine.process is None:
             return
@@ -160,6 +161,7 @@ class RecoveryTrials:
         def compare(_: object) -> list[str]:
             state = process.state_machine
             disk = machine.disk.crash(self._random)
+            # An empty context keeps this recovery's messages out of the node's log.
             with closing(Context().run(_open, process, disk)) as opened:
                 blocks = [opened.machine.getvalue()] if opened.newest else None
 

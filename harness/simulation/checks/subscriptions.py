@@ -248,15 +248,19 @@ class SubscriptionChecks:
         watch.index = index
 
     def _advance(self, watch: _Watch, explains: Callable[[spec.Event | None, State], bool]) -> bool:
-        """Move to the earliest state for which ``explains`` holds, given the next message in it. Return False if there
-        is none before the log or the subscriber's access ends."""
-        while watch.has_access(state := self._log.states[watch.index]):
+        """Move a watch forward through the committed states until ``explains(next message, state)`` is true.
+
+        Return False if the log or the subscriber's access ends first.
+        """
+        while True:
+            state = self._log.states[watch.index]
+            if not watch.has_access(state):
+                return False
             if explains(watch.next_expected, state):
                 return True
             if watch.index == self._log.last_index:
-                break
+                return False
             self._move_to(watch, watch.index + 1)
-        return False
 
     def _infer_start(self, watch: _Watch, first_page: Page) -> None:
         """Set the position of a subscription "from now", which only its first page reveals."""
@@ -282,19 +286,24 @@ class SubscriptionChecks:
             if event.message.id_ahead_ms != id_ahead_ms(self._log.states[-1].chat, event.message.message_id):
                 self._fail(watch, "wrong-delivery", f"receives message {event.message.seq} with the wrong time")
 
-        def is_complete(following: spec.Event | None, state: State) -> bool:
-            is_skipped = following is not None and (page.is_all or following.message.message_id <= page.position)
-            return not is_skipped and watch.position <= page.position <= state.chat.last_id
-
-        claims_more = page.is_all or page.position != watch.position
-        if claims_more and not self._advance(watch, is_complete):
-            claim = f"is told that nothing is left {'after' if page.is_all else 'up to'} {shortened(page.position)}"
-            self._fail(watch, "wrong-delivery", f"{claim}, which is wrong at {shortened(watch.position)}")
+        if page.is_all or page.position != watch.position:
+            self._check_nothing_skipped(watch, page)
         watch.position = page.position
 
         waited_s = self._cluster.clock.now - watch.requested_s
         if not page.events and subscription.since is not None and waited_s < subscription.wait_s:
             self._fail(watch, "wrong-delivery", f"gets an empty response before its wait of {subscription.wait_s} s")
+
+    def _check_nothing_skipped(self, watch: _Watch, page: Page) -> None:
+        """Check that some state has no undelivered message up to a page's position, or none at all if it says so."""
+
+        def is_complete(following: spec.Event | None, state: State) -> bool:
+            is_skipped = following is not None and (page.is_all or following.message.message_id <= page.position)
+            return not is_skipped and watch.position <= page.position <= state.chat.last_id
+
+        if not self._advance(watch, is_complete):
+            claim = f"is told that nothing is left {'after' if page.is_all else 'up to'} {shortened(page.position)}"
+            self._fail(watch, "wrong-delivery", f"{claim}, which is wrong at {shortened(watch.position)}")
 
     def _check_message(self, watch: _Watch, event: spec.Event) -> None:
         received = f"receives {_describe(event)}"
@@ -519,8 +528,9 @@ class SubscriptionChecks:
         chat_id = int(people[0].homes[0])
         tokens = users.accounts.tokens if users.accounts else {}
         ids = [int(person.user_id) for person in people]
-        if len(chat_of(self._log.states[-1].chat, chat_id).members & {*ids}) < 2:
-            return
+        members = chat_of(self._log.states[-1].chat, chat_id).members
+        if len(members.intersection(ids)) < 2:
+            return  # both users must still be in the chat
 
         watcher, typist = (service.client(0).in_session(tokens.get(user_id, ""), user_id) for user_id in ids)
         seen: list[ChatPresence] = [ChatPresence(chat_id, (), ())]
@@ -564,7 +574,7 @@ class SubscriptionChecks:
                 active.start_soon(keep_typing)
                 await expect("online and typing", True, 2 * presence.REPEAT_S + 5 * presence.ROUND_S)
                 active.cancel_scope.cancel()
-            if rng.random() < 0.2:  # idle seconds cost heartbeats
+            if rng.random() < 0.2:  # seldom, because the heartbeats of this long wait cost CPU time
                 await expect("offline and no longer typing", False, RELEASE_S + presence.REPORT_EXPIRY_S)
             watching.cancel_scope.cancel()
         self._journal.coverage["presence confirmed"] += 1

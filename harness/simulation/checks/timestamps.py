@@ -90,6 +90,7 @@ class Timestamps:
             await trio.sleep(RETRY_S)
 
     async def _remaining_harm(self) -> str:
+        """Describe an effect of the wrong clocks that still shows, or return ""."""
         nodes = self._cluster.nodes
         leader = nodes.get(self._cluster.leader_id())
         if leader is None:

@@ -26,7 +26,10 @@ def _secret_on(machine: Machine) -> str:
 
 
 async def first_claim(machines: list[Machine], log: CommittedLog, journal: Journal) -> str:
-    """Return a secret for claiming a new cluster. If it has other nodes, the first leader's disk counts as lost."""
+    """Return a secret for claiming a new cluster.
+
+    It is not the first leader's if there is another, because a cluster must stay claimable after losing that disk.
+    """
 
     def without_secret() -> list[int]:
         claims = log.states[-1].claims

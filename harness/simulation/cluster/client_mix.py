@@ -50,16 +50,18 @@ def _draw_mix(random: Random) -> dict[str, int]:
 
 
 def _draw_calls(random: Random) -> dict[str, int]:
-    """Return the weights of some of the visitors' calls."""
-    # The calls that end the checked history are enabled together, so that most histories are complete.
-    ends_history = random.random() < CALL_SHARE
+    """Choose a random subset of the visitors' calls, and return their weights by name."""
+    # The checked history ends at the first unrecordable call. One draw for all of them leaves most histories complete.
+    has_unrecordable = random.random() < CALL_SHARE
+
     weights = {}
     for name, call in CALLS.items():
         if name in UNRECORDABLE:
-            if ends_history:
+            if has_unrecordable:
                 weights[name] = 1
         elif random.random() < CALL_SHARE:
-            weights[name] = 8 if call.shown_by == REVOKED else 1
+            ends_session = call.shown_by == REVOKED
+            weights[name] = 8 if ends_session else 1
     return weights
 
 

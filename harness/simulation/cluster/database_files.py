@@ -25,7 +25,10 @@ def lose_unsynced_commits(folder: Path, random: Random) -> None:
 
 
 def _synced_bytes(wal: bytes, database: bytes) -> int:
-    """Return the offset at which the last transaction ends of which the database has a page."""
+    """Return the length of the part of a -wal file that must have been synced.
+
+    SQLite syncs a transaction before it copies any of its pages into the database.
+    """
     page_bytes = int.from_bytes(wal[8:12])
     frame_bytes = FRAME_HEADER_BYTES + page_bytes
 

@@ -267,7 +267,7 @@ def _draw_tour(seed: int) -> Plan:
     """Return a plan with a small cluster, a few short faults, hundreds of visitors' calls and many probes."""
     random = substream(seed, "tour")
     voters = random.choice((1, 1, 1, 3))
-    needs_login = seed % len(THEMES) == THEMES.index("tour")
+    needs_login = seed % len(THEMES) == THEMES.index("tour")  # the first of the two tours in a cycle
     plan = Plan(
         seed=seed,
         duration_s=1.0,
@@ -398,7 +398,7 @@ def _vary_episode(random: Random, faults: Iterable[Fault]) -> list[Fault]:
 
 
 def _draw_residents(random: Random) -> Iterator[Behavior]:
-    """Yield a subscriber for each of three nodes to stay on: a slow one, one of a single chat, and any other."""
+    """Yield three subscribers that each stay on one node: a slow one, one of a single chat, and a random one."""
     kinds: tuple[dict[str, Any], ...] = (  # the first visitor never leaves the chat of the bursts
         {"lane": 2, "transport": "socket", "stall_s": 0.5, "start": "last", "one_chat": False},
         {"lane": 0, "transport": "events", "stall_s": 0.0, "start": "earlier", "one_chat": True},
@@ -430,7 +430,10 @@ def _draw_subset(random: Random, names: Iterable[str], share: float) -> list[str
 def _draw_faults(
     random: Random, nodes: int, duration_s: float, rates: Sequence[tuple[int, float]] = FAULT_RATES
 ) -> tuple[Fault, ...]:
-    """Return faults of a random subset of the kinds. About half are aimed, mostly with a cause of their moment."""
+    """Return faults and operator actions of a random subset of the kinds.
+
+    About half of them wait for a moment, such as a vote. Those often get a second fault that causes the moment.
+    """
     kinds = _draw_subset(random, FAULT_KINDS, 0.3) or ["kill"]
     actions = _draw_subset(random, OPERATOR_ACTIONS, 0.55)
     moments = _draw_subset(random, MOMENTS, 0.4) or ["write"]

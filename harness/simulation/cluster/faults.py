@@ -72,8 +72,11 @@ class Injection:
         if self.fault.trigger:
             self.journal.coverage[f"aimed: {self.fault.trigger}"] += 1
 
-    async def last(self, begins: str, ends: str = "", has_effect: Callable[[], object] = lambda: True) -> None:
-        """Record the fault's beginning, wait for its duration, and record its end unless that is a restart."""
+    async def sustain(self, begins: str, ends: str = "", has_effect: Callable[[], object] = lambda: True) -> None:
+        """Wait for the fault's duration, and count the fault if it ``has_effect``.
+
+        ``begins`` and ``ends`` go into the journal. A stopped node needs no ``ends``, because its restart is recorded.
+        """
         self.journal.note("fault", begins + self.occasion, self.target.node_id)
         try:
             await trio.sleep(self.fault.duration_s)
@@ -131,7 +134,7 @@ async def _cut(it: Injection, near: list[str], far: list[str], text: str, *, out
 
     it.cluster.network.cut(routes)
     try:
-        await it.last(text, f"the cut at {it.name} heals")
+        await it.sustain(text, f"the cut at {it.name} heals")
     finally:
         it.cluster.network.heal(routes)
 
@@ -186,7 +189,7 @@ async def _reset(it: Injection) -> None:
 
     for sock in chosen:
         sock.reset()
-    await it.last(f"{len(chosen)} connections of {it.name} are reset")
+    await it.sustain(f"{len(chosen)} connections of {it.name} are reset")
 
 
 async def _slow_link(it: Injection) -> None:
@@ -198,7 +201,7 @@ async def _slow_link(it: Injection) -> None:
     extra_s = it.random.choice((0.02, 0.1, 0.25))
     latencies_s[host] = extra_s
     try:
-        await it.last(f"the links of {it.name} take {extra_s:g} s longer", f"the links of {it.name} are fast again")
+        await it.sustain(f"the links of {it.name} take {extra_s:g} s longer", f"the links of {it.name} are fast again")
     finally:
         del latencies_s[host]
         it.supervisor.allow_delay(it.target, 2 * extra_s)  # slow segments are still in transit
@@ -211,7 +214,7 @@ async def _stop(it: Injection, stop: Callable[[Machine], None], text: str) -> No
     if it.target.process is not None:
         with it.supervisor.holding(it.target):
             stop(it.target)
-            await it.last(f"{it.name} {text}")
+            await it.sustain(f"{it.name} {text}")
 
 
 async def _power_loss_everywhere(it: Injection) -> None:
@@ -219,12 +222,16 @@ async def _power_loss_everywhere(it: Injection) -> None:
         for machine in it.cluster.machines.values():
             held.enter_context(it.supervisor.holding(machine))
             machine.power_off()
-        await it.last("all nodes lose power")
+        await it.sustain("all nodes lose power")
 
 
 async def _crash_in_operation(it: Injection, names: tuple[str, ...] = (*WRITES, *SYNCS, *RARE_OPERATIONS)) -> None:
     """Cut the power inside a disk operation, or only kill the process there, which leaves its unsynced writes."""
-    crash, text = it.random.choice([(Machine.power_off, "loses power")] * 3 + [(Machine.kill, "is killed")])
+    power_loss = (Machine.power_off, "loses power")
+    kill = (Machine.kill, "is killed")
+    crash, text = it.random.choice((power_loss, power_loss, power_loss, kill))
+
+    # The node is held down only from the crash on: until then, it must be free to restart and use its disk.
     with ExitStack() as held:
 
         def strike(*_: object) -> None:
@@ -232,7 +239,7 @@ async def _crash_in_operation(it: Injection, names: tuple[str, ...] = (*WRITES, 
             crash(it.target)
 
         operation = await it.at_disk_operation(names, strike)
-        await it.last(f"{it.name} {text} in its {operation}")
+        await it.sustain(f"{it.name} {text} in its {operation}")
 
 
 async def _crash_twice(it: Injection) -> None:
@@ -249,7 +256,7 @@ async def _terminate(it: Injection) -> None:
     if process is not None:
         with it.supervisor.holding(it.target):
             it.supervisor.terminate(process)
-            await it.last(f"{it.name} gets SIGTERM")
+            await it.sustain(f"{it.name} gets SIGTERM")
         await process.ended.wait()
 
 
@@ -261,7 +268,7 @@ async def _pause(it: Injection) -> None:
     process.pause()
     it.supervisor.allow_delay(it.target, it.fault.duration_s)
     try:
-        await it.last(f"{it.name} is paused", f"{it.name} resumes")
+        await it.sustain(f"{it.name} is paused", f"{it.name} resumes")
     finally:
         process.resume()
 
@@ -283,7 +290,7 @@ async def _clock_step(it: Injection) -> None:
     for machine in machines:
         machine.set_clock(error_ms)
     try:
-        await it.last(f"{clocks} is set off by {error_ms // 1000:+} s", f"{clocks} is corrected")
+        await it.sustain(f"{clocks} is set off by {error_ms // 1000:+} s", f"{clocks} is corrected")
     finally:
         for machine in machines:
             machine.set_clock(0)
@@ -301,7 +308,7 @@ async def _slow_disk(it: Injection) -> None:
     machine.extra_disk_latency_s = extra_s
     it.supervisor.allow_delay(machine, it.fault.duration_s + extra_s)
     try:
-        await it.last(f"the disk of {it.name} takes up to {extra_s:g} s", f"the disk of {it.name} is fast again")
+        await it.sustain(f"the disk of {it.name} takes up to {extra_s:g} s", f"the disk of {it.name} is fast again")
     finally:
         machine.extra_disk_latency_s = 0.0
 
@@ -313,7 +320,7 @@ async def _hung_disk(it: Injection) -> None:
     if machine.process is not None and machine.disk_hangs_until_s <= now_s:
         machine.disk_hangs_until_s = now_s + it.fault.duration_s
         it.supervisor.allow_delay(machine, it.fault.duration_s)
-        await it.last(f"the disk of {it.name} hangs for {it.fault.duration_s:g} s")
+        await it.sustain(f"the disk of {it.name} hangs for {it.fault.duration_s:g} s")
 
 
 async def _full_disk(it: Injection, choices: tuple[str, ...] = ("log", "database", "log and database")) -> None:
@@ -334,7 +341,7 @@ async def _full_disk(it: Injection, choices: tuple[str, ...] = ("log", "database
         disk.copies_on_write = it.random.random() < 0.8
 
     try:
-        await it.last(f"{it.name} has no space for its {files}", f"{it.name} has space again", has_effect)
+        await it.sustain(f"{it.name} has no space for its {files}", f"{it.name} has space again", has_effect)
     finally:
         # A crash may have replaced ``disk`` meanwhile, so this goes through the machine.
         machine.is_database_full = False
@@ -343,6 +350,8 @@ async def _full_disk(it: Injection, choices: tuple[str, ...] = ("log", "database
 
 
 async def _disk_error(it: Injection, names: tuple[str, ...]) -> None:
+    """Make one of the target's next disk operations of these names fail, after which its node must exit."""
+
     def fail(process: NodeProcess, operation: str) -> None:
         disk = it.target.disk
         disk.capacity_bytes = None  # a write to a full disk would report only that
@@ -355,10 +364,11 @@ async def _disk_error(it: Injection, names: tuple[str, ...]) -> None:
             disk.fail_nth_sync(1)
 
     failed_operation = await it.at_disk_operation(names, fail)
-    await it.last(f"{it.name} fails its {failed_operation}")
+    await it.sustain(f"{it.name} fails its {failed_operation}")
 
 
 async def _lose_database(it: Injection) -> None:
+    """Kill the target, and leave its database missing, empty or filled with random bytes."""
     content = it.random.choice((None, b"", it.random.randbytes(4096)))
 
     def stop(machine: Machine) -> None:

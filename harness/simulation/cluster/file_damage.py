@@ -131,6 +131,7 @@ def _is_repairable(it: Injection) -> bool:
 
 
 async def damage_log(it: Injection) -> None:
+    """Crash a node and damage its log, if the other nodes can repair that."""
     aim_at_damaged_node(it)
     if not _is_repairable(it):
         return
@@ -150,8 +151,9 @@ async def damage_log(it: Injection) -> None:
         else:
             segments = segments_of(disk)
             path = it.random.choice(segments)
-            damage = damage_file(disk, path, it.random, may_remove=path == segments[0] or path != segments[-1])
-        await it.last(f"{it.name} crashes, and {damage}")
+            may_remove = path == segments[0] or path != segments[-1]
+            damage = damage_file(disk, path, it.random, may_remove=may_remove)
+        await it.sustain(f"{it.name} crashes, and {damage}")
 
 
 async def damage_snapshot(it: Injection) -> None:
@@ -162,7 +164,7 @@ async def damage_snapshot(it: Injection) -> None:
         it.target.kill()
         it.target.may_have_forgotten = True
         damage = damage_file(it.target.disk, snapshots_of(it.target.disk)[-1], it.random, may_remove=True)
-        await it.last(f"{it.name} is killed, and {damage}")
+        await it.sustain(f"{it.name} is killed, and {damage}")
 
 
 async def roll_back(it: Injection) -> None:
@@ -176,19 +178,21 @@ async def roll_back(it: Injection) -> None:
         copy = DirectoryCopy(machine, it.random)
         it.journal.note("fault", f"{it.name} is killed, and its files are copied", machine.node_id)
 
-    copied = machine.incarnation, machine.rollbacks
+    copied_disk = (machine.incarnation, machine.rollbacks)
     await trio.sleep(it.fault.duration_s)
     await wait_out(lambda: not _is_known_to_all(it), math.inf)
 
-    if _is_repairable(it) and copied == (machine.incarnation, machine.rollbacks):
+    is_same_disk = copied_disk == (machine.incarnation, machine.rollbacks)  # not replaced or rolled back meanwhile
+    if _is_repairable(it) and is_same_disk:
         with it.supervisor.holding(machine):
             copy.restore()
             machine.may_have_forgotten = True
             machine.rollbacks += 1
-            await it.last(f"{it.name} is killed, and its files are rolled back to the copy")
+            await it.sustain(f"{it.name} is killed, and its files are rolled back to the copy")
 
 
 def _is_known_to_all(it: Injection) -> bool:
+    """Return whether all other nodes are running and have recorded the target's current run."""
     nodes = it.cluster.nodes
     if len(nodes) < len(it.cluster.machines):
         return False

@@ -50,12 +50,14 @@ def new_transport(
     plan: Plan, journal: Journal, tls: ssl.SSLContext | None = None, process: Process | None = None
 ) -> httpx2.AsyncBaseTransport:
     """Return a transport with its own connections, which belong to ``process`` or else to the caller's."""
-    if plan.seed % HTTPX_SEED_PERIOD != HTTPX_SEED_PERIOD - 1:
+    uses_httpx = plan.seed % HTTPX_SEED_PERIOD == HTTPX_SEED_PERIOD - 1
+    if not uses_httpx:
         return _ObservedTransport(SmallTransport(tls), journal, process, tls)
+
     limits = httpx2.Limits(
         max_connections=LIMITS.max_connections,
         max_keepalive_connections=LIMITS.max_keepalive_connections,
-        keepalive_expiry=None,
+        keepalive_expiry=None,  # expiry would read the real clock
     )
     inner = httpx2.AsyncHTTPTransport(verify=tls or _NO_TLS, limits=limits, trust_env=False)
     return _ObservedTransport(inner, journal, process, tls)
@@ -118,6 +120,7 @@ class _ObservedTransport(httpx2.AsyncBaseTransport):
         if socket.status:  # the handshake was refused
             return await self._inner.handle_async_request(request)
         self._journal.coverage["messages sent on a WebSocket"] += 1
+        # A frame has a list of one outcome, or is itself the problem that refuses its message.
         outcomes = [frame.get("outcomes", [frame])[0] for frame in frames]
         return httpx2.Response(200, headers=socket.headers, json={"outcomes": outcomes})
 

@@ -156,7 +156,8 @@ async def _change_concurrently(it: Injection, operator: Operator) -> None:
 
     async def change(voters: list[int]) -> None:
         members = group["members"]
-        if it.target.node_id not in voters and member_of(group, it.target.node_id) and it.random.random() < 0.2:
+        is_removable = it.target.node_id not in voters and member_of(group, it.target.node_id)
+        if is_removable and it.random.random() < 0.2:
             members = members_except(group, it.target.node_id)
         with suppress(OperatorError):
             await operator.admin(it).change(group, members, voters)
@@ -174,7 +175,7 @@ async def _change_concurrently(it: Injection, operator: Operator) -> None:
 
 
 async def _make_mistakes(it: Injection, operator: Operator) -> None:
-    """Request a transfer to an unknown node and, while a follower is stopped, voters whose quorum needs it."""
+    """Make two requests that must be refused: a transfer to an unknown node, and voters without a running quorum."""
 
     async def expect_refusal(mistake: str, request: Awaitable[object], reason: str) -> None:
         _begin(it, f"requests {mistake}")
@@ -193,7 +194,8 @@ async def _make_mistakes(it: Injection, operator: Operator) -> None:
     leader_id = it.cluster.leader_id()
     voters = operator.responses.configuration.voters
     if operator.is_calm and len(voters) > 2:  # otherwise, a delayed request may find the follower running again
-        follower = it.cluster.machines[it.random.choice([voter for voter in voters if voter != leader_id])]
+        followers = [voter for voter in voters if voter != leader_id]
+        follower = it.cluster.machines[it.random.choice(followers)]
         with it.supervisor.holding(follower):
             await _terminate(it, follower)
             admin = operator.admin()
@@ -252,7 +254,7 @@ async def _restart(it: Injection, operator: Operator, *, rolling: bool) -> None:
     for machine in machines:
         await _terminate(it, machine)
         it.count()
-        it.occasion = ""
+        it.occasion = ""  # only the first restart coincides with the trigger
         await trio.sleep(it.fault.duration_s)
         await operator.settle()
 

@@ -139,7 +139,10 @@ class PluginClients(Clients):
             self._journal.fail(NOT_DETERMINISTIC, difference(digests.first))
 
     def _with_context(self, core: list[Operation], operations: list[Operation]) -> tuple[str, list[Operation]]:
-        """Add the key's last write to a single impossible operation, which does not show what the key held."""
+        """Return a remark for the verdict, and the operations to show as evidence.
+
+        A core of one operation does not show what its key held, so the last completed write of that key is added.
+        """
         if len(core) != 1:
             return "", core
 

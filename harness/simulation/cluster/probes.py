@@ -136,7 +136,10 @@ def _rejection_status(operation: Operation, where: str, schema: Any, value: Any)
 
 
 def _may_send_as_valid(operation: Operation, where: str, name: str, value: Any) -> bool:
-    """Return whether a value that its schema allows makes a valid request that ends and changes no settings."""
+    """Return whether to send a value that its schema allows.
+
+    The request must not change settings, open an endless stream, or break a rule that the schema does not express.
+    """
     if operation.admin_only or operation.endpoint in ("events", "socket") or name == "username":
         return False
     if operation.endpoint == "send" and where == "body" and len(value) > 1:
@@ -161,11 +164,14 @@ def all_probes() -> Sequence[tuple[Probe, list[Operation]]]:
     groups: dict[str, tuple[Probe, list[Operation]]] = {}
     for operation in OPERATIONS:
         for probe in _probes_of(operation):
-            # Operations that validate an input with the same code share its probes. Reads have a fast path.
+            # Parameters are validated by common code, so operations can share those probes. Bodies are specific to
+            # an operation, and reads have their own validation in the fast path.
             where, *_ = probe
-            key = repr(probe)
-            if where == "body" or operation.endpoint == "read":
+            is_shared = where != "body" and operation.endpoint != "read"
+            key = repr(probe)  # its value may be unhashable
+            if not is_shared:
                 key += operation.endpoint
+
             _, operations = groups.setdefault(key, (probe, []))
             operations.append(operation)
     return list(groups.values())
@@ -180,7 +186,10 @@ def _has_low_quotas(plan: Plan) -> bool:
 
 
 def _plain_request(operation: Operation, chat_id: int, user_id: int) -> dict[str, dict[str, Any]]:
-    """Return the parts of a valid request, by the place and name with which a probe replaces one."""
+    """Return a valid request as ``parts[where][name]``, so that a probe can replace one value.
+
+    The parts that have only one value, such as the body, keep it under the name "".
+    """
     body = b""
     for where, _, schema in _schemas(operation):
         if where == "body":

@@ -141,9 +141,10 @@ class Simulation:
 
     def run(self, out: Path) -> None:
         """Run the simulation, leaving its results in ``journal``."""
+        scheduling_seed = self.plan.seed + (self.plan.timing_seed << 32)
         try:
             with self._logs.capturing():
-                run_deterministically(self._main, self.clock, self.plan.seed + (self.plan.timing_seed << 32))
+                run_deterministically(self._main, self.clock, scheduling_seed)
         except Exception as error:
             self._fail_with(error, "exception", "a client or the simulation raised")
 

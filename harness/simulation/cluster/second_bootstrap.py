@@ -45,6 +45,7 @@ def explains(journal: Journal, process: NodeProcess, line: Mapping[str, Any]) ->
 
 
 def _stray_machine(it: Injection, members: tuple[int, ...]) -> StrayMachine:
+    """Return a machine with the target's address that belongs to a second cluster on the same network."""
     real = it.cluster
     folder = Path(tempfile.mkdtemp(dir=real.folder))
     options = real.options | {"chat_process": "none"}
@@ -81,7 +82,7 @@ async def bootstrap_again(it: Injection) -> None:
         it.target.kill()
         stray.start()
         try:
-            await it.last(f"{it.name} is killed and bootstrapped on another disk, with the members {list(members)}")
+            await it.sustain(f"{it.name} is killed and bootstrapped on another disk, with the members {list(members)}")
         finally:
             stray.kill()
             _check_real_nodes(it, directories)

@@ -46,17 +46,17 @@ def flip_bit(database: Path, random: Random) -> str:
     with closing(sqlite3.connect(database)) as connection:  # closing it moves the -wal file into the database
         (page_bytes,) = connection.execute("PRAGMA page_size").fetchone()
         trees = connection.execute("SELECT name, tbl_name, rootpage FROM sqlite_schema WHERE rootpage").fetchall()
-        filled = [
-            (name, page)
-            for name, table, page in sorted(trees)
-            if table != "progress" and connection.execute(f"SELECT 1 FROM {table} LIMIT 1").fetchall()
-        ]
+        filled = []
+        for name, table, page in sorted(trees):
+            if table != "progress" and connection.execute(f"SELECT 1 FROM {table} LIMIT 1").fetchall():
+                filled.append((name, page))
     if not filled:
         return ""
 
     name, page = random.choice(filled)
     content = bytearray(database.read_bytes())
-    used = [offset for offset in range((page - 1) * page_bytes, page * page_bytes) if content[offset]]
+    page_offsets = range((page - 1) * page_bytes, page * page_bytes)
+    used = [offset for offset in page_offsets if content[offset] != 0]
     content[random.choice(used)] ^= 1 << random.randrange(8)
     database.write_bytes(content)
     return str(name)
@@ -66,7 +66,7 @@ def _has_intact_snapshot(machine: Machine) -> bool:
     """Return whether a running node has what it needs to check its database at its next start."""
     raft = machine.cluster.nodes[machine.node_id].raft
     if raft.snapshotter.newest is None:
-        return not raft.driver.core.log.base.index
+        return raft.driver.core.log.base.index == 0  # a complete log needs no snapshot
     try:
         verify_snapshot(machine.disk, raft.snapshotter.newest.path)
     except (SnapshotDamaged, FileNotFoundError):
@@ -75,19 +75,23 @@ def _has_intact_snapshot(machine: Machine) -> bool:
 
 
 async def damage_stopped_state(it: Injection) -> None:
+    """Kill a node and flip a bit in its database, which it must notice when it starts."""
     aim_at_damaged_node(it)
     if it.target.node_id not in it.cluster.nodes or it.target.config().state_machine is not None:
         return  # a node with a plug-in does not replay its log to check its database
     if not _has_intact_snapshot(it.target):
         return
+
+    # Simulated nodes skip that check by default.
     it.cluster.limits = replace(it.cluster.limits, startup_check_bytes=DEFAULT_LIMITS.startup_check_bytes)
     with it.supervisor.holding(it.target):
         it.target.kill()
         if name := flip_bit(it.target.database_dir / DATABASE, it.random):
-            await it.last(f"{it.name} is killed, and a bit flips in {name} of its {DATABASE}")
+            await it.sustain(f"{it.name} is killed, and a bit flips in {name} of its {DATABASE}")
 
 
 async def damage_running_state(it: Injection) -> None:
+    """Add the wrong row to the database of a running node, as soon as that is possible."""
     aim_at_damaged_node(it)
     if it.cluster.fewest_voters < 2:
         return  # nothing contradicts a sole voter
@@ -96,7 +100,7 @@ async def damage_running_state(it: Injection) -> None:
         if it.cluster.fewest_voters < 2:
             return
     it.cluster.has_wrong_row = True
-    await it.last(f"the {DATABASE} of {it.name} gets {WRONG_ROW}")
+    await it.sustain(f"the {DATABASE} of {it.name} gets {WRONG_ROW}")
 
 
 def _database_of(process: NodeProcess | None) -> sqlite3.Connection | None:
@@ -155,7 +159,10 @@ class StateDamage:
             self._journal.fail("damage-spread", f"node {process.node_id} has received {WRONG_ROW}")
 
     def permits(self, action: str) -> bool:
-        """Note that an operator action begins, unless it could make a damaged node the sole voter."""
+        """Return whether an operator action may begin, and if so, count the voters that it could remove.
+
+        It must not be able to make a damaged node the sole voter.
+        """
         fewest = self._cluster.fewest_voters - LOST_VOTERS.get(action, 0)
         if fewest < 2 and self._cluster.has_wrong_row:
             return False

@@ -37,7 +37,7 @@ async def move_directory(it: Injection) -> None:
     disk.hides_paths = lambda: CURRENT_PROCESS.get(None) is process
     process.node.raft.driver.on_step.append(check)
     try:
-        await it.last(f"the data directory of {it.name} is moved away", f"the data directory of {it.name} is back")
+        await it.sustain(f"the data directory of {it.name} is moved away", f"the data directory of {it.name} is back")
     finally:
         disk.hides_paths = None
         process.node.raft.driver.on_step.remove(check)

@@ -94,6 +94,7 @@ class Supervisor:
         self._require_exit(process, EXIT_S, "survived-disk-error", f"a failed {operation}")
 
     def _require_exit(self, process: NodeProcess, limit_s: float, name: str, cause: str) -> None:
+        """Fail the property ``name`` unless a process exits within ``limit_s`` of now, or of its last allowed delay."""
         clock = self._cluster.clock
 
         def check() -> None:

@@ -39,8 +39,9 @@ def check_plan(plan: Plan) -> None:
     """Raise ``ValueError`` if the plan has an unknown name or a value out of range."""
     _check_names("fault kind", (fault.kind for fault in plan.faults), (*FAULT_KINDS, *OPERATOR_ACTIONS))
     _check_names("trigger", (fault.trigger for fault in plan.faults if fault.trigger), MOMENTS)
-    _check_names("bug", filter(None, [plan.bug]), BUGS)
-    limits_of(plan.limits)
+    if plan.bug:
+        _check_names("bug", [plan.bug], BUGS)
+    limits_of(plan.limits)  # raises for an unknown limit
     _check_names("action", plan.mix, MIX)
     _check_names("option", plan.options, [name for name in NodeConfig.model_fields if name not in FIXED_OPTIONS])
     NodeConfig.model_validate(FIXED_OPTIONS | plan.options, context={})  # as in a run, without the environment

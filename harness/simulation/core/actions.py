@@ -103,7 +103,8 @@ class Actions(InvariantChecker):
         run_id = 1 + (incarnation - 1) * RUNS_PER_INCARNATION  # unique per process, like a driver's random id
         core = self.core_class(self._settings(node_id, incarnation, run_id, priority), base=base)
         member = Member(node_id, core, incarnation=incarnation, run_id=run_id, priority=priority)
-        member.disk_base = member.written_base = base
+        member.disk_base = base
+        member.written_base = base
         self.members[node_id] = member
         return member
 
@@ -197,13 +198,15 @@ class Actions(InvariantChecker):
         token = self._ask(node_id)
         core = self.core(node_id)
         voters = sorted(voters)
-        ids = sorted({*voters, *learners})
-        members = tuple(core.configuration.member(i) or Named(i, self.members[i].incarnation) for i in ids)
+        members = []
+        for member_id in sorted({*voters, *learners}):
+            listed = core.configuration.member(member_id)
+            members.append(listed or Named(member_id, self.members[member_id].incarnation))
 
         expected = core.configuration_index if expected_index is None else expected_index
         self.journal.append(("reconfigure", node_id, voters, sorted(learners), expected))
         expected_term = core.log.configuration_term if expected == core.configuration_index else ANY_COMMITTED
-        self._step(self.members[node_id], Reconfigure(token, expected, members, tuple(voters), expected_term))
+        self._step(self.members[node_id], Reconfigure(token, expected, tuple(members), tuple(voters), expected_term))
         return token
 
     def add_learner(self, node_id: NodeId, who: NodeId) -> Token:
@@ -300,6 +303,7 @@ class Actions(InvariantChecker):
             self._step(member, stored)
 
     def _store_chunk(self, member: Member, chunk: StoreChunk) -> ChunkStored:
+        """Append a chunk to the snapshot that a node is receiving, and return how much of that it now has."""
         existing = member.snapshots.get(chunk.base.index)
         if existing is not None and existing.base == chunk.base:
             return ChunkStored(chunk.base, chunk.total_bytes, complete=True)
@@ -308,7 +312,7 @@ class Actions(InvariantChecker):
             member.partial = Partial(chunk.base)
         partial = member.partial
         if chunk.offset == len(partial.data):
-            partial.synced = len(partial.data)
+            partial.synced = len(partial.data)  # so a crash loses the newest chunk
             partial.data += chunk.data
         if len(partial.data) < chunk.total_bytes:
             return ChunkStored(chunk.base, len(partial.data))
@@ -413,9 +417,12 @@ class Actions(InvariantChecker):
             member.partial.data = member.partial.data[: member.partial.synced]
 
     def restart(self, node_id: NodeId) -> None:
+        """Start a crashed node from what its disk holds."""
         member = self.members[node_id]
         self.journal.append(("restart", node_id))
         member.run_id += 1
+
+        # A state from before the start of the log cannot catch up from it, and is replaced by a snapshot.
         base = member.disk_base
         if member.applied < base.index:
             snapshot = _newest_matching_snapshot(member)
@@ -424,7 +431,8 @@ class Actions(InvariantChecker):
         else:
             member.state = self.states[member.applied]
 
-        newest = member.snapshots.get(max(member.snapshots, default=0))
+        newest_index = max(member.snapshots, default=0)
+        newest = member.snapshots.get(newest_index)
         member.core = self.core_class(
             self._settings(node_id, member.incarnation, member.run_id, member.priority),
             member.disk_hard_state,
@@ -437,7 +445,8 @@ class Actions(InvariantChecker):
         member.written_base = base
         member.written_hard_state = member.disk_hard_state
         member.written_entries = list(member.disk_entries)
-        member.full = member.hung = False
+        member.full = False
+        member.hung = False
         member.sequence = 0
         member.view = None
         member.up = True
@@ -503,7 +512,7 @@ class Actions(InvariantChecker):
 
         self.clock += 1
         before = member.view or view(member.core)
-        self._before = member.core.configuration
+        self._config_before = member.core.configuration
         try:
             effects = member.core.step(event)
         except Violation:  # raised by a check inside the core's class

@@ -96,6 +96,11 @@ def _holds(log: list[Entry], entry: Entry) -> bool:
     return log[entry.index - 1 : entry.index] == [entry]
 
 
+def _agree_at(log: list[Entry], other: list[Entry], index: int) -> bool:
+    """Return whether two logs have the same entry at an index, or both have none."""
+    return log[index - 1 : index] == other[index - 1 : index]
+
+
 def _term_at(log: list[Entry], index: int) -> int | None:
     """Return the term of an entry, or None if the log ends before it."""
     if index > len(log):
@@ -164,7 +169,9 @@ class InvariantChecker:
     refused: dict[Token, str] = field(init=False, default_factory=dict)
     released: dict[Token, int] = field(init=False, default_factory=dict)  # reads: the index of their release
     completed: dict[Token, int] = field(init=False, default_factory=dict)  # changes and transfers
-    _before: Configuration = field(init=False, default_factory=Configuration)  # the stepping member's, before the step
+    _config_before: Configuration = field(
+        init=False, default_factory=Configuration
+    )  # of the member in the current step
 
     def configuration_at(self, index: int) -> Configuration:
         """The configuration in force after the committed entry ``index``."""
@@ -194,8 +201,8 @@ class InvariantChecker:
 
         if batch.base is not None:
             self._check_base(member, batch.base, of_log=True)
-            dropped = self._begin_history(member.written_entries, batch.base)
-            self._lose(dropped)
+            dropped = self._install_base(member.written_entries, batch.base)
+            self._check_discarded(dropped)
             member.written_base = batch.base
         if batch.hard_state is not None:
             member.written_hard_state = batch.hard_state
@@ -218,7 +225,7 @@ class InvariantChecker:
             if content != first_content or entry.index != len(log) + 1:
                 raise Violation("log_matching", f"node {member.node_id} writes {entry} after term {previous_term}")
             log.append(entry)
-        self._lose(replaced)
+        self._check_discarded(replaced)
 
     def _check_persist(self, member: Member, effects: Effects) -> None:
         """Check that a node has submitted its whole term, vote and log to its disk."""
@@ -240,20 +247,21 @@ class InvariantChecker:
                 f"written: {member.written_hard_state}, {member.written_entries[-1:]}",
             )
 
-    def _begin_history(self, history: list[Entry], base: Base) -> list[Entry]:
-        """Overwrite the log ``history`` with the committed entries up to a snapshot's last index, ``base.index``.
+    def _install_base(self, log: list[Entry], base: Base) -> list[Entry]:
+        """Overwrite ``log`` with the committed entries up to a snapshot's last index, ``base.index``.
 
         If the log disagreed with the committed entry at that index, also remove its later entries and return them.
         """
         dropped: list[Entry] = []
-        if base.index and history[base.index - 1 : base.index] != self.committed[base.index - 1 : base.index]:
-            dropped = history[base.index :]
-            del history[:]
+        if not _agree_at(log, self.committed, base.index):
+            dropped = log[base.index :]
+            log.clear()
             self.reached["log replaced by a snapshot"] += 1
-        history[: base.index] = self.committed[: base.index]
+
+        log[: base.index] = self.committed[: base.index]
         return dropped
 
-    def _lose(self, entries: Iterable[Entry]) -> None:
+    def _check_discarded(self, entries: Iterable[Entry]) -> None:
         """Check that any committed entries among those that a node is discarding remain on enough other disks."""
         for old in entries:
             if _holds(self.committed, old):
@@ -284,12 +292,12 @@ class InvariantChecker:
             raise Violation("configuration_in_force", f"node {member.node_id}: {core.configuration}, not {expected}")
         if member.written_base != core.log.base:
             raise Violation("all_is_written", f"node {member.node_id}: {core.log.base} was not submitted to the disk")
-        if core.configuration != self._before and (effects.configuration != core.configuration):
+        if core.configuration != self._config_before and (effects.configuration != core.configuration):
             raise Violation("configuration_in_force", f"node {member.node_id} does not report the configuration change")
 
         if core.role != "leader":
             return
-        current = self._before
+        current = self._config_before
         for entry in effects.persist.entries:
             new = configuration_of(entry)
             if new is not None and entry.term == core.term:
@@ -317,7 +325,7 @@ class InvariantChecker:
             if named.node_id in old.voters or named.node_id not in new.voters:
                 continue
             disk = self._disk_of(named.node_id, named.incarnation)
-            if needed > 0 and disk[needed - 1 : needed] != leader.written_entries[needed - 1 : needed]:
+            if needed > 0 and not _agree_at(disk, leader.written_entries, needed):
                 raise Violation("caught_up_before_it_votes", f"node {named.node_id} has {len(disk)} of {needed}")
 
     # --- Leaders ---
@@ -343,7 +351,7 @@ class InvariantChecker:
     def _check_votes(self, leader: Member) -> None:
         """Check that a new leader has the durable votes of a quorum, from the disks that its configuration lists."""
         term = leader.core.term
-        config = self._before
+        config = self._config_before
         voters = [
             named.node_id
             for named in config.members
@@ -489,8 +497,8 @@ class InvariantChecker:
         holders = self._holders(last, core.configuration)
         if is_quorum(core.configuration, holders):
             self.deciding = core.configuration
-        elif is_quorum(self._before, self._holders(last, self._before)):
-            self.deciding = self._before
+        elif is_quorum(self._config_before, self._holders(last, self._config_before)):
+            self.deciding = self._config_before
         else:
             raise Violation("committed_is_durable", f"{last} is committed, but on the disks of {holders} only")
 
@@ -569,26 +577,32 @@ class InvariantChecker:
         self.released[token] = index
         self.reached["read released"] += 1
 
-        if member.node_id != self.leaders.get(core.term) or core.leader_id not in (member.node_id, 0):
+        is_follower = member.node_id != self.leaders.get(core.term) or core.leader_id not in (member.node_id, 0)
+        if is_follower:
             self.reached["follower read"] += 1
         elif core.leader is not None:
             self._check_confirmed(member, token, read.step)
 
     def _check_confirmed(self, member: Member, token: Token, request_step: int) -> None:
-        """Check that a quorum has heard of a round that the leader began after a read, unless that may use a lease."""
+        """Check that a quorum has received a heartbeat round that began after the read was requested.
+
+        Only a lease read may do without that.
+        """
         core = member.core
         hearing = self.hearing.get((member.node_id, core.term), {})
         confirming = {member.node_id}
-        for named in (*self._before.members, *core.configuration.members):
+        for named in (*self._config_before.members, *core.configuration.members):
             if hearing.get((named.node_id, named.incarnation), -1) >= request_step:
                 confirming.add(named.node_id)
 
-        if not is_quorum(self._before, confirming) and not is_quorum(core.configuration, confirming):
-            if token not in member.lease_reads:
-                raise Violation("confirmed_reads", f"read {token} is confirmed by {sorted(confirming)} only")
-            self.reached["lease read"] += 1
+        if is_quorum(self._config_before, confirming) or is_quorum(core.configuration, confirming):
+            return
+        if token not in member.lease_reads:
+            raise Violation("confirmed_reads", f"read {token} is confirmed by {sorted(confirming)} only")
+        self.reached["lease read"] += 1
 
     def _check_changes(self, member: Member, effects: Effects) -> None:
+        """Check the membership changes and leadership transfers that a step reports as completed."""
         for done in effects.completed:
             if done.token not in member.asked:
                 raise Violation("honest_outcomes", f"{done} answers no open request")
@@ -621,6 +635,7 @@ class InvariantChecker:
     # --- Applied entries ---
 
     def _check_apply(self, member: Member, effects: Effects) -> None:
+        """Apply the entries that a step releases, which must be committed and durable, and settle their proposals."""
         for entry in effects.apply:
             member.applied += 1
             if entry.index != member.applied or entry != self.committed[entry.index - 1]:
@@ -653,7 +668,7 @@ class InvariantChecker:
             raise Violation(
                 "snapshot_holds_the_prefix", f"node {member.node_id} restores {base}, which it does not have"
             )
-        if member.disk_entries[base.index - 1 : base.index] != self.committed[base.index - 1 : base.index]:
+        if not _agree_at(member.disk_entries, self.committed, base.index):
             raise Violation(
                 "durable_before_applied", f"node {member.node_id} restores {base} before its log reaches that index"
             )
@@ -678,7 +693,7 @@ class InvariantChecker:
         """Move a node's oldest pending batch to its disk, and return its sequence number."""
         batch = member.pending.popleft()
         if batch.base is not None:
-            self._begin_history(member.disk_entries, batch.base)
+            self._install_base(member.disk_entries, batch.base)
             member.disk_base = batch.base
         if batch.hard_state is not None:
             member.disk_hard_state = batch.hard_state

@@ -77,7 +77,7 @@ class World(Actions):
                 if other == node_id:
                     self.tick(other)
                 elif member.up and not member.leads and member.core.ticks_since_contact < self.election_ticks:
-                    self.tick(other, entropy=self.election_ticks - 1)
+                    self.tick(other, entropy=self.election_ticks - 1)  # selects the longest timeout
             self.settle(among)
             if self.core(node_id).role == "leader":
                 return
@@ -91,7 +91,7 @@ class World(Actions):
             self.tick(node_id)
             for voter in voters:
                 if self.core(voter).ticks_since_contact < self.election_ticks:
-                    self.tick(voter, entropy=self.election_ticks - 1)
+                    self.tick(voter, entropy=self.election_ticks - 1)  # selects the longest timeout
             for _ in range(2):  # pre-votes, then votes
                 self.flush(node_id)
                 for voter in voters:
@@ -170,22 +170,23 @@ class World(Actions):
                 detail = f"node {member.node_id} forgot {member.reads}, {member.asked} and {forgotten}"
                 raise Violation("liveness_answers", detail)
 
-    def _settled_leader(self, chance: random.Random, patience_ticks: int) -> NodeId:
-        """Tick until no configuration change is pending, check that removed members do not depose the leader, and
-        return the leader."""
+    def _finish_change(self, chance: random.Random, patience_ticks: int) -> NodeId:
+        """Tick until there is a leader without a pending configuration change, and return it."""
         for _ in range(patience_ticks):
             leader = self.leader()
             if leader is not None:
                 core = self.core(leader)
                 if not core.configuration.joint and core.configuration_index <= core.commit_index:
-                    break
+                    return leader
             self.tick_all(1, chance)
-        else:
-            raise Violation("liveness_change", f"a configuration change never completes: {self.describe()}")
+        raise Violation("liveness_change", f"a configuration change never completes: {self.describe()}")
 
+    def _settled_leader(self, chance: random.Random, patience_ticks: int) -> NodeId:
+        """Return the leader of the final configuration, after checking that removed members do not depose it."""
+        leader = self._finish_change(chance, patience_ticks)
         non_members = set(self.members) - {member.node_id for member in self.named(leader)}
         if non_members:
-            before = (leader, core.term)
+            before = (leader, self.core(leader).term)
             self.tick_all(6 * self.election_ticks, chance)
             after = self.leader()
             if after is None or (after, self.core(after).term) != before:

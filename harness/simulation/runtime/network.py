@@ -381,13 +381,13 @@ class Socket(trio.socket.SocketType):
             return
 
         # A peer that is gone answers data with a reset, and ignores a FIN.
-        if isinstance(segment, int):
+        if isinstance(segment, int):  # an error number
             peer._fail(segment)
         elif peer._is_forgotten:
-            if segment:
+            if segment != FIN:
                 network.clock.call_later(network._latency_s(peer.route), self._fail, errno.ECONNRESET)
         elif peer._is_closed:
-            if segment:
+            if segment != FIN:
                 peer._send(errno.ECONNRESET)
         else:
             peer._received += segment
@@ -456,6 +456,7 @@ class Socket(trio.socket.SocketType):
                 pending._resets_on_close = True
                 pending.close()
         elif self.peer is not None and not self._is_forgotten:
+            # As in TCP, closing with unread data resets the connection.
             self._send(errno.ECONNRESET if self._received or self._resets_on_close else FIN)
 
         self._received.clear()

@@ -193,6 +193,7 @@ class ProcessEnded(Exception):
 def observing_threads(observe: Callable[[], object]) -> Iterator[None]:
     """Call ``observe`` whenever trio is about to give work to a thread during the block."""
 
+    # Trio has no hook for this, but it always looks for an idle thread first.
     class IdleThreads(dict[Any, None]):
         def popitem(self) -> tuple[Any, None]:
             observe()
@@ -208,7 +209,7 @@ def observing_threads(observe: Callable[[], object]) -> Iterator[None]:
 async def wait_out(problem: Callable[[], T], timeout_s: float) -> T:
     """Poll ``problem`` until its result is false or ``timeout_s`` has passed, and return the last result."""
     deadline_s = trio.current_time() + timeout_s
-    while True:  # too many events could end the problem to wait on them
+    while True:  # there is no single event to wait for
         result = problem()
         if not result or trio.current_time() >= deadline_s:
             return result

@@ -203,7 +203,7 @@ def test_vote_of_a_lost_incarnation_is_detected() -> None:
     core = world.core(1)
     core.role, core.term, core.voted_for = "leader", 1, 1
     before = view(core)
-    world._before = core.configuration
+    world._config_before = core.configuration
     with pytest.raises(Violation, match="no_vote_after_a_lost_disk"):
         world._check_role(world.members[1], replace(before, role="candidate"))
 
