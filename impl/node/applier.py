@@ -237,7 +237,8 @@ class Applier(Generic[M]):
     async def between_batches(self, job: Callable[[M], T], release: Callable[[T], None] = lambda _: None) -> T:
         """Run a short job on the worker thread with exclusive access to the state machine. If the caller is cancelled,
         the result is passed to ``release`` for cleanup."""
-        return await self.schedule(job, release, 0)()
+        wait_for_result = self.schedule(job, release, 0)
+        return await wait_for_result()
 
     def schedule(self, job: Callable[[M], T], release: Callable[[T], None], index: int) -> Callable[[], Awaitable[T]]:
         """Queue a job like ``between_batches``, to run right after entry ``index``, or at once if the state is past it.
@@ -297,6 +298,7 @@ class Applier(Generic[M]):
             self._wake.notify()
 
     async def _take_turn(self) -> None:
+        """Restore a pending snapshot, or else apply one batch and run the queries and jobs that are then due."""
         if self._snapshot is not None:
             base = self._snapshot
             self._snapshot = None
@@ -354,15 +356,15 @@ class Applier(Generic[M]):
 
     async def _apply(self, entries: Sequence[Entry], heap: list[_WaitingQuery], count: int) -> None:
         """Apply entries, then answer at most ``count`` of the queries in ``heap`` whose read index has been reached."""
-        reachable = entries[-1].index if entries else self.machine.applied_index
-        if not entries and not _is_due(heap, reachable):
+        index_after = entries[-1].index if entries else self.machine.applied_index
+        if not entries and not _is_due(heap, index_after):
             return
 
-        attempt = partial(self._try_to_apply, entries, heap, reachable, count)
-        queries, replies, answers = await self._retry_while_disk_full(attempt)
+        attempt = partial(self._try_to_apply, entries, heap, index_after, count)
+        queries, replies, query_results = await self._retry_while_disk_full(attempt)
         if entries:
             self._after_apply(entries, replies)
-        self._deliver_results(queries, answers)
+        self._deliver_results(queries, query_results)
 
     def _after_apply(self, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
         self._applied.set()
@@ -372,19 +374,19 @@ class Applier(Generic[M]):
         self._on_applied(entries, replies)
 
     async def _try_to_apply(
-        self, entries: Sequence[Entry], heap: list[_WaitingQuery], reachable: int, count: int
+        self, entries: Sequence[Entry], heap: list[_WaitingQuery], index_after: int, count: int
     ) -> tuple[list[_WaitingQuery], Sequence[Any], list[Any]]:
-        queries = _take_due(heap, reachable, count)
+        queries = _take_due(heap, index_after, count)
         try:
             if self._can_run_inline([waiting.query for waiting in queries]):
-                replies, answers = self._apply_and_query(entries, queries)
+                replies, query_results = self._apply_and_query(entries, queries)
             else:
-                replies, answers = await self._run_blocking(self._apply_and_query, entries, queries)
+                replies, query_results = await self._run_blocking(self._apply_and_query, entries, queries)
         except BaseException:
             for waiting in queries:  # the next attempt answers them
                 heapq.heappush(heap, waiting)
             raise
-        return queries, replies, answers
+        return queries, replies, query_results
 
     @property
     def _is_idle(self) -> bool:
@@ -442,15 +444,15 @@ class Applier(Generic[M]):
                 error = NotDone(reasons.DISK_FULL, "this node's disk is full, so it cannot catch up; try another node")
                 queries.pop().future.put(error)
             for waiting in queries:
-                _, answers = await self._run_blocking(self._apply_and_query, (), [waiting])
-                self._deliver_results([waiting], answers)
+                _, query_results = await self._run_blocking(self._apply_and_query, (), [waiting])
+                self._deliver_results([waiting], query_results)
 
             with trio.move_on_at(time_s):
                 await self._wake.wait()
         self._wake.notify()  # for entries and jobs that arrived meanwhile
 
-    def _deliver_results(self, queries: Sequence[_WaitingQuery], answers: Sequence[Any]) -> None:
-        for waiting, answer in zip(queries, answers, strict=True):
+    def _deliver_results(self, queries: Sequence[_WaitingQuery], query_results: Sequence[Any]) -> None:
+        for waiting, answer in zip(queries, query_results, strict=True):
             waiting.future.put(answer)
             if not isinstance(answer, NotDone):
                 self._counters.queries += 1

@@ -155,6 +155,7 @@ class ClusterClock:
         if not bases:
             return own_base
 
+        # The two medians, which are the same clock if the number of clocks is odd.
         earlier = bases[(len(bases) - 1) // 2]
         later = bases[len(bases) // 2]
         self._dispute_ms = later - earlier
@@ -196,20 +197,24 @@ class ClusterClock:
             observe()
 
     def _retry(self, monotonic_ms: int) -> None:
+        """Forget former members, and ask each peer that owes an answer or whose clock is unknown."""
         self._next_retry_ms = monotonic_ms + RETRY_INTERVAL_MS
         peers = self._peers()
-        for former in {*self._bases, *self._asked_ms}.difference(peers):
+        tracked = {*self._bases, *self._asked_ms}
+        for former in tracked.difference(peers):
             self.forget(former)
 
         for peer in peers:
             if peer in self._asked_ms:
-                if monotonic_ms - self._asked_ms[peer] > ANSWER_TIMEOUT_MS:
-                    self._bases.pop(peer, None)
-                self._send_request(peer, is_mutual=True)
+                silent_ms = monotonic_ms - self._asked_ms[peer]
+                if silent_ms > ANSWER_TIMEOUT_MS:
+                    self._bases.pop(peer, None)  # its clock no longer counts
+                self._send_request(peer, is_mutual=True)  # ``ask`` would restart the timeout
             elif peer not in self._bases:
                 self.ask(peer)
 
     def _update_alarm(self, monotonic_ms: int) -> None:
+        """Raise the alarm once skew has lasted ``ALARM_DELAY_MS``, and clear it when the clocks agree."""
         if self._dispute_ms > MAX_SKEW_MS:
             problem = f"the voters' clocks differ by {self._dispute_ms / 1000:,.1f} s, and no majority agrees"
         elif self._error_ms:
@@ -258,6 +263,7 @@ class ClusterClock:
                 self.ask(source, is_mutual=False)
 
     def receive_report(self, source: NodeId, body: bytes) -> None:
+        """Update a peer's base from its answer, by as little as the round trip allows."""
         try:
             report = msgspec.msgpack.decode(body, type=TimeReport)
         except _UNDECODABLE:
@@ -273,6 +279,6 @@ class ClusterClock:
 
         if greatest - least > MAX_SKEW_MS:
             self._asked_ms[source] = self._monotonic_ms()  # a retry may be more precise
-        elif report.request.asked_ms >= self._asked_ms.get(source, math.inf):
+        elif report.request.asked_ms >= self._asked_ms.get(source, math.inf):  # it answers the open question
             del self._asked_ms[source]
         self._choose(self._wall_ms())

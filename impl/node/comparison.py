@@ -155,15 +155,15 @@ class Comparisons:
         self._node_id = self.driver.core.node_id
         self._rounds: dict[str, Participation] = {}  # oldest first
         self._running: list[Participation] = []
-        self._begun = 0  # this and the next two are numbers of participations
-        self._concluded = 0
-        self._concluded_full = 0
+        self._last_begun = 0  # this and the next two hold a ``Participation.number``
+        self._last_concluded = 0
+        self._last_concluded_full = 0
         self._changed = trio.Event()
 
         self._peer_delay_s = 0.0  # how long after this node's reading a majority last agreed
-        self._cost_s = 0.0  # the longest export since, and including, the last full round
-        self._full_s = -math.inf  # when that round ended
-        self._full_index = 0
+        self._export_s = 0.0  # the longest export since, and including, the last full round
+        self._full_round_ended_s = -math.inf  # when that round ended
+        self._full_round_index = 0
         self._idle_since_s = 0.0  # when the first round at that index ended
         self._started_s = math.inf
         self._next_check_s = -math.inf
@@ -189,24 +189,25 @@ class Comparisons:
     @property
     def peer_timeout_s(self) -> float:
         """How long to wait for a peer to export its state."""
-        return MIN_PEER_TIMEOUT_S + PEER_TIMEOUT_RATIO * self._cost_s + 2 * self._peer_delay_s
+        return MIN_PEER_TIMEOUT_S + PEER_TIMEOUT_RATIO * self._export_s + 2 * self._peer_delay_s
 
     @property
     def min_pause_s(self) -> float:
         """How long to wait before repeating work that makes all members export their states."""
-        return max(MIN_PAUSE_S, MIN_PAUSE_RATIO * self._cost_s)
+        return max(MIN_PAUSE_S, MIN_PAUSE_RATIO * self._export_s)
 
     @property
     def _interval_s(self) -> float:
-        interval_s = max(self.environment.limits.comparison_period_s, PAUSE_RATIO * self._cost_s)
-        if self.driver.core.commit_index > self._full_index:
+        """The pause between periodic rounds. It is longer if nothing was written since the last one."""
+        interval_s = max(self.environment.limits.comparison_period_s, PAUSE_RATIO * self._export_s)
+        if self.driver.core.commit_index > self._full_round_index:
             return interval_s
-        idle_s = self._full_s - self._idle_since_s
-        return max(interval_s, IDLE_PAUSE_RATIO * self._cost_s, min(idle_s, MAX_BACKOFF_S))
+        idle_s = self._full_round_ended_s - self._idle_since_s
+        return max(interval_s, IDLE_PAUSE_RATIO * self._export_s, min(idle_s, MAX_BACKOFF_S))
 
     def note_export(self, duration_s: float) -> None:
         """Adapt the pace to the duration of an export: the state may have grown since the last full round."""
-        self._cost_s = max(self._cost_s, duration_s)
+        self._export_s = max(self._export_s, duration_s)
 
     # --- asking for a round ------------------------------------------------------------------------------------------
 
@@ -218,10 +219,10 @@ class Comparisons:
         self._next_check_s = now_s + ASK_S
         self._started_s = min(self._started_s, now_s)
 
-        last_s = max(self._full_s, self._started_s)
+        last_s = max(self._full_round_ended_s, self._started_s)
         if self.driver.core.leader is not None and now_s >= last_s + self._interval_s:
             self._ask(_Request(is_full=True))
-        elif self._needs_check and not self.driver.catch_up.backlog and not self._running and self._has_paused():
+        elif self._needs_check and not self.driver.catch_up.backlog and not self._running and self._is_pause_over():
             self._ask(_Request(is_full=True, is_paced=True))
 
     async def end_exports_on_exit(self) -> None:
@@ -232,12 +233,12 @@ class Comparisons:
             for part in self._running:
                 _close(part.state)
 
-    def _has_paused(self) -> bool:
-        return trio.current_time() >= self._full_s + self.min_pause_s
+    def _is_pause_over(self) -> bool:
+        return trio.current_time() >= self._full_round_ended_s + self.min_pause_s
 
     async def compare(self, *, is_full: bool, unless: Callable[[], bool] = lambda: False) -> Participation | None:
         """Take part in a new round. Return None if the leader begins none, or if ``unless`` becomes true first."""
-        begun = self._begun
+        begun = self._last_begun
         deadline = trio.current_time() + self.peer_timeout_s
         while True:
             for part in self._rounds.values():
@@ -248,9 +249,9 @@ class Comparisons:
                 return None
 
             changed = self._changed
-            if self._running:
+            if self._running:  # waiting for an earlier round does not count toward the timeout
                 deadline = trio.current_time() + self.peer_timeout_s
-            if not self._running or is_full:
+            if not self._running or is_full:  # only a full round may begin beside another
                 is_asked = self._ask(_Request(is_full))
                 if not is_asked or trio.current_time() >= deadline:
                     return None
@@ -274,6 +275,7 @@ class Comparisons:
         return ComparisonView(part.round.index, {member: part.tally.result(member) for member in members})
 
     async def _complete_round(self) -> Participation:
+        """Run a full round, and wait a limited time for the readings of all members. Raises ``NotDone``."""
         if self.must_abstain:
             self.alarms.check_in_service()
         part = await self.compare(is_full=True)
@@ -283,6 +285,7 @@ class Comparisons:
         return part
 
     def _ask(self, request: _Request) -> bool:
+        """Ask the leader for a round. Return False if there is no leader, or this node cannot take part."""
         leader_id = self.driver.core.leader_id
         if leader_id == NOBODY or not self.is_possible or self.must_abstain:
             return False
@@ -312,12 +315,12 @@ class Comparisons:
             case _Announcement():
                 if source == self.driver.core.leader_id:
                     self._join(source, message.round)
-                else:
+                else:  # an empty reading, so that the sender does not wait for this node
                     self._send(source, _Readings(message.round.round_id, {self._node_id: Reading()}))
             case _Readings():
                 part = self._rounds.get(message.round_id)
                 if part is not None:
-                    self._count(part, message.readings)
+                    self._add_readings(part, message.readings)
 
     def _may_announce(self, source: NodeId, request: _Request) -> bool:
         core = self.driver.core
@@ -325,7 +328,7 @@ class Comparisons:
             return False
         if core.log.term_at(core.commit_index) != core.term:
             return False  # a follower may have applied more than this leader knows to be committed
-        if request.is_paced and not self._has_paused():
+        if request.is_paced and not self._is_pause_over():
             return False
         # A full round does not wait for those of snapshots, which may follow each other without a pause.
         is_busy = any(part.round.satisfies(is_full=request.is_full) for part in self._running)
@@ -335,7 +338,7 @@ class Comparisons:
         core = self.driver.core
         peers = [peer for peer, progress in core.progress.items() if _can_take_part(progress)]
         announced = Round(
-            round_id=f"{self.run_id}-{self._begun}",
+            round_id=f"{self.run_id}-{self._last_begun}",
             index=core.commit_index,
             is_full=is_full,
             configuration=Configuration(voters=core.configuration.voters, outgoing=core.configuration.outgoing),
@@ -344,7 +347,7 @@ class Comparisons:
         for member in announced.invited:
             self._send(member, _Announcement(announced))
 
-    def _count(self, part: Participation, readings: dict[NodeId, Reading]) -> None:
+    def _add_readings(self, part: Participation, readings: dict[NodeId, Reading]) -> None:
         """Add readings to a round. Its leader passes them on to the members that wait for them."""
         tally = part.tally
         # A member that has its result needs no more readings, unless the round is full: an operator may want them all.
@@ -373,8 +376,9 @@ class Comparisons:
     # --- taking part -------------------------------------------------------------------------------------------------
 
     def _join(self, leader_id: NodeId, announced: Round) -> None:
-        self._begun += 1
-        part = Participation(announced, leader_id, self._begun, Tally(announced.configuration))
+        """Record an announced round and start reading the state. If that is not possible, report an empty reading."""
+        self._last_begun += 1
+        part = Participation(announced, leader_id, self._last_begun, Tally(announced.configuration))
         self._rounds[announced.round_id] = part
         finished = [earlier for earlier in self._rounds.values() if earlier.done.is_set()]
         for oldest in finished[:-KEPT_ROUNDS]:
@@ -427,10 +431,10 @@ class Comparisons:
             self._running.remove(part)
 
         if part.round.is_full:
-            self._full_s = trio.current_time()
-            if part.round.index != self._full_index:
-                self._idle_since_s = self._full_s
-            self._full_index = part.round.index
+            self._full_round_ended_s = trio.current_time()
+            if part.round.index != self._full_round_index:
+                self._idle_since_s = self._full_round_ended_s
+            self._full_round_index = part.round.index
             self._needs_check = part.result not in TRUSTED
         part.done.set()
         self._notify_waiters()
@@ -441,7 +445,7 @@ class Comparisons:
         if part.state is not None:
             reading = await self.run_blocking(self._digest, part, part.state, write)
             if part.round.is_full and reading.digest is not None:
-                self._cost_s = 0.0  # the state may have shrunk
+                self._export_s = 0.0  # the state may have shrunk
             self.note_export(part.duration_s)
             if write is None:
                 self._counters.seconds += part.duration_s
@@ -456,14 +460,15 @@ class Comparisons:
         self._counters.rounds += 1
 
         # A later round may have overtaken this one, but only a full round looks for all kinds of damage.
-        concluded = self._concluded if part.damage is None else self._concluded_full
+        concluded = self._last_concluded if part.damage is None else self._last_concluded_full
         if part.number > concluded:
-            self._concluded = max(self._concluded, part.number)
+            self._last_concluded = max(self._last_concluded, part.number)
             if part.round.is_full:
-                self._concluded_full = part.number
+                self._last_concluded_full = part.number
             self._conclude(part)
 
     def _digest(self, part: Participation, state: SnapshotSource, write: Callable[[bytes], object] | None) -> Reading:
+        """On a thread, export the state and hash it. Each block also goes to ``write``."""
         exported = hashlib.sha256()
 
         def consume(block: bytes) -> None:
@@ -489,7 +494,7 @@ class Comparisons:
     def _report(self, part: Participation, reading: Reading) -> None:
         part.reported_s = trio.current_time()
         readings = {self._node_id: reading}
-        self._count(part, readings)
+        self._add_readings(part, readings)
         if part.leader_id != self._node_id:
             self._send(part.leader_id, _Readings(part.round.round_id, readings))
 
@@ -508,8 +513,7 @@ class Comparisons:
             self.alarms.activate(
                 DISPUTED,
                 f"the states differ at entry {index} (node {groups}) and no majority agrees, so none is replaced and "
-                "no snapshot is taken: start the missing voters, or see 'States that differ' in "
-                "docs/recovery.md",
+                "no snapshot is taken: start the missing voters, or see 'States that differ' in docs/recovery.md",
             )
         elif part.result != "unconfirmed":
             self.alarms.clear(DISPUTED)

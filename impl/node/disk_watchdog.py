@@ -129,7 +129,7 @@ class DiskWatchdog:
         self._idle_checks = 0
         self._due_s = 0.0
         self._removed_segments = 0
-        self._seen: set[str] = set()  # of the files that a node creates only when it needs them
+        self._created_files: set[str] = set()  # of the files that a node creates only when it needs them
         self._confirmed_segment = wal.path
 
         self._lock_path = config.data_dir / LOCK_FILE
@@ -162,8 +162,8 @@ class DiskWatchdog:
 
         if not self._thread.is_busy:
             self._idle_checks += 1
-            probes = self._idle_checks % CHECKS_PER_PROBE == 0
-            self._thread.begin(self._inspect, snapshot, probes)
+            should_probe = self._idle_checks % CHECKS_PER_PROBE == 0
+            self._thread.begin(self._inspect, snapshot, should_probe)
 
     def _credit_removed_segments(self) -> None:
         """Count a removed segment as progress: one call may remove many, with a sync for each."""
@@ -172,11 +172,11 @@ class DiskWatchdog:
             self._removed_segments = removed
             self.log_thread.checks = 0
 
-    def _inspect(self, snapshot: Snapshot | None, probes: bool) -> str | Snapshot:
+    def _inspect(self, snapshot: Snapshot | None, should_probe: bool) -> str | Snapshot:
         """Return the name of a missing file, or else the snapshot if that is missing, or else ""."""
         if name := self._find_missing():
             return name
-        if probes:
+        if should_probe:
             self._probe()
         if snapshot is not None and not self._exists(snapshot.path):
             return snapshot
@@ -212,6 +212,7 @@ class DiskWatchdog:
                 self._update_alarms()
 
     def _find_missing(self) -> str:
+        """Return the name of a file that was deleted, moved or replaced, or an empty string."""
         if not self._wal.is_in_place():
             return self._wal.path.name
         if not self._has_lock():
@@ -222,8 +223,8 @@ class DiskWatchdog:
 
         for name in (PINS_FILE, INTEGRITY_FILE):
             if self._exists(self._directory / name):
-                self._seen.add(name)
-            elif name in self._seen:
+                self._created_files.add(name)
+            elif name in self._created_files:
                 return name
         return self._missing_state_file()
 

@@ -70,13 +70,13 @@ class LogWriter:
         self._waiting: list[Persist] = []
         self._begun: Sequence[Persist] = ()  # the waiting batches that are being written
         self._is_idle = False  # while ``run`` awaits a result, and nothing is being written
-        self._begins_file = False  # start a new log file after the current write
+        self._wants_new_file = False  # start a new log file after the current write
         self._is_writing = False  # may stay set in an abandoned thread if the disk hangs
 
         self._syncs = 0
         self._written_bytes = 0
         self._seconds = 0.0
-        self._counts = [0] * (len(SYNC_BUCKETS_S) + 1)
+        self._syncs_by_bucket = [0] * (len(SYNC_BUCKETS_S) + 1)
 
     def take(self, batch: Persist) -> None:
         """Queue a batch of Raft state changes for writing to the log. The Raft core is notified once it is durable."""
@@ -86,7 +86,7 @@ class LogWriter:
 
     def begin_file(self) -> None:
         """Have the log start a new file after the current write. Has no effect if the disk is full."""
-        self._begins_file = True
+        self._wants_new_file = True
         if self._is_idle:
             self._is_idle = False
             self._begin(())
@@ -153,8 +153,8 @@ class LogWriter:
         try:
             self._wal.append(hard_state, entries, base)
             self._wal.sync()
-            if self._begins_file:
-                self._begins_file = False
+            if self._wants_new_file:
+                self._wants_new_file = False
                 with suppress(DiskFull):
                     self._wal.begin_file()
         finally:
@@ -165,7 +165,7 @@ class LogWriter:
         self._syncs += 1
         self._written_bytes += written_bytes
         self._seconds += taken_s
-        self._counts[bisect_left(SYNC_BUCKETS_S, taken_s)] += 1
+        self._syncs_by_bucket[bisect_left(SYNC_BUCKETS_S, taken_s)] += 1
 
     def close(self) -> None:
         """Close the log, unless a write is still hanging. All completed writes have already been synced."""
@@ -179,7 +179,7 @@ class LogWriter:
             syncs=self._syncs,
             written_bytes=self._written_bytes,
             sync_seconds=self._seconds,
-            sync_counts=tuple(self._counts),
+            sync_counts=tuple(self._syncs_by_bucket),
             waiting_batches=len(self._waiting),
             log=self._wal.statistics(),
         )

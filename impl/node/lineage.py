@@ -144,8 +144,8 @@ def is_superseded_by(ours: Hello, witness: Hello) -> bool:
     if not _lineage(ours).is_established:
         return True
     is_member = ours.expects == witness.incarnation
-    has_longer_log = witness.lineage is None or witness.lineage.last_index >= _lineage(ours).last_index
-    return is_member and has_longer_log
+    is_up_to_date = witness.lineage is None or witness.lineage.last_index >= _lineage(ours).last_index
+    return is_member and is_up_to_date
 
 
 def is_outvoted(ours: Hello, witnesses: Collection[Hello]) -> bool:

@@ -96,29 +96,34 @@ class LogGuard:
 
         stored = file.stored
         self._at_start = Mark(core.settings.incarnation, run_id, stored.runs, core.term, core.log.last_index)
-        self._runs = stored.runs + 1
-        self._marks = dict(stored.marks)
-        self._sent: dict[NodeId, Mark | None] = {}  # by each peer whose handshake was checked
+        self._runs = stored.runs + 1  # the starts of this node, including this one
+        self._peer_marks = dict(stored.marks)
+        self._sent_marks: dict[NodeId, Mark | None] = {}  # the last to each peer whose handshake was checked
         self._conflicts: dict[NodeId, str] = {}  # the peers with another history
 
+        # A landmark is the checksum of a committed entry, so one beyond the end of the log proves a loss.
         kept = [landmark for landmark in stored.landmarks if landmark.log_index <= core.log.last_index]
+        has_lost_entries = len(kept) < len(stored.landmarks)
         self.landmarks = Landmarks(kept)
         self.landmarks.committed(core.log.slice(1, core.commit_index))
+
         # The core starts from the applied index, which is far behind if the state is kept in memory.
         in_log = [landmark.log_index for landmark in kept if core.log.matches(landmark.log_index, landmark.term)]
         self._committed_index = max(in_log, default=0)
 
-        self._fenced = ""  # the reason
-        self._fences = 0  # in this process
+        self._fence_reason = ""  # empty unless the node is fenced
+        self._fence_count = 0  # in this process
         self._has_rejoined = False
-        self._shared_index = stored.shared_index
+        self._shared_index = stored.shared_index  # of the last configuration that is known to have other voters
         self._reports: dict[NodeId, LogReport] = {}
-        self._diverged = ""
+        self._divergence = ""  # how a peer has contradicted this node's history
 
         if stored.diverged:
             self._diverge(stored.diverged)
-        elif stored.fenced or len(kept) < len(stored.landmarks):
-            self._fence(stored.fenced or "its log had lost committed entries")
+        elif stored.fenced:
+            self._fence(stored.fenced)
+        elif has_lost_entries:
+            self._fence("its log had lost committed entries")
         if stored.unrepaired:
             alarms.activate(
                 LOG_END_LOST,
@@ -135,18 +140,19 @@ class LogGuard:
         while True:
             self._wake = trio.Event()
             if self._has_rejoined and self._core.fence is None:
-                self._fenced = ""
+                self._fence_reason = ""
             integrity = self._to_store()
             if integrity != self.stored:
                 await self._try_to_store(integrity)
 
-            if self._fenced and self.stored.fenced:
+            # Act only on a change that is stored, so that a crash cannot undo it.
+            if self._fence_reason and self.stored.fenced:
                 self._request_reports()
-            elif not self._fenced and not self.stored.fenced:
+            elif not self._fence_reason and not self.stored.fenced:
                 self._alarms.clear(FENCED)
                 self._send_marks()
 
-            with trio.move_on_after(FENCED_PERIOD_S if self._fenced else math.inf):
+            with trio.move_on_after(FENCED_PERIOD_S if self._fence_reason else math.inf):
                 await self._wake.wait()
 
     async def _try_to_store(self, integrity: Integrity) -> None:
@@ -175,14 +181,14 @@ class LogGuard:
 
     def _to_store(self) -> Integrity:
         """Return what the integrity file should hold now."""
-        integrity = replace(self.stored, fenced=self._fenced, diverged=self._diverged)
-        if self._fenced:
+        integrity = replace(self.stored, fenced=self._fence_reason, diverged=self._divergence)
+        if self._fence_reason:
             integrity = replace(integrity, shared_index=self._shared_index)
         else:
             integrity = replace(integrity, damaged_end=(0, 0), shared_index=0)
-        if self._sent or self.stored.landmarks:  # a node without peers writes nothing
-            integrity = replace(integrity, landmarks=self.landmarks.all(), marks=dict(self._marks))
-        if self._sent:  # otherwise, restarts alone could hide a rollback
+        if self._sent_marks or self.stored.landmarks:  # a node without peers writes nothing
+            integrity = replace(integrity, landmarks=self.landmarks.all(), marks=dict(self._peer_marks))
+        if self._sent_marks:  # otherwise, restarts alone could hide a rollback
             integrity = replace(integrity, runs=self._runs)
         return integrity
 
@@ -190,10 +196,10 @@ class LogGuard:
 
     def introduce(self, peer: NodeId) -> bytes:
         """Return the ``history`` for the handshake of a new connection to a peer."""
-        if peer in self._sent:
-            self._sent[peer] = None  # the last mark may not have arrived
+        if peer in self._sent_marks:
+            self._sent_marks[peer] = None  # the last mark may not have arrived
             self._wake.set()
-        return msgspec.msgpack.encode(_History(self.landmarks.all(), self._marks.get(peer)))
+        return msgspec.msgpack.encode(_History(self.landmarks.all(), self._peer_marks.get(peer)))
 
     def admit(self, hello: Hello) -> None:
         """Check the handshake of an accepted peer, before any of its messages."""
@@ -201,7 +207,7 @@ class LogGuard:
         self._conflicts.pop(peer, None)
         history = _decode(hello.history, _History)
         if history is None:  # an earlier release
-            self._sent.pop(peer, None)
+            self._sent_marks.pop(peer, None)
             return
 
         if problem := conflict(self.landmarks.all(), history.landmarks):
@@ -211,7 +217,7 @@ class LogGuard:
         if hello.lineage is not None and hello.lineage.voters != (self._core.node_id,):
             self._check_growth(peer, hello.configuration_index)
 
-        self._sent[peer] = None
+        self._sent_marks[peer] = None
         self._wake.set()
 
     def _check_growth(self, peer: NodeId, index: int) -> None:
@@ -219,7 +225,7 @@ class LogGuard:
         core = self._core
         self._shared_index = max(self._shared_index, index)
         is_sole_voter = core.is_voter and len(all_voters(core.configuration)) == 1
-        if not is_sole_voter or index <= core.configuration_index or self._diverged:
+        if not is_sole_voter or index <= core.configuration_index or self._divergence:
             return
         if peer in self._conflicts:
             self._diverge(f"this node has led alone, but node {peer} knows more voters: {self._conflicts[peer]}")
@@ -234,31 +240,31 @@ class LogGuard:
         else:
             self._runs = max(self._runs, mark.runs + 1)
             was_ahead = mark.runs > start.runs or mark.term > start.term or mark.index > start.index
-            is_ahead = was_ahead and not self._fences  # one fence covers all that earlier processes knew
+            is_ahead = was_ahead and not self._fence_count  # one fence covers all that earlier processes knew
         if is_ahead:
             self._fence(f"its data directory is older than node {peer} has seen it")
 
     def _send_marks(self) -> None:
         core = self._core
-        if self._fenced or self.stored.runs != self._runs:
-            return  # a mark replaces the one that shows a rollback
+        if self._fence_reason or self.stored.runs != self._runs:
+            return  # a new mark would overwrite the evidence of a rollback
 
         # A mark claims only what a crash cannot undo, or the crash would look like a rollback.
         is_term_durable = core.durability.holds(HardState(core.term, core.voted_for))
         term = core.term if is_term_durable else self._at_start.term
         mark = replace(self._at_start, runs=self._runs, term=term, index=core.released_index)
-        for peer, sent in self._sent.items():
+        for peer, sent in self._sent_marks.items():
             if sent != mark:
-                self._sent[peer] = mark
+                self._sent_marks[peer] = mark
                 self._notify(peer, MARK_KIND, msgspec.msgpack.encode(mark))
 
     def _receive_mark(self, source: NodeId, body: bytes) -> None:
         mark = _decode(body, Mark)
         if mark is None:
             return
-        if source not in self._marks or self._marks[source].run_id != mark.run_id:
+        if source not in self._peer_marks or self._peer_marks[source].run_id != mark.run_id:
             self._wake.set()
-        self._marks[source] = mark
+        self._peer_marks[source] = mark
 
     def _receive_loss(self, source: NodeId, body: bytes) -> None:
         if _decode(body, int) == self._core.term:  # a repeated notice is from before the term in which it rejoined
@@ -267,32 +273,33 @@ class LogGuard:
     # --- fencing -----------------------------------------------------------------------------------------------------
 
     def _fence(self, reason: str) -> None:
-        if self._fenced or self._diverged:
+        """Take the node out of service and make its core stop voting, until it has rejoined."""
+        if self._fence_reason or self._divergence:
             return
-        self._fenced = reason
-        self._fences += 1
+        self._fence_reason = reason
+        self._fence_count += 1
         self._has_rejoined = False
         self._reports = {}
         self._driver.post(Forgot())
-        self._show_fence()
+        self._update_fence_alarm()
         self._wake.set()
 
-    def _show_fence(self) -> None:
+    def _update_fence_alarm(self) -> None:
         awaited = ", ".join(map(str, awaited_voters(self._own_report(), self._reports.values())))
         if awaited:
             remedy = f"It waits for every other voter to run this release and answer; missing: {awaited}"
         else:
             remedy = "It waits for a leader with a complete log to repair it (docs/log_repair.md)"
-        self._alarms.activate(FENCED, f"the node may have forgotten votes or entries: {self._fenced}. {remedy}")
+        self._alarms.activate(FENCED, f"the node may have forgotten votes or entries: {self._fence_reason}. {remedy}")
 
     @property
-    def _request(self) -> bytes:
+    def _fence_id(self) -> bytes:
         """Names the current fence, so that no earlier report counts."""
-        return f"{self._at_start.run_id}-{self._fences}".encode()
+        return f"{self._at_start.run_id}-{self._fence_count}".encode()
 
     @property
     def _needs_reports(self) -> bool:
-        if not self._fenced:
+        if not self._fence_reason:
             return False
         # Without a leader, the best log may have lost an unsynced end since its report. Under a leader, new reports
         # would keep raising the floor that this node is catching up to.
@@ -300,13 +307,13 @@ class LogGuard:
 
     def _request_reports(self) -> None:
         if self._needs_reports:
-            for peer in self._sent:
-                self._notify(peer, LOG_REQUEST_KIND, self._request)
+            for peer in self._sent_marks:
+                self._notify(peer, LOG_REQUEST_KIND, self._fence_id)
             self._try_to_rejoin()
 
     def _own_report(self) -> LogReport:
         core = self._core
-        position = (0, 0) if self._diverged else (core.log.last_term, core.log.last_index)
+        position = (0, 0) if self._divergence else (core.log.last_term, core.log.last_index)
         return LogReport(
             core.node_id, core.settings.incarnation, core.term, position, core.configuration, self.stored.damaged_end
         )
@@ -319,7 +326,7 @@ class LogGuard:
         if answer is None:
             return
         request, report = answer
-        if request != self._request or not self._needs_reports:
+        if request != self._fence_id or not self._needs_reports:
             return
 
         if source in self._conflicts:  # this node can never get the entries of another history
@@ -328,7 +335,8 @@ class LogGuard:
         self._try_to_rejoin()
 
     def _try_to_rejoin(self) -> None:
-        self._show_fence()
+        """Let the core rejoin if the reports that have arrived are sufficient."""
+        self._update_fence_alarm()
         own_report = self._own_report()
         if self._core.configuration_index < self._shared_index and is_alone(own_report, self._reports.values()):
             return  # no report names the forgotten voters yet
@@ -341,25 +349,28 @@ class LogGuard:
 
     def accepts(self, message: Message) -> bool:
         """Return whether the core may get a message now. The driver calls this just before the step."""
-        if self._diverged:
+        if self._divergence:
             return False
-        if type(message) is not AppendEntries and type(message) is not InstallSnapshot:
+        can_change_log = type(message) is AppendEntries or type(message) is InstallSnapshot
+        if not can_change_log:
             return message.source not in self._conflicts
+
         core = self._core
         if core.fence is not None and core.fence.floor is None:
-            return False  # it cannot tell yet whether that leader is current
+            return False  # without the voters' reports, a fenced node cannot tell whether that leader is current
 
         if message.source in self._conflicts:
             problem = self._conflicts[message.source]
         else:
             problem = contradiction(core, message, self._committed_index)
-        if problem and message.term >= core.term:
+        if problem and message.term >= core.term:  # a deposed leader is only ignored
             self._diverge(f"the leader, node {message.source}, has another history: {problem}")
         return not problem
 
     def _diverge(self, reason: str) -> None:
-        self._diverged = reason
-        self._fenced = ""
+        """Fence the node for good, which preserves its log and its state."""
+        self._divergence = reason
+        self._fence_reason = ""
         self._driver.post(Forgot())
         self._alarms.activate(
             LOG_DIVERGED,

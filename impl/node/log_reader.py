@@ -30,10 +30,13 @@ class LogReader:
         """Return entries from ``first`` on, up to ``last`` at most; none if compacted. Raises ``StorageError``."""
         if first > self._log.evicted:
             return self._log.slice(first, last)
+
+        # The entries are only on disk, and the log may be compacted while they are read.
         try:
             entries = await self._run_blocking(self.wal.read, first, min(last, self._log.evicted))
         except StorageFailed:
-            if self._log.base.index < first <= self._log.evicted:  # otherwise its segment was removed meanwhile
+            should_be_on_disk = self._log.base.index < first <= self._log.evicted
+            if should_be_on_disk:
                 raise
             return ()
 

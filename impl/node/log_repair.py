@@ -92,7 +92,7 @@ class LogRepair:
             newest = self._snapshots.newest_intact()
             snapshot = newest.base if newest is not None else None
             intact = self._intact_log()
-            if intact is not None and not isinstance(damage, EntriesLost) and self._cover(intact, snapshot):
+            if intact is not None and not isinstance(damage, EntriesLost) and self._ensure_snapshot(intact, snapshot):
                 log.warning("damaged snapshot replaced", damage=_summary(damage))
             else:
                 self._replace_log(damage, snapshot)
@@ -100,6 +100,7 @@ class LogRepair:
             lock.release()
 
     def _intact_log(self) -> RaftLog | None:
+        """Return the stored log, or None if it is damaged."""
         try:
             names = check_formatted(self._disk, self._directory)
             recovery = Recovery(self._directory, names, self._disk.read_file, self._identity, max_memory_bytes=0)
@@ -110,21 +111,28 @@ class LogRepair:
             return None
         return RaftLog(recovery.entries, recovery.base)
 
-    def _cover(self, intact: RaftLog, snapshot: Base | None) -> bool:
-        """See to it that a snapshot holds the entries before an intact log. Return False if that is impossible."""
+    def _ensure_snapshot(self, intact: RaftLog, snapshot: Base | None) -> bool:
+        """Make sure that a snapshot holds the entries before an intact log, exporting the stored state if necessary.
+        Return False if that is impossible."""
         covered_index = snapshot.index if snapshot else 0
         if intact.base.index <= covered_index:
             return True
-        if all_voters(intact.configuration) != {self._identity.node_id} and not self._for_backup:
+
+        is_sole_voter = all_voters(intact.configuration) == {self._identity.node_id}
+        if not is_sole_voter and not self._for_backup:
             return False  # the state may be damaged too, and its snapshot could replace a peer's good one
 
         with self._open_state(self._identity) as state:
-            if state is None or not intact.matches(state.source.applied_index, state.applied_term):
+            if state is None:
                 return False
-            self._snapshots.save(intact.base_at(state.source.applied_index), state.source.write_to)
+            applied_index = state.source.applied_index
+            if not intact.matches(applied_index, state.applied_term):
+                return False  # the log does not continue this state
+            self._snapshots.save(intact.base_at(applied_index), state.source.write_to)
         return True
 
     def _replace_log(self, damage: StorageError, snapshot: Base | None) -> None:
+        """Fence the node, set the damaged log aside, and write a new one from the entries that can be salvaged."""
         disk = self._disk
         directory = self._directory
         file = IntegrityFile(disk, directory)
@@ -134,13 +142,13 @@ class LogRepair:
         is_sole_voter = all_voters(end.configuration) == {self._identity.node_id}
 
         if self._for_backup:
-            base = self._bridged(salvage, base, damage, is_sole_voter=is_sole_voter)
+            base = self._base_past_damage(salvage, base, damage, is_sole_voter=is_sole_voter)
         elif is_sole_voter:
             if isinstance(damage, EntriesLost):
                 raise damage  # the log shows no damage, so it may be the state that is wrong
             # A lost entry may have made a peer a voter, and the state does not tell.
             has_had_peers = bool(Pins(disk, directory).all)
-            base = self._bridged(salvage, base, damage, is_sole_voter=True, may_export=not has_had_peers)
+            base = self._base_past_damage(salvage, base, damage, is_sole_voter=True, may_export=not has_had_peers)
         entries = salvage.entries_after(base, is_sole_voter=is_sole_voter)
 
         # The fence comes first: the new log no longer shows that anything is missing.
@@ -174,13 +182,13 @@ class LogRepair:
             return Base(configuration=initial_configuration(self._config.voters))
         return Base()
 
-    def _bridged(
+    def _base_past_damage(
         self, salvage: Salvage, base: Base, damage: StorageError, *, is_sole_voter: bool, may_export: bool = True
     ) -> Base:
         """Return a base from which the intact entries reach the end of the log, or raise ``damage``. If ``base`` is not
         one, the stored state becomes the newest snapshot."""
 
-        def reach(start: Base) -> int:
+        def last_index_from(start: Base) -> int:
             return _last(start, salvage.entries_after(start, is_sole_voter=is_sole_voter)).index
 
         with self._open_state(self._identity) as state:
@@ -188,13 +196,13 @@ class LogRepair:
             # Only a state that is ahead of a truncated log limits the loss to the last moments.
             if salvage.is_cut and not self._for_backup and applied_index < max(salvage.last_index, 1):
                 raise damage
-            if reach(base) >= max(salvage.last_index, applied_index):
+            if last_index_from(base) >= max(salvage.last_index, applied_index):
                 return base
             if state is None or not may_export or applied_index <= base.index:
                 raise damage
 
             exported = salvage.base_at(applied_index, state.applied_term, base)
-            if reach(exported) < salvage.last_index:
+            if last_index_from(exported) < salvage.last_index:
                 raise damage
             self._snapshots.save(exported, state.source.write_to)
             return exported

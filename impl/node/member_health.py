@@ -197,10 +197,13 @@ class HealthMonitor:
         self._request_reports(filter(self._may_have_news, leader.progress))
 
     def _change_leader(self) -> None:
+        """Reset the checks after this node has gained or lost leadership."""
         former = self._leader
         core = self._driver.core
-        if former is not None and core.term == former.term:  # it stepped down unprovoked, as when it has no quorum
-            down = self._unreachable(former, self._config.election_ticks * self._config.tick_ms / 1000)
+        if former is not None and core.term == former.term:
+            # No newer term deposed it, so it may have lost its quorum. Log which peers were silent.
+            election_timeout_s = self._config.election_ticks * self._config.tick_ms / 1000
+            down = self._unreachable(former, election_timeout_s)
             self._log_changes(former, down)
 
         self._leader = core.leader
@@ -211,6 +214,7 @@ class HealthMonitor:
         self._next_check_s = -math.inf
 
     def _may_have_news(self, peer: NodeId) -> bool:
+        """Return whether to ask a peer for a report: its last one is missing, shows a problem or is outdated."""
         if peer not in self._reports:
             return True
         report = self._reports[peer].report

@@ -142,10 +142,12 @@ class Rebuilder:
                 with suppress(DiskFull):
                     await self._try_to_return(next(attempts))
                 if DIVERGED in self.alarms:
+                    # The first rebuild starts at once. A repeated one pauses, because all members export for it.
                     is_first_evidence = self._evidence is not None and not is_rebuilding
                     await trio.sleep(0 if is_first_evidence else self.comparisons.min_pause_s)
 
     async def _replace_snapshot(self, part: Participation, attempt: int) -> None:
+        """Adopt the majority's snapshot. Each attempt asks the next of the members that have it."""
         sources = part.tally.identical()
         snapshot = await self._copy_snapshot(sources[attempt % len(sources)], part.round.index)
         if snapshot is not None:
@@ -168,7 +170,8 @@ class Rebuilder:
         part = await self.comparisons.compare(is_full=True)
         if part is not None and part.result in TRUSTED:
             await self.run_blocking(self._remove_marker)
-            if self._evidence is None or self._evidence.number < part.number:
+            has_diverged_again = self._evidence is not None and self._evidence.number >= part.number
+            if not has_diverged_again:
                 self._evidence = None
                 self.alarms.clear(DIVERGED)
         elif part is None or part.result != "diverged":

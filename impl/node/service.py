@@ -173,15 +173,20 @@ def cluster_status(
     members: Sequence[tuple[str, str]], *, changing: bool
 ) -> Literal["healthy", "degraded", "unavailable"]:
     """Return the overall health of a cluster that has a leader, given the role and the state of each member."""
-    for voters in (("voter", "joining"), ("voter", "leaving")):  # a change needs a majority of both sets
-        states = [state for role, state in members if role in voters]
-        working = [state for state in states if state in ("healthy", "lagging", "alarm", "unknown")]
-        if 2 * len(working) <= len(states):
-            return "unavailable"
+    # The two differ only during a change, which needs a majority of each.
+    new_voters = [state for role, state in members if role in ("voter", "joining")]
+    old_voters = [state for role, state in members if role in ("voter", "leaving")]
+    if not _has_working_majority(new_voters) or not _has_working_majority(old_voters):
+        return "unavailable"
 
     if changing or any(state != "healthy" for _, state in members):
         return "degraded"
     return "healthy"
+
+
+def _has_working_majority(states: Sequence[str]) -> bool:
+    working = [state for state in states if state in ("healthy", "lagging", "alarm", "unknown")]
+    return 2 * len(working) > len(states)
 
 
 class BackupView(msgspec.Struct, frozen=True):

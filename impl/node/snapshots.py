@@ -202,9 +202,10 @@ class Snapshotter:
         """Return whether the log has grown by this share of what requires a snapshot."""
         config = self._config
         if self._entries_since < share * config.snapshot_entries and self._bytes_since < share * config.snapshot_bytes:
-            return self._is_lost
+            return self._is_lost  # a lost snapshot is replaced however short the log is
         if self._newest_bytes <= config.snapshot_bytes:
             return True
+        # A large snapshot waits until the log has grown in proportion to it.
         return self._log_bytes >= share * self._newest_bytes * LOG_TO_SNAPSHOT_RATIO
 
     @property
@@ -213,7 +214,7 @@ class Snapshotter:
         return self._bytes_since + self._entries_since * ENTRY_OVERHEAD_BYTES
 
     async def renew(self) -> bool:
-        """Take a snapshot for a member that needs one, if a long log follows the newest. Return whether it was."""
+        """Take a snapshot for a member that needs one, if a long log follows the newest. Return True if taken."""
         before = self.newest
         if before is None or self._driver.core.durability.disk_full:
             return False
@@ -230,9 +231,10 @@ class Snapshotter:
             await self._due.wait()
             self._due = trio.Event()
             await self._wait_for_transfers()
-            if self._is_due():
+
+            if self._is_due():  # another task may have taken one meanwhile
                 await self._take_due()
-            if self._is_due():
+            if self._is_due():  # the attempt failed, or the log has grown again
                 self._due.set()
 
     async def _take_due(self) -> None:
@@ -298,10 +300,12 @@ class Snapshotter:
         return self.newest is not None and self.newest.base == self._confirmed and self._newest_index >= index
 
     async def _take_with_peers(self, index: int, attempts: int) -> Snapshot | None:
+        """Ask for comparisons until one writes a snapshot that includes ``index``. Return it, or None on failure."""
         taken_before = self._counters.taken
 
         def is_done() -> bool:
-            return self._has_confirmed(index) or (self._counters.taken > taken_before and self._newest_index >= index)
+            has_new_snapshot = self._counters.taken > taken_before and self._newest_index >= index
+            return has_new_snapshot or self._has_confirmed(index)
 
         self._requests += 1
         try:
@@ -319,6 +323,7 @@ class Snapshotter:
         return self.newest if is_done() else None
 
     def _wants_snapshot(self) -> bool:
+        """Return whether the export for a comparison should also be written as a snapshot."""
         if self._taking.locked() or not self._needs_confirmation:
             return False
         if self._requests or self._is_lost:
@@ -376,6 +381,7 @@ class Snapshotter:
         log.warning("snapshot failed; will retry", error=problem)
 
     async def _try_to_take(self, store: SnapshotStore) -> Snapshot | None:
+        """Write the current state to ``store``. If no newer snapshot is possible, return the newest instead."""
         async with self._taking:
             started_s = trio.current_time()
             state = await self._applier.between_batches(
@@ -389,7 +395,7 @@ class Snapshotter:
             finally:
                 state.close()
 
-            if store is self._unconfirmed:
+            if store is self._unconfirmed:  # it serves one backup, and must not replace the log
                 return snapshot
             await self._keep(snapshot, started_s, is_confirmed=False)
             return self.newest
@@ -420,7 +426,7 @@ class Snapshotter:
         base = snapshot.base
         self._confirmed = base if is_confirmed else None
         self._set_newest(snapshot)
-        self._driver.post(Compact(base, self._compaction_limit(self._before_kept(base.index))))
+        self._driver.post(Compact(base, self._compaction_limit(self._last_discardable(base.index))))
 
     def restored(self, base: Base) -> None:
         """Note that a snapshot has replaced the state, which may have been further."""
@@ -439,8 +445,8 @@ class Snapshotter:
         """Discard the log up to ``index``, which ``snapshot`` must cover, regardless of the ``keep_entries`` option."""
         self._driver.post(Compact(snapshot.base, self._compaction_limit(index)))
 
-    def _before_kept(self, last: int) -> int:
-        """Return the index before the entries up to ``last`` that fit both ``keep_entries`` and ``snapshot_bytes``."""
+    def _last_discardable(self, last: int) -> int:
+        """Return where to cut the log, so that the rest up to ``last`` fits ``keep_entries`` and ``snapshot_bytes``."""
 
         def fits(index: int) -> bool:
             return self._log_reader.bytes_between(index + 1, last) <= self._config.snapshot_bytes

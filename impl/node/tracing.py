@@ -48,7 +48,7 @@ class Trace:
         self._write = write
         self._lines: list[bytes] = []
         self._size: int  # of the file
-        self._before: int  # its size before the last write
+        self._previous_size: int  # its size before the last write
         self._descriptor = -1
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
@@ -57,7 +57,7 @@ class Trace:
             if self._size and os.pread(self._descriptor, 1, self._size - 1) != b"\n":
                 self._put(b"\n")  # ends a line that a kill has torn
                 self._size += 1
-            self._before = self._size
+            self._previous_size = self._size
         except OSError as error:
             log.warning("cannot open the trace file", file=str(path), why=str(error.strerror))
             self._close_file()
@@ -98,7 +98,7 @@ class Trace:
         except OSError as error:
             self._end(f"the trace cannot be written: {error.strerror}")
             return
-        self._before = self._size
+        self._previous_size = self._size
         self._size += len(data)
 
     def close(self) -> None:
@@ -119,7 +119,7 @@ class Trace:
     def _end(self, reason: str) -> None:
         """Truncate the file to a line boundary and write the end marker, dropping the last write if space is short."""
         log.warning("tracing stopped", file=str(self._path), why=reason)
-        for kept in (self._size, self._before):
+        for kept in (self._size, self._previous_size):
             with suppress(OSError):
                 os.ftruncate(self._descriptor, kept)
                 os.lseek(self._descriptor, kept, os.SEEK_SET)

@@ -61,15 +61,16 @@ class WorkerThread(Worker):
         self._is_done: Readable | None = None
 
     def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
-        self._start()
+        self._ensure_started()
         self._is_busy = True
         self._work.put(partial(function, *arguments))
 
     async def result(self) -> Any:
-        done = self._start()
+        done = self._ensure_started()
         try:
             await done.wait()
         except trio.Cancelled:
+            # The caller may go on to close what the running call uses, so give the call time to finish.
             if self._is_busy:
                 with trio.move_on_after(self._cancel_timeout_s, shield=True):
                     await done.wait()
@@ -89,7 +90,8 @@ class WorkerThread(Worker):
         os.read(self._done, 1)
         self._is_busy = False
 
-    def _start(self) -> Readable:
+    def _ensure_started(self) -> Readable:
+        """Start the thread on first use. Return the pipe that becomes readable when a call has finished."""
         if self._is_done is None:
             self._done, self._signal_done = os.pipe()
             self._is_done = Readable(self._done, is_urgent=True)

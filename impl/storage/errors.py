@@ -14,8 +14,7 @@ NO_SPACE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 """The errno values for a full file system, an exhausted quota and the file size limit (``ulimit -f``)."""
 
 RECOVERY_ADVICE = (
-    "Nothing was changed. A starting node repairs its log if it can (docs/log_repair.md). "
-    "If it does not start, save "
+    "Nothing was changed. A starting node repairs its log if it can (docs/log_repair.md). If it does not start, save "
     "its data with `telegraft backup FILE --config FILE` and restore that, or replace the node: `telegraft doctor "
     "--set-aside` keeps the files and prints the steps. "
     "Do not empty the directory and format it as the same member, and do not use an older copy: the node could vote "

@@ -192,7 +192,7 @@ def test_d6_4_1_a_lease_runs_from_the_beginning_of_a_confirmed_round(now_ms: int
 
 
 def test_d6_4_1_the_answer_does_not_prolong_the_lease() -> None:
-    """It counts from when the round began, however late the answer came (SOFAJRaft#25)."""
+    """It counts from when the round began, however late the answer came."""
     core = committed(leader(started(lease_ms=LEASE_MS)), 2, 3)
     begin_round(core, 1000)
     core.step(Tick(0, 1450))

@@ -262,7 +262,7 @@ def test_7_a_snapshot_from_before_a_crash_that_is_newer_stays_the_newest():
 def test_7_appends_from_before_the_base_fit_behind_it(
     prev: tuple[int, int], terms: tuple[int, ...], index: int, last: int
 ) -> None:
-    """No committed entry is deleted (openraft#511), and none is accepted unchecked (willemt/raft#118)."""
+    """No committed entry is deleted (openraft#509), and none is accepted unchecked (willemt/raft#118)."""
     core = started(2, base=base(3, 2), term=5)
     agreed = answer(heard(core, append(5, prev, terms)))
     assert (agreed.success, agreed.index) == (True, index)
@@ -278,7 +278,7 @@ def test_7_an_append_that_contradicts_the_base_stops_the_node() -> None:
 def test_7_nothing_matches_where_the_log_is_gone() -> None:
     core = started(2, base=base(3, 2), term=5)
     assert core.log.term_at(2) is None
-    assert not core.log.matches(2, 0), "an entry that is gone is no entry of term 0 (RedisLabs/raft#47)"
+    assert not core.log.matches(2, 0), "an entry that is gone is no entry of term 0 (etcd/raft#31)"
     refused = answer(heard(core, append(5, (5, 2), (5,))))
     assert (refused.success, refused.hint_index, refused.hint_term) == (False, 4, 2)
 

@@ -28,7 +28,7 @@ INTRODUCTION = """\
 
 Each file in these folders is a scenario in plain text: commands, and below each block of them what the Raft cores sent,
 wrote to their disks and decided. Read them to learn Raft: each file shows one rule, says where the rule comes from, and
-names the bugs of real implementations that break it. To begin with, take `elections/campaign.txt`,
+names related bugs of other implementations, if any. To begin with, take `elections/campaign.txt`,
 `replication/figure_8.txt` and `membership/bug_of_2015.txt`.
 
 `pytest impl/raft/tests/test_traces.py` runs all of them on the real core. The invariants of the cluster are checked
