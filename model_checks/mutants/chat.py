@@ -27,7 +27,6 @@ def _moderators_first(original: Original, chat: spec.Chat, user_id: int) -> Any:
 RESPONSES_LOST = Bug(
     "answers-lost",
     "Stored responses are lost, as after a restore without them, so a retry is executed again.",
-    source="atomix#466",
     replaces=(wrap(spec, "advance_time", _without_stored_responses),),
 )
 

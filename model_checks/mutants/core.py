@@ -1,4 +1,4 @@
-"""Bugs injected into the Raft core: historical bugs of Raft implementations, and wrong responses to clients.
+"""Bugs injected into the Raft core: violations of Raft's rules, mostly historical, and wrong responses to clients.
 
 Each ``@bug`` function replaces a method and receives the original as its first argument. The decorator cites where a
 bug of this kind was reported (``project#issue``) or fixed (``project@commit``). For each bug, a golden trace in
@@ -46,6 +46,9 @@ BUGS: dict[str, Bug] = {}
 RESPONSE_BUGS: dict[str, Bug] = {}
 """Wrong responses to clients, which other nodes cannot detect."""
 
+NO_SOURCE = ""
+"""For a bug of which no report is known."""
+
 
 def bug(source: str, *targets: tuple[object, str]) -> Callable[[Wrapper], Wrapper]:
     """Return a decorator that registers a function as a bug that replaces these (owner, attribute) targets."""
@@ -74,7 +77,7 @@ def vote_before_fsync(original: Original, self: Core, message: Message) -> None:
     _send_before_fsync(RequestVoteResponse, original, self, message)
 
 
-@bug("canonical/raft@a54636b", (Core, "send_gated"))
+@bug(NO_SOURCE, (Core, "send_gated"))
 def candidate_asks_before_fsync(original: Original, self: Core, message: Message) -> None:
     """A candidate wrongly asks for votes before its new term and its vote for itself are on disk."""
     _send_before_fsync(RequestVote, original, self, message)
@@ -117,7 +120,7 @@ def stale_votes_counted(original: Original, self: Core, message: RequestVoteResp
     original(self, replace(message, term=self.term, round=self.term) if stale else message)
 
 
-@bug("xraft#33", (Core, "_receive_vote"))
+@bug(NO_SOURCE, (Core, "_receive_vote"))
 def pre_votes_counted_as_votes(original: Original, self: Core, message: RequestVoteResponse) -> None:
     """A candidate wrongly counts a late response to its pre-vote request as a real vote."""
     late = message.pre_vote and self.role == "candidate"
@@ -166,7 +169,7 @@ def term_in_refused_pre_vote_ignored(original: Original, self: Core, message: Re
     original(self, replace(message, term=min(message.term, self.term)) if message.pre_vote else message)
 
 
-@bug("etcd#8243", (Follower, "_answer_old"))
+@bug(NO_SOURCE, (Follower, "_answer_old"))
 def old_append_not_answered(original: Original, self: Follower, message: AppendEntries) -> None:
     """A follower fails to answer an append of an older term, so a deposed leader does not learn the newer term."""
 
@@ -196,7 +199,7 @@ def leader_with_hung_disk_stays(original: Original, self: Durability) -> None:
     self.stalled_ticks = 0
 
 
-@bug("hashicorp/raft#503", (Core, "disk_lacks_only_entries"))
+@bug(NO_SOURCE, (Core, "disk_lacks_only_entries"))
 def heartbeats_wait_for_the_disk(original: Original, self: Core) -> bool:
     """A follower whose disk is full fails to acknowledge heartbeats, although they need no disk write."""
     return False
@@ -209,7 +212,7 @@ def transfer_never_given_up(original: Original, self: Leader, *, done: bool) -> 
         original(self, done=done)
 
 
-@bug("hashicorp/raft#696", (Core, "_receive_timeout_now"))
+@bug(NO_SOURCE, (Core, "_receive_timeout_now"))
 def late_timeout_now_obeyed(original: Original, self: Core, message: TimeoutNow) -> None:
     """A node wrongly starts an election on a leadership transfer request (TimeoutNow) from an earlier term."""
     original(self, replace(message, term=self.term, source=self.leader_id))
@@ -272,14 +275,14 @@ def commit_to_last_index(original: Original, self: Follower, message: AppendEntr
         self._core.advance_commit(min(message.leader_commit, self._log.last_index))
 
 
-@bug("openraft@cecb5de8", (Core, "_receive"))
+@bug(NO_SOURCE, (Core, "_receive"))
 def answers_of_older_terms_counted(original: Original, self: Core, message: Message) -> None:
     """A leader wrongly counts an acknowledgement from an earlier term as if it were from the current term."""
     late = isinstance(message, AppendEntriesResponse) and message.term < self.term
     original(self, replace(message, term=self.term) if late else message)
 
 
-@bug("CCF#2835", (RaftLog, "agreement_before"))
+@bug("yugabyte#8196", (RaftLog, "agreement_before"))
 def back_tracking_entry_by_entry(original: Original, self: RaftLog, index: int, term: int) -> int:
     """A leader fails to skip a follower's conflicting entries in bulk, and needs a round trip for each entry."""
     return max(min(index, self.last_index) - 1, 0)
@@ -359,7 +362,7 @@ def applied_again_after_restart(original: Original, self: Core, *args: Any, **kw
     self.released_index = self.log.base.index
 
 
-@bug("openraft@a9f696a9", (RaftLog, "append"))
+@bug(NO_SOURCE, (RaftLog, "append"))
 def overtaken_write_counts(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
     """When the fsync of since-overwritten log entries completes, their replacements wrongly count as durable."""
     open_writes = self._open.copy()
@@ -386,13 +389,13 @@ def wiped_node_counts(original: Original, self: Core, source: NodeId, incarnatio
 # --- snapshots -------------------------------------------------------------------------------------------------------
 
 
-@bug("willemt/raft#118", (RaftLog, "matches"))
+@bug(NO_SOURCE, (RaftLog, "matches"))
 def gap_accepted(original: Original, self: RaftLog, index: int, term: int) -> Any:
     """A follower wrongly accepts an append that starts beyond the end of its log and so leaves a gap."""
     return index > self.last_index or original(self, index, term)
 
 
-@bug("RedisLabs/raft#47", (RaftLog, "term_at"))
+@bug("etcd/raft#31", (RaftLog, "term_at"))
 def term_of_the_base_forgotten(original: Original, self: RaftLog, index: int) -> Any:
     """A node wrongly treats the last entry that its snapshot covers as having term 0."""
     return 0 if index == self.base.index else original(self, index)
@@ -405,7 +408,7 @@ def snapshot_sets_the_term(original: Original, self: Core, base: Base) -> None:
     self.term = base.term
 
 
-@bug("RedisLabs/raft#49", (RaftLog, "last_term"))
+@bug("RedisLabs/raft#14", (RaftLog, "last_term"))
 def empty_log_ends_with_term_0(original: Original, self: RaftLog) -> Any:
     """A node whose log is fully compacted wrongly reports 0 as its last log term, and so wins no election."""
     return original(self) if self.last_index > self.base.index else 0
@@ -437,12 +440,12 @@ def snapshot_without_group(original: Original, self: RaftLog, index: int) -> Any
     )
 
 
-@bug("LogCabin#174", (Leader, "_tick_snapshots"))
+@bug(NO_SOURCE, (Leader, "_tick_snapshots"))
 def piece_not_sent_again(original: Original, self: Leader) -> None:
     """A leader fails to resend a lost snapshot chunk, so the snapshot transfer stalls."""
 
 
-@bug("dragonboat#369", (RaftLog, "base_at"))
+@bug("dragonboat#414", (RaftLog, "base_at"))
 def configuration_index_of_the_snapshot(original: Original, self: RaftLog, index: int) -> Any:
     """A snapshot records the wrong configuration index, so valid membership changes are refused afterward."""
     return replace(original(self, index), configuration_index=index)
@@ -495,13 +498,13 @@ def majority_of_the_union(original: Original, configuration: Configuration, coun
     return original(replace(configuration, voters=union, outgoing=()), counted)
 
 
-@bug("CCF#5973", *QUORUM_FUNCTIONS)
+@bug(NO_SOURCE, *QUORUM_FUNCTIONS)
 def leaving_voters_not_asked(original: Original, configuration: Configuration, counted: Any) -> Any:
     """During a membership change, a majority of the new voters wrongly suffices without a majority of the old."""
     return original(replace(configuration, outgoing=()), counted)
 
 
-@bug("canonical/raft#250", (RaftLog, "append"))
+@bug("camunda#57393", (RaftLog, "append"))
 def configuration_not_rolled_back(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
     """A node wrongly keeps using a cluster configuration after the log entry that held it is truncated."""
     before = self._configurations.copy()
@@ -537,20 +540,20 @@ def late_read_index_believed(original: Original, self: ReadIndexRequests, contex
     return original(self, self._context)
 
 
-@bug("SOFAJRaft#25", (PendingReads, "has_lease"))
+@bug("SOFAJRaft#34", (PendingReads, "has_lease"))
 def lease_without_end(original: Original, self: PendingReads, now_ms: int, lease_ms: int) -> Any:
     """A leader's read lease fails to expire, so a deposed leader can serve stale reads."""
     return original(self, now_ms, 1 << 62)
 
 
-@bug("SOFAJRaft#25", (PendingReads, "forget_lease"))
+@bug(NO_SOURCE, (PendingReads, "forget_lease"))
 def lease_kept_after_handing_over(original: Original, self: PendingReads, *, for_good: bool) -> None:
     """A leader wrongly keeps serving reads from its lease after starting a leadership transfer."""
     if not for_good:
         original(self, for_good=for_good)
 
 
-@bug("SOFAJRaft#25", (Core, "__init__"))
+@bug(NO_SOURCE, (Core, "__init__"))
 def restarted_node_votes_at_once(original: Original, self: Core, *args: Any, **kwargs: Any) -> None:
     """A restarted node wrongly votes at once, although the leader's lease may still be valid."""
     original(self, *args, **kwargs)

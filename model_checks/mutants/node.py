@@ -186,7 +186,7 @@ def _erasing_only_reactions(original: Original, state: Any, progress: Any, comma
 BUGS = SUBSCRIPTION_BUGS | _by_name(
     _demo_bug("stale-read", wrap(ChatNode, "execute", _without_confirmation), source="etcd#741"),
     _demo_bug("early-ack", wrap(Writes, "accepted", _acknowledged_before_commit), source="etcd#14370"),
-    _demo_bug("no-dedupe", wrap(idempotency, "stored_response", lambda *_: None), source="atomix#466"),
+    _demo_bug("no-dedupe", wrap(idempotency, "stored_response", lambda *_: None)),
     _demo_bug(
         "lost-vote",
         wrap(Wal, "append", _without_hard_state),

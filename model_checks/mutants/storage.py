@@ -64,7 +64,7 @@ NEVER_SYNCED = Bug(
     "log-never-synced",
     "Acknowledged writes are only in the page cache.",
     (wrap(Wal, "sync", lambda *_: None),),
-    source="etcd#14143",
+    source="PySyncObj#84",
 )
 SYNC_RETRIED = Bug(
     "failed-sync-tried-again",
