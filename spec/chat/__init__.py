@@ -306,8 +306,7 @@ def join(state: State, chat: Chat, new_id: int, command: Join) -> tuple[State, R
 
     chat = without_invitation(chat, command.actor)
     chat = with_guest(chat, command.actor)  # a member may rejoin after leaving
-    chat = chat._replace(members=chat.members | {command.actor})
-    return post(state, chat, new_id, "join", command)
+    return post(state, chat, new_id, "join", command, "", chat.members | {command.actor})
 
 
 def leave(state: State, chat: Chat, new_id: int, command: Leave) -> tuple[State, Reply]:
@@ -616,8 +615,22 @@ def replace_chat(chats: tuple[Chat, ...], changed: Chat) -> tuple[Chat, ...]:
     return tuple([changed if chat.chat_id == changed.chat_id else chat for chat in chats])
 
 
-def post(state: State, chat: Chat, new_id: int, kind: str, command: WriteOnChat, text: str = "") -> tuple[State, Reply]:
-    """Append one message to a chat, and store the chat with any changes that the caller has made to it."""
+def post(
+    state: State,
+    chat: Chat,
+    new_id: int,
+    kind: str,
+    command: WriteOnChat,
+    text: str = "",
+    members: frozenset[int] | None = None,
+) -> tuple[State, Reply]:
+    """Append one message to a chat, and store the chat with any changes that the caller has made to it.
+
+    ``members``, if given, replaces the chat's members.
+    """
+    if members is not None:
+        chat = chat._replace(members=members)
+
     message = Message(chat.as_of + 1, new_id, kind, command.actor, command.txn_id, text)
     chat = chat._replace(messages=(*chat.messages, message))
     state = state._replace(chats=replace_chat(state.chats, chat), last_id=new_id)

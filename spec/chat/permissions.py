@@ -143,15 +143,17 @@ def step(c: Constants, state: State, action: Action) -> State:
 
 
 def _told_by(before: State, action: Action) -> frozenset[tuple[int, int]]:
-    """Return who has invited whom and was not banned since, once a command has been accepted."""
+    """Return the (invitee, inviter) pairs that hold after an accepted command. A ban cancels an inviter's pairs."""
     name, actor, user = action
     if name == "Ban":
         return frozenset((invitee, inviter) for invitee, inviter in before.told_by if inviter != user)
     if name != "Invite":
         return before.told_by
 
-    # A user who could already join the private chat counts as its own inviter, whom no ban of another affects.
-    if before.told[user - 1] != INVITED and before.guests is not None and _can_read(before, user):
+    was_invited = before.told[user - 1] == INVITED
+    is_private = before.guests is not None
+    if is_private and not was_invited and _can_read(before, user):
+        # The user could already join. As its own inviter, it keeps that right if the actor is banned.
         return before.told_by | {(user, actor), (user, user)}
     return before.told_by | {(user, actor)}
 

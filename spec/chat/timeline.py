@@ -234,4 +234,5 @@ def changes_in(subject: chat.Chat) -> Changes:
 
 def target_of(message: Message) -> int:
     """Return the number of the entry to which a reply or a change refers."""
-    return int(message.text.partition(" ")[0])
+    seq, _, _ = message.text.partition(" ")
+    return int(seq)

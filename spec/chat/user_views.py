@@ -435,14 +435,14 @@ def invitations_of(service: chat.State, command: ListInvitations) -> Invitations
     return Invitations(items, len(service.users))
 
 
-def with_profiles(state: State, users: chat.Users, administrators: frozenset[int]) -> Users:
+def with_profiles(state: State, found: chat.Users, administrators: frozenset[int]) -> Users:
     """Add profiles and the administrator role to the result of a user lookup."""
     profiles = {profile.user_id: profile for profile in state.profiles}
     items = []
-    for user_id, username in users.items:
+    for user_id, username in found.items:
         profile = profiles.get(user_id, Profile(user_id))
         items.append(User(user_id, username, profile.name, profile.about, is_administrator=user_id in administrators))
-    return Users(tuple(items), users.as_of)
+    return Users(tuple(items), found.as_of)
 
 
 def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> OwnChat:

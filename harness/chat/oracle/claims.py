@@ -82,7 +82,9 @@ class Claimed(NamedTuple):
 def memberships_of(message: spec.Message) -> tuple[Membership, ...]:
     """Return what a message proves about who was a member just before and just after it was appended."""
     before, after = MEMBERSHIP.get(message.kind, BY_A_MEMBER)
-    users = (message.author,) if message.kind == "decline" else spec.affected_members(message)
+    users = spec.affected_members(message)
+    if message.kind == "decline":  # it changes no membership, but proves that its author has none
+        users = (message.author,)
 
     facts = []
     for user in users:
@@ -90,7 +92,7 @@ def memberships_of(message: spec.Message) -> tuple[Membership, ...]:
             facts.append(Membership(user, message.seq - 1, before))
         if after is not None:
             facts.append(Membership(user, message.seq, after))
-    if message.author not in users:
+    if message.author not in users:  # only a member can write a text or act on another user
         facts.append(Membership(message.author, message.seq - 1, True))
     return tuple(facts)
 
@@ -124,7 +126,7 @@ def _reported_claims(call: Call, reply: spec.Reply, repeated: bool) -> dict[int,
         return {log_of(command): Claim(most, reply.as_of, entries)}
 
     log, seq, message_id = acknowledged
-    most = None if repeated else seq - 1
+    most = None if repeated else seq - 1  # a retry may be called after the entry was written
     claim = Claim(most, seq, (entry_of(command, seq, message_id),))
     creates_chat = isinstance(reply, spec.ChatCreated) and call.target is Target.NEW_CHAT
     if not creates_chat:

@@ -320,8 +320,15 @@ def _requests_for(observed: ObservedLog, entry: spec.Message, scopes: Scopes) ->
 
 def _memberships(observed: ObservedLog) -> Iterator[Nogood]:
     """Yield a conflict wherever replies show a user joining or leaving a chat, but no message can have caused it."""
+    for user, facts in _membership_facts(observed).items():
+        in_log_order = sorted(facts, key=lambda fact: (fact.length, fact.member))
+        yield from _unexplained_changes(observed, user, in_log_order)
+
+
+def _membership_facts(observed: ObservedLog) -> dict[int, set[Membership]]:
+    """Return, by user, all that a chat's replies and entries prove about membership."""
     facts: dict[int, set[Membership]] = defaultdict(set)
-    member_lists: dict[int, set[frozenset[int]]] = defaultdict(set)
+    member_lists: dict[int, set[frozenset[int]]] = defaultdict(set)  # by the length of the chat
     for call, claim in observed.claimed:
         memberships, all_members = memberships_in(call, claim)
         for fact in memberships:
@@ -341,12 +348,13 @@ def _memberships(observed: ObservedLog) -> Iterator[Nogood]:
         for length, variants in member_lists.items():
             user_facts |= {Membership(user, length, user in members) for members in variants}
         if creators and user not in creators:
-            user_facts.add(Membership(user, 1, False))
-        user_facts.discard(Membership(user, 0, False))
-        yield from _unexplained_changes(observed, user, sorted(user_facts, key=lambda fact: (fact.length, fact.member)))
+            user_facts.add(Membership(user, length=1, member=False))
+        user_facts.discard(Membership(user, length=0, member=False))  # true of everyone before the chat exists
+    return facts
 
 
 def _unexplained_changes(observed: ObservedLog, user: int, facts: Sequence[Membership]) -> Iterator[Nogood]:
+    """Yield a conflict for each two successive facts that differ, if no entry between them can be the cause."""
     for before, after in itertools.pairwise(facts):
         if before.member == after.member:
             continue

@@ -568,17 +568,17 @@ def _find_fillers(evidence: Evidence) -> None:
     """Record which writes may have added the entries that no reply shows."""
     without_creation = [log for log in evidence.logs.values() if log.key != DIRECTORY and log.is_hole(1)]
     for call in evidence.unanswered:
-        if call in evidence.bound:
+        if call in evidence.bound:  # a reply shows its entry
             continue
-        if call.target is Target.NEW_CHAT:
+        if call.target is Target.NEW_CHAT:  # its request names no chat, so it may have created any of these
             for log in without_creation:
                 log.fillers.append(call)
         else:
             evidence.logs[log_of(call.command)].fillers.append(call)
 
-    # A user who cannot exist appends nothing, but the stored rejection matters to a retry.
+    # Drop the writes of users who cannot exist. Retried ones stay, because a retry gets their stored rejection.
     for log in evidence.logs.values():
-        log.fillers = [call for call in log.fillers if call in evidence.repeated or True in evidence.may_exist(call)]
+        log.fillers = [call for call in log.fillers if call in evidence.repeated or any(evidence.may_exist(call))]
 
 
 def _add_omitted_chats(evidence: Evidence) -> None:

@@ -106,19 +106,24 @@ class GlobalLog:
         return True
 
     def _choose_first_use(self, uses: Sequence[Call], answered: set[Call]) -> bool:
-        """Decide which of the requests that share a transaction id took effect first. Return False if none can have."""
+        """Decide which of the requests that share a transaction id took effect first. Return False if none can have.
+
+        If that request wrote no entry but its response is known, add it to ``answered``.
+        """
         written = self.evidence.written.get(uses[0].scope, ())
-        if len(written) > 1:
+        if len(written) > 1:  # the transaction was applied twice
             return False
 
-        # The entry shows which request came first. Otherwise the stored response does, or else the rejections.
         got_stored_response = [call for call in uses if call.reply is not None and not is_reuse(call.reply)]
         if written:
+            # The first use wrote the entry.
             candidates = [call for call in uses if content(entry_of(call.command)) == content(written[0].entry)]
         elif got_stored_response:
+            # Only the first use and identical requests get the stored response.
             candidates = [call for call in uses if call.request == got_stored_response[0].request]
             answered.add(candidates[0])
         else:
+            # Every reply is ``transaction-reused``, so the first use was a different, unanswered request.
             rejected = {call.request for call in uses if call.reply is not None}
             candidates = [call for call in uses if call.request not in rejected]
             if rejected:
@@ -127,7 +132,7 @@ class GlobalLog:
             return False
 
         self._set_first_use(candidates[0], uses)
-        return set(got_stored_response) <= set(candidates)
+        return set(got_stored_response) <= set(candidates)  # different requests cannot share a response
 
     def _set_first_use(self, first: Call, uses: Sequence[Call]) -> None:
         """Make one use of a transaction the only author of its entry, if there is any, and the others retries."""

@@ -133,19 +133,25 @@ def _field(name: str, hint: Any, key: str) -> Field:
     field = partial(Field, name, key)
     if typing.get_origin(hint) is tuple:
         item_type, _ = typing.get_args(hint)
-        if hasattr(item_type, "_fields"):
+        is_named_tuple = hasattr(item_type, "_fields")
+        if is_named_tuple:
             codec = Codec(item_type)
-            return field(_list_of(codec.read), lambda items: list(map(codec.write, items)), "a list", codec)
-        return field(_list_of(cached_id), lambda ids: list(map(str, ids)), "a list of ids")
+            return field(
+                read=_list_of(codec.read),
+                write=lambda items: list(map(codec.write, items)),
+                expected="a list",
+                items=codec,
+            )
+        return field(read=_list_of(cached_id), write=lambda ids: list(map(str, ids)), expected="a list of ids")
 
     if name in ID_FIELDS:
         read_id = parse_id if name == "message_id" else cached_id  # message ids would flood the cache
-        return field(read_id, str, "an id (a string of decimal digits)")
+        return field(read=read_id, write=str, expected="an id (a string of decimal digits)")
     if name == "reason":
-        return field(_reason, str, f"one of {', '.join(spec.REASONS)}")
+        return field(read=_reason, write=str, expected=f"one of {', '.join(spec.REASONS)}")
     if hint is int:
-        return field(_count, int, "a non-negative integer")
-    return field(_text, str, "a string")
+        return field(read=_count, write=int, expected="a non-negative integer")
+    return field(read=_text, write=str, expected="a string")
 
 
 REQUESTS: Mapping[str, Codec] = {name: Codec(info.command, is_request=True) for name, info in BY_NAME.items()}

@@ -587,10 +587,8 @@ class _DeletedTexts:
             has_text = item["text"] != spec.without_text(item["kind"], item["text"])
             if has_text:
                 for deletion in deletions:
-                    if (
-                        _reply_type(deletion) == "posted"
-                        and item["seq"] < deletion.output["seq"] <= read.output["as_of"]
-                    ):
+                    is_acknowledged = _reply_type(deletion) == "posted"
+                    if is_acknowledged and item["seq"] < deletion.output["seq"] <= read.output["as_of"]:
                         reason = f"the text of message {item['seq']} is shown after its deletion"
                         yield _deleted_text_violation(reason, item, deletion, read)
             elif deletions and all(read.precedes(deletion) for deletion in deletions):

@@ -175,11 +175,14 @@ def _state_for(request: Request, state: spec.State, actor_exists: bool) -> spec.
 
 
 def _successor(request: Request, state: LogState, after: spec.State, removals: int) -> LogState | None:
-    """Return the search state for the result ``after`` of a write, or None if the evidence rules that result out."""
+    """Return the search state for the result ``after`` of a write, or None if the evidence rules that result out.
+
+    ``removals`` is 1 if the write bans a member, which appends a removal before the ban, and otherwise 0.
+    """
     observed = request.observed
     is_directory = observed.key == DIRECTORY
     if not is_directory:
-        after = after._replace(users=())
+        after = after._replace(users=())  # ``_state_for`` added them only for this command
     after = _drop_unused_response(request, state.spec, after)
 
     length = _length(after, is_directory)
@@ -191,8 +194,10 @@ def _successor(request: Request, state: LogState, after: spec.State, removals: i
             return state
         return LogState(after, state.length)
 
-    if removals and not _removal_fits(observed, after.chats[0].messages[-2]):
-        return None
+    if removals:
+        removal, _ban = after.chats[0].messages[-2:]
+        if not _removal_fits(observed, removal):
+            return None
     if not _fits_evidence(request, after, length) or not _may_grow(observed, after, state.length):
         return None
     if is_directory:

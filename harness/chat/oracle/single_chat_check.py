@@ -67,7 +67,7 @@ class _Parts(NamedTuple):
 
 
 def _split_by_chat(operations: Sequence[Operation], tick: Callable[[], None]) -> _Parts:
-    """Raise one of ``DECODE_ERRORS`` if an operation is malformed."""
+    """Group the operations that may have taken effect. Raise one of ``DECODE_ERRORS`` if one is malformed."""
     creations: list[int] = []
     by_chat: dict[int, list[int]] = defaultdict(list)
     stamps_ms: set[int] = set()

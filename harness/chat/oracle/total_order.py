@@ -140,6 +140,7 @@ class _Schedule:
 
     def order(self) -> list[int] | None:
         """Return the operation numbers in an order that fits all reported lengths, or None if none was found."""
+        # The loop runs once per operation, so it uses local names and inlines ``_observe``.
         evidence = self._evidence
         all_ranks = self._log.ranks
         authors = self._authors
@@ -148,7 +149,7 @@ class _Schedule:
         beyond = self._beyond
 
         for number, raw in enumerate(ticking(evidence.raw, evidence.tick)):
-            if raw is None:
+            if raw is None:  # the raw scan left it to the decoder
                 if not self._add(number, evidence.decoded[number]):
                     return None
                 continue
@@ -156,14 +157,17 @@ class _Schedule:
             message_id, chat, length, _, _ = raw
             ranks = all_ranks[chat]
             if message_id == READ:
+                # A read falls between the last entry that it saw and the chat's next one.
                 observers.append(number)
                 least.append(ranks[length])
                 beyond.append(ranks[length + 1])
             else:
                 authors[ranks[length]] = number
-        if NO_AUTHOR in authors[1:]:
+
+        if NO_AUTHOR in authors[1:]:  # rank 0 is the empty log
             return None
 
+        # The sweep is faster, but allows only one window per operation.
         order = self._solve() if self._predicates else self._sweep()
         if order is None:
             return None

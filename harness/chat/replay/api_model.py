@@ -205,6 +205,11 @@ def _send(q: Question) -> object:
     return chat.SendAbout(q.actor, q.chat, txn_id, kind, q.body["about"], q.body["text"])
 
 
+def _send_many(q: Question) -> object:
+    messages = q.body["messages"]
+    return [chat.Send(q.actor, _id(message["chat_id"]), message["txn_id"], message["text"]) for message in messages]
+
+
 def _post_to_webhook(q: Question) -> object:
     """The workloads send only texts without markup, some of them in attachments."""
     paragraphs = [part["text"] for part in (q.body, *q.body.get("attachments", ()))]
@@ -267,7 +272,7 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "delete": lambda q: chat.SendAbout(*q.on_chat, "delete", _id(q.path["txn_id"]), ""),
     "delete_message": lambda q: chat.SendAbout(*q.on_chat, "delete", _id(q.path["seq"]), ""),
     "post_to_webhook": _post_to_webhook,
-    "send_many": lambda q: [chat.Send(q.actor, _id(m["chat_id"]), m["txn_id"], m["text"]) for m in q.body["messages"]],
+    "send_many": _send_many,
     "move_marker": lambda q: views.MoveMarker(q.actor, q.chat, q.body["read"]),
     "mute": lambda q: views.SetMuted(q.actor, q.chat, True),
     "unmute": lambda q: views.SetMuted(q.actor, q.chat, False),
@@ -637,16 +642,20 @@ def _export(q: Question, state: State, earlier: Sequence[State], response: Json)
 def _corrected(records: list[Json], versions: Sequence[list[Json]]) -> list[Json]:
     """Return an export's records without wrong or repeated ones, with missing ones, and with the messages in order."""
     by_subject = [{_subject_of(record): record for record in version} for version in versions]
+
+    # An export reads several states, so a record is right if any of them has it.
     kept = {}
     for record in records:
         subject = _subject_of(record)
         if any(version.get(subject) == record for version in by_subject):
             kept[subject] = record
 
+    # A record is required only if all of them have its subject.
     for subject, record in by_subject[0].items():
         if all(subject in version for version in by_subject):
             kept.setdefault(subject, record)
 
+    # Sort the messages, and leave the other records in their places.
     messages = [record for record in kept.values() if record["type"] == "message"]
     in_order = iter(sorted(messages, key=lambda message: int(message["message_id"])))
     return [next(in_order) if record["type"] == "message" else record for record in kept.values()]

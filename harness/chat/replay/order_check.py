@@ -248,6 +248,8 @@ class OrderCheck:
         """Return the lowest index with a command, or a refusal before the log, that gives the response."""
         response = part.response_with_digests()
         requested = sorted(self._ledger.writes_of(part), key=lambda write: write.position)
+
+        # A response reports a command's last step. Without a transaction id, each needs a write of its own.
         final = [write for write in requested if not isinstance(write.reply, account.DoneInPart)]
         free = [write for write in final if part.has_txn_id or write.position not in self._taken]
 
@@ -256,6 +258,7 @@ class OrderCheck:
         predecessor = _position_of_predecessor(part)
         write = next((write for write in in_time if write in matching and write.position > predecessor), None)
 
+        # A node may also refuse a request without proposing it, which can give a lower index.
         if part.outcome == "refused":
             end = write.log_index if write else high + 1
             for index in range(low, end):
@@ -287,7 +290,7 @@ class OrderCheck:
     # --- writes that no response reports -----------------------------------------------------------------------------
 
     def _attribute(self, write: CommittedWrite) -> None:
-        """Find the cause of a write that no response reports."""
+        """Attribute a write that no response reports to a guest, a node or a request. Otherwise raise ``Violation``."""
         if self._is_by_guest(write):
             self.guest_writes.append(write)
             return
@@ -295,6 +298,7 @@ class OrderCheck:
             self._count_write_of_node(write)
             return
 
+        # Some request for this write must have begun before it, and not have been told that it failed.
         in_time = [part for part in self._askers[write.position] if self._precedes(part.record.begin_ns, write)]
         allowing = [part for part in in_time if part.allows(write)]
         if not allowing:
@@ -302,6 +306,7 @@ class OrderCheck:
         if not write.is_effective:
             return
 
+        # A request may be committed several times, but may take effect only once.
         causes = [part for part in allowing if _may_have_caused(part, write)]
         if not causes:
             raise Violation(
@@ -320,6 +325,7 @@ class OrderCheck:
         self.coverage.add([type(write.command)], is_rejected=is_rejected, is_under_fault=is_under_fault)
 
     def _precedes(self, time_ns: float, write: CommittedWrite) -> bool:
+        """Return whether a write can have been committed after this time."""
         return self._floor_at(time_ns) < write.log_index
 
     def _is_by_node(self, write: CommittedWrite) -> bool:
@@ -342,6 +348,7 @@ class OrderCheck:
         return session is not None and now_ms - session.opened_ms > USE_STEP_MS
 
     def _is_by_guest(self, write: CommittedWrite) -> bool:
+        """Return whether a write can come from a user of the demo's web UI, whose requests are not recorded."""
         command = write.command
         if self._guests_since_ns == math.inf or self._askers[write.position] or isinstance(command, PROPOSED_BY_NODES):
             return False
@@ -351,6 +358,7 @@ class OrderCheck:
     # --- explanations ------------------------------------------------------------------------------------------------
 
     def _reject_unwanted_writes(self, last_index: int) -> None:
+        """Raise ``Violation`` for the first write up to ``last_index`` that no request can have caused."""
         for write, askers in zip(self._log.writes, self._askers, strict=True):
             if write.log_index > last_index:
                 return

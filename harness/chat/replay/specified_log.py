@@ -90,13 +90,15 @@ class States:
         self._count = 1
 
     def __getitem__(self, index: int) -> State:
+        """Return the state after the entry at ``index``, replaying its block up to there if that was evicted."""
         index = range(self._count)[index]  # resolves a negative index, and checks the bounds
         number, offset = divmod(index, BLOCK_ENTRIES)
 
         block = self._block(number)
         while len(block) <= offset:
             state = block[-1]
-            for write in self._writes_by_index[number * BLOCK_ENTRIES + len(block)]:
+            next_index = number * BLOCK_ENTRIES + len(block)
+            for write in self._writes_by_index[next_index]:
                 state, _, _ = _apply(state, write, write.stored)
             block.append(state)
         return block[offset]

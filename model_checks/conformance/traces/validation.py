@@ -10,7 +10,8 @@ record that fails does so in every interleaving, and each record is visited once
 
 If validation stops early, the next record of each node (the *frontier*) is diagnosed. The trace is invalid if one is
 not a specification step, is out of order, or receives a message that was never sent. The verdict is unknown if the
-sender's trace is missing or truncated, or if no leader was ever elected.
+sender's trace is missing or has ended, if a power loss could explain the frontier (see ``truncation``), or if no leader
+was ever elected.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ from model_checks.conformance.traces.reader import (
     precondition_problem,
     scan_files,
 )
+from model_checks.conformance.traces.truncation import Gap, durable_term, is_ahead_of_trace
 from spec.raft.state import Action
 
 
@@ -194,6 +196,8 @@ GLOBAL_CHECK_SPACING = 0.2
 
 REPORT_EVERY = 1000
 
+MAY_BE_TRUNCATED = "that is a bug unless the trace was truncated, as by a power loss"
+
 UNSPECIFIED = (ReadIndex, ReadIndexResponse)
 """Messages that the specification lacks. They too must be sent before they are received."""
 
@@ -242,6 +246,7 @@ class Search:
         self.lockstep = Lockstep(scan.max_node_id, scan.initial_members, global_check_spacing=GLOBAL_CHECK_SPACING)
         self.read_index_messages: set[Message] = set()  # sent, and not in the specification
         self.incarnations: dict[NodeId, int] = {}
+        self.gaps: dict[NodeId, list[Gap]] = {trace.node: [] for trace in scan.nodes}  # those passed so far
         self.records = sum(trace.records for trace in scan.nodes)
         self.explained = 0
         self._on_progress = on_progress
@@ -286,6 +291,7 @@ class Search:
                 trace.lost_disk = True
                 trace.problem = "it has lost its data directory: a wiped node cannot be validated"
                 raise NotRefined(node, "start", trace.problem)
+            self.gaps[node].append(Gap(durable_term(self.lockstep.server(node)), body.hard_state.term))
             self.lockstep.restarted(node, body.hard_state, body.entries, body.after, body.hidden)
         elif isinstance(body, StepRecord):
             self.lockstep.step(node, body.event, body.effects, body.after, body.hidden)
@@ -364,6 +370,9 @@ class Search:
             if trace.problem:
                 stop.kind = StopKind.BLIND if trace.lost_disk else StopKind.WRONG
                 stop.problem = trace.problem
+            elif trace.failure is not None and self._restarts_ahead(trace):
+                stop.kind = StopKind.BLIND
+                stop.problem = f"it restarts with unrecorded state ({trace.failure.problem}); {MAY_BE_TRUNCATED}"
             elif trace.failure is not None:
                 stop.kind = StopKind.WRONG
                 stop.problem = trace.failure.problem
@@ -373,5 +382,40 @@ class Search:
                 message = self.awaited(line.body)
                 if message is not None:
                     awaited_by_node[trace.node] = message
+
         diagnose_waits(stops, traces, awaited_by_node)
+        if not any(stop.kind is StopKind.WRONG for stop in stops):
+            self._allow_for_truncation(stops, awaited_by_node)
         return stops
+
+    def _restarts_ahead(self, trace: NodeTrace) -> bool:
+        """Return whether a node's next record is a start with a state that missing steps could have produced."""
+        if trace.next is None or not isinstance(trace.next.body, StartRecord):
+            return False
+        return is_ahead_of_trace(trace.next.body.after, self.lockstep.server(trace.node))
+
+    def _allow_for_truncation(self, stops: list[Stop], awaited_by_node: dict[NodeId, Message]) -> None:
+        """Withdraw the blame from each node whose awaited message may have been sent in a missing record."""
+        waiting = {stop.node: stop for stop in stops if stop.kind in (StopKind.UNSENT, StopKind.WAITS)}
+
+        # A node that may have got its message may also have sent others, so each pass can release further nodes.
+        for _ in stops:
+            for stop in list(waiting.values()):
+                message = awaited_by_node[stop.node]
+                if not self._may_be_unrecorded(message, stop.kind, sender_waits=message.source in waiting):
+                    continue
+                del waiting[stop.node]
+
+                has_cause = any(other.kind is StopKind.BLIND for other in stops)
+                if stop.kind is StopKind.UNSENT or not has_cause:
+                    stop.kind = StopKind.BLIND
+                    stop.problem = f"it receives an unrecorded message of node {message.source}; {MAY_BE_TRUNCATED}"
+
+    def _may_be_unrecorded(self, message: Message, kind: StopKind, *, sender_waits: bool) -> bool:
+        """Return whether a message may have been sent in a gap that its sender can have reached."""
+        gaps = self.gaps[message.source]
+        if not sender_waits:  # it may have taken any number of further steps
+            gaps = [*gaps, Gap(durable_term(self.lockstep.server(message.source)))]
+        elif kind is StopKind.WAITS and isinstance(message, ReadIndex):
+            return False  # it names the process that records it later, so no earlier process has sent it
+        return any(gap.may_have_sent(message) for gap in gaps)

@@ -267,3 +267,10 @@ def test_the_same_transaction_id_is_free_in_another_scope() -> None:
 def test_a_command_on_an_unknown_chat_does_not_use_up_the_transaction_of_a_creation() -> None:
     _, replies = applied_commands(*ANN_HAS_TEA, Send(ANN, 0, "u", "a"), CreateChat(ANN, "u", "coffee"))
     assert [type(reply) for reply in replies[2:]] == [spec.Rejected, spec.ChatCreated]
+
+
+def test_post_with_members_replaces_those_of_the_chat() -> None:
+    state, _ = applied_commands(*ANN_HAS_TEA)
+    chat = spec.chat_of(state, TEA)
+    state, _ = spec.post(state, chat, TEA + 1, "leave", Leave(ANN, TEA, "l"), "", members=frozenset())
+    assert spec.chat_of(state, TEA).members == frozenset()
