@@ -67,9 +67,9 @@ def posting(kind, change):
     """Return a ``chat.post`` that changes the chat and its members when it appends a message of this kind."""
     post = chat.post
 
-    def wrong(state, subject, new_id, posted, command, text=""):
+    def wrong(state, subject, new_id, posted, command, text="", members=None):
         subject = change(subject, command) if posted == kind else subject
-        return post(state, subject, new_id, posted, command, text)
+        return post(state, subject, new_id, posted, command, text, members)
 
     return wrong
 
