@@ -385,7 +385,7 @@ def simulate_command(
     seeds: Annotated[
         str | None,
         typer.Option(
-            "--seeds", metavar="A..B", help="One seed or an inclusive range. Default: from 1 to full coverage."
+            "--seeds", metavar="A..B", help="One seed or an inclusive range. Default: from 1 until coverage is full."
         ),
     ] = None,
     minutes: Minutes = None,

@@ -43,18 +43,12 @@ UNKNOWN: Final = Unknown.UNKNOWN
 
 
 class Outcome(enum.StrEnum):
-    """How an operation ended.
+    """How an operation ended."""
 
-    * ``OK``: it happened.
-    * ``FAIL``: it certainly did not happen.
-    * ``UNKNOWN``: the client gave up, as after a timeout. It may take effect at any later time, or never.
-    * ``PENDING``: it was still in progress when the recording ended. It is checked like ``UNKNOWN``.
-    """
-
-    OK = "ok"
-    FAIL = "fail"
-    UNKNOWN = "unknown"
-    PENDING = "pending"
+    OK = "ok"  # it happened
+    FAIL = "fail"  # it certainly did not happen
+    UNKNOWN = "unknown"  # the client gave up, as after a timeout; it may take effect at any later time, or never
+    PENDING = "pending"  # it was still in progress when the recording ended, and is checked like ``UNKNOWN``
 
 
 OK = Outcome.OK
@@ -87,24 +81,18 @@ class HistoryError(CheckError):
 
 @dataclass(frozen=True, slots=True, init=False)
 class Operation:
-    """One call by the client ``process``.
+    """One call by a client.
 
-    * ``index``: unique in the history. In a file it is that of the ``invoke`` record.
-    * ``call``: an instant before the request was sent. All instants are from one clock, usually in nanoseconds.
-    * ``ret``: an instant after the reply arrived, or None if the operation may still take effect. Operations that share
-      an instant are concurrent.
-    * ``input``: the request, which the model interprets. Built-in models take a pair such as ``("write", 1)``.
-    * ``output``: the reply, or ``UNKNOWN``.
-    * ``outcome``: whether it happened. An ok operation needs a ``ret``, and a pending one has none.
+    All instants are from one clock, usually in nanoseconds. Operations that share an instant are concurrent.
     """
 
-    index: int
-    process: Process
-    call: int
-    ret: int | None
-    input: Any
-    output: Any = UNKNOWN
-    outcome: Outcome = Outcome.OK
+    index: int  # unique in the history; in a file, the index of the ``invoke`` record
+    process: Process  # the client that made the call
+    call: int  # an instant before the request was sent
+    ret: int | None  # an instant after the reply arrived, or None if the operation may still take effect
+    input: Any  # the request, which the model interprets; built-in models take a pair such as ``("write", 1)``
+    output: Any = UNKNOWN  # the reply, or ``UNKNOWN``
+    outcome: Outcome = Outcome.OK  # whether it happened; an ok operation needs a ``ret``, and a pending one has none
 
     def __init__(
         self,
@@ -150,43 +138,30 @@ def rewrite(op: Operation, input: Any, output: Any) -> Operation:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """One record of a history file: a call, a completion, a fault or an observation.
+    """One record of a history file: a call, a completion, a fault or an observation."""
 
-    ``index`` numbers the record, and ``line`` is its line in the file. ``time`` is in nanoseconds from the start of the
-    run. ``process`` is a client's number, or a name such as "nemesis". ``type`` is "invoke", "ok", "fail" or "info".
-    ``f`` names the operation, and ``value`` is its argument or reply. ``utc`` is the wall-clock time, if recorded.
-    """
-
-    index: int
-    time: int
-    process: Process
-    type: str
-    f: str
-    value: Any
-    line: int = 0
-    utc: Any = None
+    index: int  # the number of the record
+    time: int  # nanoseconds from the start of the run
+    process: Process  # a client's number, or a name such as "nemesis"
+    type: str  # "invoke", "ok", "fail" or "info"
+    f: str  # the name of the operation
+    value: Any  # its argument or reply
+    line: int = 0  # the record's line in the file
+    utc: Any = None  # the wall-clock time, if it was recorded
 
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The contents of one recording, as ``linearizability.formats.read`` returns it.
+    """The contents of one recording, as ``linearizability.formats.read`` returns it."""
 
-    * ``source``, ``format``: the file's path and the name of its format.
-    * ``operations``: the input of ``check``: the ok, unknown and pending operations, in call order.
-    * ``failed``: the failed operations, which matter only to a model with a ``guarantee``.
-    * ``faults``, ``observations``: the records of the processes ``nemesis`` and ``cluster``, for reports.
-    * ``records``: the number of records read.
-    * ``counts_lines``: the file has no times, so instants are line or record numbers.
-    """
-
-    source: str
-    operations: tuple[Operation, ...]
-    failed: tuple[Operation, ...] = ()
-    faults: tuple[Record, ...] = ()
-    observations: tuple[Record, ...] = ()
-    records: int = 0
-    format: str = "jsonl"
-    counts_lines: bool = False
+    source: str  # the path of the file
+    operations: tuple[Operation, ...]  # the input of ``check``: the ok, unknown and pending operations, in call order
+    failed: tuple[Operation, ...] = ()  # the failed operations, which matter only to a model with a ``guarantee``
+    faults: tuple[Record, ...] = ()  # the records of the process ``nemesis``, for reports
+    observations: tuple[Record, ...] = ()  # the records of the process ``cluster``, for reports
+    records: int = 0  # the number of records read
+    format: str = "jsonl"  # the name of the file's format
+    counts_lines: bool = False  # whether the file has no times, so that instants are line or record numbers
 
 
 def validated(operations: Iterable[Operation]) -> list[Operation]:

@@ -54,7 +54,7 @@ class Recording:
         raised: Mapping[type[BaseException], Any] | None = None,
         initial: Any = None,
     ) -> None:
-        self.model = find(model) if isinstance(model, str) else model
+        self.model: Model[Any] = find(model) if isinstance(model, str) else model
         self._initial = initial
         self._names = names
         self._raised = dict(raised or {})

@@ -17,17 +17,15 @@ NO_VERDICT = "no verdict: "
 
 
 class Verdict(enum.StrEnum):
-    """The answer of a check. Each member equals its name in lower case.
-
-    * ``VALID``: an order that explains every reply was found and replayed against the model. If the model has another
-      ``guarantee``, the reason says what was proved.
-    * ``INVALID``: no such order exists, or the guarantee is violated.
-    * ``UNKNOWN``: the check reached a limit, or there was nothing to check.
-    """
+    """The answer of a check. Each member equals its value, a string."""
 
     VALID = "valid"
+    """An order that explains every reply was found and replayed against the model. If the model has another
+    ``guarantee``, the reason says what was proved."""
     INVALID = "invalid"
+    """No such order exists, or the guarantee is violated."""
     UNKNOWN = "unknown"
+    """The check reached a limit, or there was nothing to check."""
 
 
 class ExitCode(enum.IntEnum):
@@ -75,90 +73,76 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class PartitionResult:
-    """The result for one partition.
+    """The result for one partition."""
 
-    * ``label``, ``verdict``: its key in the result of ``Model.partition``, and its own verdict.
-    * ``operations``, ``events``: the numbers of its operations and of their returns.
-    * ``explained``: the number of returns that some order explains.
-    * ``configurations``: the number of states that the search visited.
-    * ``offending``: if invalid, the first operation whose return no order explains.
-    * ``witness``: if valid and requested, an order of the operations taken to have happened.
-    * ``progress``: if unknown, how far the check got.
-    * ``method``: "search", or the name of the fast check that decided it.
-    """
-
-    label: Hashable
-    verdict: Verdict
-    operations: int
-    events: int
-    explained: int
-    configurations: int
-    offending: Operation | None = None
-    witness: tuple[Operation, ...] | None = None
-    progress: str = ""
-    method: str = "search"
+    label: Hashable  # its key in the result of ``Model.partition``
+    verdict: Verdict  # the verdict for this partition alone
+    operations: int  # the number of its operations
+    events: int  # the number of their returns
+    explained: int  # the number of returns that some order explains
+    configurations: int  # the number of states that the search visited
+    offending: Operation | None = None  # if invalid, the first operation whose return no order explains
+    witness: tuple[Operation, ...] | None = None  # if valid and requested, the order in which operations happened
+    progress: str = ""  # if unknown, how far the check got
+    method: str = "search"  # "search", or the name of the fast check that decided it
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """The result of ``check``.
-
-    ``verdict`` is the answer, ``model`` the model's name, and ``seconds`` the duration of the check. ``partitions`` has
-    a ``PartitionResult`` for each independent part of the history.
-
-    ``operations`` counts the operations checked, without failed ones. ``reason`` explains the verdict. If unknown,
-    ``progress`` says how far the check got. ``warnings`` list what the model ignored or may have misread. If invalid:
-
-    * ``core``: operations of one partition that contradict each other, in call order; ``reason`` says whether they do
-      so by themselves or only given all other replies. With ``core_is_minimal``, none can be removed. With
-      ``core_is_of_state``, they are instead the offending operation and the calls that produced the state before it.
-    * ``explained_order``: an order of the invalid partition that explains every reply before ``offending``. Empty if it
-      was not found, or not sought in a long history.
-    * ``states``: the distinct states that such orders lead to (see ``Model.describe_state``). Empty if there are too
-      many.
-    * ``anomaly``: the class of violation, if the model names it.
-    * ``clock_error``: the error in the recorded instants, in clock units and in each direction, that would excuse the
-      violation. None if there is none or it is not known.
-
-    ``guarantee`` is the model's. Only if it is not empty:
-
-    * ``anomalies``: a lower bound on the count of each class of violation found, starting with ``anomaly``.
-    * ``allowed_anomalies``: the classes that were found but that the guarantee allows.
-    * ``weakest_violated``: the weakest isolation level that the transactions violate.
-    * ``cycle``: the dependencies among the transactions of ``core``, if the violation is a cycle.
-
-    Only from ``Model.check_recording``:
-
-    * ``evidence``: calls outside the history that show the violation. The input of each describes it on one line.
-    * ``coverage``: by type of request, counts of what was checked.
-    """
+    """The result of ``check``. Most programs need only ``verdict``, ``reason`` and ``core``."""
 
     verdict: Verdict
+    """Valid, invalid or unknown."""
     model: str
+    """The name of the model."""
     operations: int
+    """The number of operations checked, without failed ones."""
     seconds: float
+    """The duration of the check."""
     partitions: tuple[PartitionResult, ...] = ()
+    """The result for each independent part of the history."""
     core: tuple[Operation, ...] = ()
+    """If invalid, operations of one partition that contradict each other, in call order. ``reason`` says whether they
+    do so by themselves or only given all other replies."""
     core_is_minimal: bool = False
+    """Whether no operation can be removed from ``core``."""
     anomaly: str | None = None
+    """The class of the violation, if the model names it."""
     clock_error: int | None = None
+    """The error in the recorded instants, in clock units and in each direction, that would excuse the violation. None
+    if there is none or it is not known."""
     reason: str = ""
+    """The explanation of the verdict."""
     progress: str = ""
+    """If unknown, how far the check got."""
     explained_order: tuple[Operation, ...] = ()
+    """An order of the invalid partition that explains every reply before ``offending``. Empty if it was not found, or
+    not sought in a long history."""
     states: tuple[Any, ...] = ()
+    """The distinct states that such orders lead to (see ``Model.describe_state``). Empty if there are too many."""
     core_is_of_state: bool = False
+    """Whether ``core`` is instead the offending operation and the calls that produced the state before it."""
     warnings: tuple[str, ...] = ()
+    """What the model ignored or may have misread."""
     guarantee: str = ""
+    """The model's ``guarantee``. The next four attributes are set only if it has one."""
     anomalies: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """A lower bound on the count of each class of violation found, starting with ``anomaly``."""
     allowed_anomalies: tuple[str, ...] = ()
+    """The classes that were found but that the guarantee allows."""
     weakest_violated: str | None = None
+    """The weakest isolation level that the transactions violate."""
     cycle: tuple[Dependency, ...] = ()
+    """The dependencies among the transactions of ``core``, if the violation is a cycle."""
     evidence: tuple[Operation, ...] = ()
+    """From ``Model.check_recording``: calls outside the history that show the violation. The input of each describes it
+    on one line."""
     coverage: Mapping[str, Mapping[str, int]] = field(default_factory=dict, hash=False)
+    """From ``Model.check_recording``: counts of what was checked, by type of request."""
 
     @property
     def offending(self) -> Operation | None:
-        """Return the operation at whose return the history becomes invalid, if known."""
+        """The operation at whose return the history becomes invalid, if known."""
         candidates = [part.offending for part in self.partitions if part.offending is not None]
         return min(candidates, key=lambda op: (op.ret or 0, op.index), default=None)
 

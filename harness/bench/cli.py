@@ -447,7 +447,9 @@ def client_command(json: JsonOption = False, quick: Quick = False) -> None:
 def growth_command(
     messages: Annotated[
         int | None,
-        typer.Option("--messages", min=1, help="The last size.", show_default="1000000, or 2000 with --quick"),
+        typer.Option(
+            "--messages", min=1, help="Messages to send in all.", show_default="1000000, or 2000 with --quick"
+        ),
     ] = None,
     minutes: Annotated[
         float, typer.Option("--minutes", metavar="MINUTES", min=0, help="Stop filling after this time.")

@@ -28,8 +28,8 @@ class Request(NamedTuple):
     """An operation, as the arguments of ``System.ask``."""
 
     f: str  # the name of the operation
-    key: Any = None  # the object that it concerns, if there are several
-    value: Any = None  # its argument
+    key: Any = None  # the object that the operation concerns, if there are several
+    value: Any = None  # the argument of the operation
 
     @property
     def recorded(self) -> Any:
@@ -51,12 +51,13 @@ class Request(NamedTuple):
 class Client:
     """The state of a client, which has one operation in flight at a time."""
 
-    rng: random.Random  # determined by the seed and ``number``
+    rng: random.Random  # its random numbers, determined by the seed and ``number``
     number: int  # unique among the clients of a run
-    operations: int = 0  # how many it has issued
+    operations: int = 0  # the number of operations that it has issued
     period: int = 0  # grows for all clients together; as part of a key, it keeps each key's history short
     seen: dict[Any, Any] = field(default_factory=dict)  # for the workload's own use, such as the last value of each key
-    recent: deque[Any] = field(default_factory=lambda: deque(maxlen=RECENT_VALUES))  # for its latest values
+    recent: deque[Any] = field(default_factory=lambda: deque(maxlen=RECENT_VALUES))
+    """For the workload's own use, such as the values that this client wrote last. The oldest are dropped."""
     _values: int = 0
 
     def unique(self) -> int:

@@ -213,11 +213,36 @@ print({module.OWNER for module in (harness, impl, model_checks, spec.constants)}
     assert installed.run("python", "-c", program) == "{'user'}"
 
 
-def test_demo_and_check_run_without_the_pth_file_next_to_modules_of_a_user(targeted: Environment):
+def test_demo_is_recorded_and_checked_without_the_pth_file_next_to_modules_of_a_user(targeted: Environment):
     targeted.write(USER_MODULES)
-    for line in ("demo --duration 6 --seed 1", "check runs/latest/history.jsonl --model chat"):
-        result = json.loads(targeted.run("python", "-m", "telegraft.impl", *line.split(), "--json"))
-        assert result["verdict"] == "valid"
+
+    def telegraft(line: str):
+        return json.loads(targeted.run("python", "-m", "telegraft.impl", *line.split(), "--json"))
+
+    record = telegraft("demo --duration 6 --seed 1 --trace")
+    assert (record["verdict"], record["seed"]) == ("valid", 1)
+    assert_demo_is_recorded(record, targeted.cwd)
+
+    checked = telegraft("check runs/latest/history.jsonl --model chat")
+    assert (checked["verdict"], checked["coverage"]) == ("valid", record["coverage"])
+    assert telegraft("model trace runs/latest")["committed"] > 50
+
+
+def assert_demo_is_recorded(record, cwd: Path):
+    assert record["history_verdict"] == "valid"
+    assert record["crashes"] == record["problems"] == []
+    assert sum(record["faults"].values()) >= 2
+    assert sum(counts["ok"] for counts in record["operations"].values()) > 20
+    assert {"leader_changes", "check_s"} <= record.keys()
+    assert all(record["coverage"][name]["checked"] for name in ("Send", "ListBans", "CloseAccount", "UseSession"))
+
+    run_dir = cwd / record["run_dir"]
+    assert (cwd / "runs/latest").resolve() == run_dir.resolve()
+    for name in ("history.jsonl", "schedule.json", "params.json", "replay.txt"):
+        assert (run_dir / name).stat().st_size > 0, name
+    assert {path.name for path in (run_dir / "nodes").glob("*.log")} == {"1.log", "2.log", "3.log"}
+    assert "ListBans" in (run_dir / "report.html").read_text()
+    assert json.loads((run_dir / "verdict.json").read_text()) == record
 
 
 def test_pytest_plugin_loads_without_the_pth_file(targeted: Environment):

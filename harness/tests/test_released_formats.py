@@ -6,7 +6,7 @@ at the end. ``run/``: a recorded run of the harness, with traces of a cluster in
 accounts, sessions, roles, direct chats, read markers, profiles, messages about others, and rows of a custom state
 machine.
 
-``format_2_70af380`` was written by commit 70af380. It requires logins, and adds administrators, program tokens, closed
+``format_2_70af380`` was written by commit 70af380. It requires logins, and adds administrators, API tokens, closed
 accounts, deleted chats and texts, batches and a search index. Nodes 2 and 3 have chat operations both in a snapshot and
 in the log after it. ``requests`` in ``expected.json`` are recorded HTTP responses, without ``as_of`` and error
 messages. ``run.tar.xz`` is a ``--sessions --trace`` run of real processes. Left out: lock files, ``log.reserve-*``, the

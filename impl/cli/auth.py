@@ -43,7 +43,7 @@ def register(
     username: Username,
     cluster: ClusterOption = None,
     other: Annotated[
-        bool, typer.Option("--other", help="Register another user as an administrator, even if registration is closed.")
+        bool, typer.Option("--other", help="As an administrator, register a user even if registration is closed.")
     ] = False,
 ) -> None:
     """Create a user. The password is prompted for, or read from standard input.

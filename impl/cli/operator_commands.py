@@ -293,7 +293,7 @@ def list_members(cluster: ClusterOption = None, as_json: JsonOption = False) -> 
 
 @member_app.command("add")
 def add_member(
-    url: Annotated[str, typer.Argument(metavar="NEW_URL", help="A running node formatted with init --join.")],
+    url: Annotated[str, typer.Argument(metavar="NEW_URL", help="A running node, prepared with `init --join`.")],
     cluster: ClusterOption = None,
     learner: Annotated[bool, typer.Option("--learner", help="Keep the node as a non-voting learner.")] = False,
     force: ForceOption = False,

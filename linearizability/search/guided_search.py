@@ -167,7 +167,7 @@ class StubbornSearch(Search):
             return txn is not None and txn.number >= position and not (done >> (txn.number - position)) & 1
 
         def blockers(txn: Transaction) -> Iterator[list[Any]]:
-            """Yield groups of transactions. One of each group must take effect before ``each`` can."""
+            """Yield groups of transactions. One of each group must take effect before ``txn`` can."""
             base, earlier = self._predecessors[txn.number]
             if base > position:
                 yield []

@@ -167,7 +167,7 @@ class ResumedSearch(Search):
         self._arrived = kept
 
     def _rivals(self, mask: int, taken: Sequence[int]) -> list[tuple[int, tuple[int, int]]]:
-        """Return search states that lack at most two of the bits ``taken`` of ``mask``, each after those it lacks."""
+        """Return the search states that lack at most two of the bits ``taken``, as pairs (missing bits, state)."""
         fewer = [(0, mask), *((bit, mask ^ bit) for bit in taken)]
         fewer += [(one | other, mask ^ one ^ other) for one, other in combinations(taken, 2)]
         rivals = [(left, rival) for left, less in fewer if less in self._arrived for rival in self._arrived[less]]

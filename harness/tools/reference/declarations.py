@@ -124,7 +124,7 @@ def _attribute_description(node: ast.stmt, following: ast.stmt, module: str) -> 
     if not comment:
         return ""
     for line in _lines(module)[node.lineno :]:
-        if not line.lstrip().startswith("#"):
+        if not re.match(r" *# [^A-Z]", line):  # a capital letter begins a comment on what follows
             break
         comment += line.lstrip().removeprefix("#")
     return f"{comment[0].upper()}{comment[1:]}."
@@ -155,7 +155,9 @@ def _value(node: ast.expr | None, module: str) -> str:
 
 def _function(node: FunctionNode, module: str, owner: str) -> Function:
     decorators = list(map(ast.unparse, node.decorator_list))
+    parameters = list(_parameters(node.args, module))
     if node.name == "__init__":
+        parameters.remove("self")
         start = f"{owner}("
         end = ")"
     else:
@@ -163,7 +165,6 @@ def _function(node: FunctionNode, module: str, owner: str) -> Function:
         start = f"{keyword} {node.name}("
         end = f") -> {_type(node.returns)}"
 
-    parameters = list(_parameters(node.args, module))
     signature = start + ", ".join(parameters) + end
     if len(signature) > MAX_SIGNATURE_COLUMNS:
         signature = "\n".join([start, *(f"    {parameter}," for parameter in parameters), end])
@@ -175,14 +176,12 @@ def _function(node: FunctionNode, module: str, owner: str) -> Function:
 
 def _parameters(arguments: ast.arguments, module: str) -> Iterator[str]:
     def parameter(argument: ast.arg, default: ast.expr | None = None) -> str:
-        text = f"{argument.arg}: {_type(argument.annotation)}"
+        text = f"{argument.arg}: {_type(argument.annotation)}" if argument.annotation else argument.arg
         return text if default is None else f"{text} = {_value(default, module)}"
 
     positional = [*arguments.posonlyargs, *arguments.args]
     defaults = dict(zip(reversed(positional), reversed(arguments.defaults), strict=False))
     for argument in positional:
-        if argument.arg in ("self", "cls"):
-            continue
         yield parameter(argument, defaults.get(argument))
         if [argument] == arguments.posonlyargs[-1:]:
             yield "/"

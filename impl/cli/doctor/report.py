@@ -95,7 +95,7 @@ def _state_lines(report: Report) -> Iterator[str]:
         yield f"  chat.db: applied up to entry {report.applied_index} at least"
     if report.state_differences == []:
         yield "  chat.db: every row matches the snapshot and the log"
-        yield ("    not checked: other nodes, and damage from before the snapshot; run `telegraft cluster compare`")
+        yield "    not checked: other nodes, and damage from before the snapshot; run `telegraft cluster compare`"
     if report.needs_sessions is not None:
         yield f"  access: {access(report)}"
     if report.state_problem:

@@ -116,7 +116,7 @@ class ResultError(Exception):
 class Options(TypedDict, total=False):
     """Optional settings of ``open_node``. All but ``keep_responses`` are also keys of a node's configuration file."""
 
-    cluster: str  # nodes reject peers and directories with another name; "embedded" by default
+    cluster: str  # the name of the cluster, "embedded" by default; a node rejects peers and data with another
     peer: str  # the address to listen on; by default this node's entry in ``peers``
     tick_ms: int  # the time unit of the Raft core
     heartbeat_ticks: int  # the interval between heartbeats

@@ -285,3 +285,7 @@ def test_default_constants_are_omitted() -> None:
         "(election with features=Features(reordering=True), refinement=True, max_term=3, max_log=0, "
         in run("--profile", "election", "--max-states", "10").stdout
     )
+
+
+def test_default_profile_is_election() -> None:
+    assert answer("--max-states", "1")["profile"] == "election"

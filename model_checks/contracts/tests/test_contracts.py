@@ -188,14 +188,6 @@ def test_the_same_exploration_finds_the_same_numbers() -> None:
 # --- the catalogue ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("name", ["up_to_date", "id_taken_apart", "frame_length"])
-def test_a_quick_contract_is_valid(name: str) -> None:
-    finding = next(check_contracts([find_contract(name)]))
-    assert finding.explored.outcome == "confirmed"
-    assert finding.verdict == "valid", finding.survivors
-
-
 @pytest.mark.slow
 def test_all_contracts_are_confirmed_and_all_injected_bugs_refuted() -> None:
     findings = list(check_contracts(CONTRACTS, jobs=os.cpu_count() or 1))
