@@ -72,9 +72,9 @@ class MarkdownNode(msgspec.Struct, omit_defaults=True):
 
     tag: Tag
     children: list[MarkdownNode | str]
-    href: str | None = None  # of a link
-    start: int | None = None  # of an ordered list that does not start at 1
-    language: str | None = None  # of a code block: the text after its opening fence
+    href: str | None = None  # the target of a link
+    start: int | None = None  # the first number of an ordered list, if it is not 1
+    language: str | None = None  # the text after the opening fence of a code block
 
 
 class _TooComplex(Exception):

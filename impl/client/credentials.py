@@ -26,11 +26,11 @@ class Session(msgspec.Struct, frozen=True):
 
     session_id: int
     label: str
-    is_this: bool  # the session of the request
-    idle_s: int  # since its last recorded use
+    is_this: bool  # whether this is the session of the request
+    idle_s: int  # seconds since its last recorded use
     scope: str = "all"  # for an API token: "read", "post", "write" or "webhook"
     chat_id: int | None = None  # the only chat in which an API token is valid
-    ends_in_s: int | None = None  # until an API token expires; None if it has no fixed lifetime
+    ends_in_s: int | None = None  # seconds until an API token expires; None if it has no fixed lifetime
 
 
 class SessionList(msgspec.Struct, frozen=True):

@@ -69,8 +69,8 @@ class RequestRejected(TelegraftError):
     def __init__(
         self, reply: Rejected, *, attempts: int, node: int, detail: str = "", txn_id: str | None = None
     ) -> None:
-        self.reply = Rejected(redacted(reply.reason), reply.as_of)
-        self.detail = redacted(detail)
+        self.reply: Rejected = Rejected(redacted(reply.reason), reply.as_of)
+        self.detail: str = redacted(detail)
         self.attempts = attempts
         self.node = node
         self.txn_id = txn_id

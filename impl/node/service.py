@@ -57,11 +57,12 @@ ComparisonResult: TypeAlias = Literal["confirmed", "diverged", "disputed", "alon
 class LastComparison(msgspec.Struct, frozen=True):
     """The last comparison of one node's state with those of its peers."""
 
-    result: ComparisonResult
-    index: int
-    age_ms: int
+    result: ComparisonResult  # "confirmed", "diverged", "disputed", "alone" or "unconfirmed"
+    index: int  # the log index at which the states were compared
+    age_ms: int  # the time since the comparison
 
     def after(self, elapsed_s: float) -> LastComparison:
+        """Return this comparison as it appears ``elapsed_s`` seconds later."""
         return LastComparison(self.result, self.index, self.age_ms + int(elapsed_s * 1000))
 
 
@@ -106,9 +107,9 @@ class NodeStatus(msgspec.Struct, frozen=True):
     certificate_days: int | None = None  # days until the first certificate expires; None without TLS
     write_ms: float | None = None  # latency of the last sampled write on this leader
     snapshot_progress_bytes: int = 0  # grows while a snapshot is written, received, verified or imported
-    version: str = ""  # of Telegraft; empty if unknown
+    version: str = ""  # the version of Telegraft; empty if unknown
     epoch: int = 0  # changes whenever the cluster is restored from a backup; 0 if it never was
-    alarms: dict[str, str] = {}  # name -> what happened and what to do; see ``impl.node.alarms``
+    alarms: dict[str, str] = {}  # what happened and what to do, by the name of each active alarm
     comparison: LastComparison | None = None  # None if there was none since the node started
 
 

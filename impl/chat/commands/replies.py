@@ -29,10 +29,10 @@ class Message(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, 
     seq: int
     message_id: int  # unique in the cluster, and greater for later messages
     kind: str  # "text", "reply", "edit", "delete", "react", or an event such as "join"
-    author: int  # a user id
-    txn_id: str  # with which it was sent
+    author: int  # the user id of its author
+    txn_id: str  # the transaction id with which it was sent
     text: str  # empty once it is deleted
-    id_ahead_ms: int = 0  # how far the time in the id is ahead; not 0 only after the cluster's clock was set back
+    id_ahead_ms: int = 0  # how far the time in the id is ahead of ``sent_at``; 0 unless a clock was set back
 
     @property
     def sent_at(self) -> datetime:
@@ -49,7 +49,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, 
 
     @property
     def remark(self) -> str:
-        """The text of the message. For a reply, edit or reaction, the leading sequence number is removed."""
+        """The same as ``text`` in a client's results. Inside a node, ``text`` without its leading ``about``."""
         if self.kind not in ABOUT:
             return self.text
         _, _, remark = self.text.partition(" ")
@@ -63,7 +63,7 @@ class ChatSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
     name: str  # empty for a direct chat
     as_of: int  # the sequence number of its last message
     topic: str = ""
-    user_id: int = 0  # of a direct chat: the other user
+    user_id: int = 0  # the other user of a direct chat; 0 in other chats
 
 
 class User(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -94,7 +94,7 @@ class ChatFound(msgspec.Struct, frozen=True, array_like=True, tag=60):
     """The direct chat that the two users already had."""
 
     chat_id: int
-    as_of: int  # of the directory
+    as_of: int  # the number of users
 
 
 class Posted(msgspec.Struct, frozen=True, array_like=True, tag=3):
@@ -114,14 +114,14 @@ class Unchanged(msgspec.Struct, frozen=True, array_like=True, tag=4):
 class Messages(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """A page of a chat's log, in which edits, deletions and reactions are messages of their own."""
 
-    items: tuple[Message, ...]  # the oldest first
+    items: tuple[Message, ...]  # oldest first
     as_of: int  # the sequence number of the chat's last message
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """The members of a chat, its invited or banned users, or the administrators."""
 
-    user_ids: tuple[int, ...]  # ascending
+    user_ids: tuple[int, ...]  # in ascending order
     as_of: int
 
 
@@ -206,7 +206,7 @@ class MarkerMoved(msgspec.Struct, frozen=True, array_like=True, tag=50):
     """The chat is now marked as read at least up to the requested message."""
 
     read: int  # the marker's sequence number
-    as_of: int  # of the chat
+    as_of: int  # the sequence number of the chat's last message
 
 
 class Quote(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -221,9 +221,9 @@ class Quote(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class Reaction(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A reaction to a message, in all its spellings."""
 
-    text: str
-    count: int  # of the users who give it
-    users: tuple[int, ...]  # at most 10 of them, ascending
+    text: str  # the reaction, such as an emoji
+    count: int  # the number of users who give it
+    users: tuple[int, ...]  # the ids of at most 10 of them, in ascending order
     own: tuple[str, ...]  # the spellings that the calling user gives; sending one again takes it back
 
 
@@ -232,16 +232,16 @@ class TimelineItem(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     seq: int
     message_id: int
-    kind: str  # a ``MessageKind`` that is not in ``CHANGES``
-    author: int
+    kind: str  # "text", "reply", or an event such as "join"
+    author: int  # the user id of its author
     txn_id: str
-    text: str  # as last edited
+    text: str  # the text as last edited
     edited: bool = False
-    deleted: bool = False  # then it has no text, edit mark, quote or reactions
-    quote: Quote | None = None
-    reactions: tuple[Reaction, ...] = ()  # the oldest 20
-    more_reactions: bool = False
-    about: int = 0  # of a reply: the sequence number of the message to which it refers
+    deleted: bool = False  # a deleted item has no text, edit mark, quote or reactions
+    quote: Quote | None = None  # in a reply, the start of the message to which it refers
+    reactions: tuple[Reaction, ...] = ()  # the 20 oldest reactions
+    more_reactions: bool = False  # whether there are more than those
+    about: int = 0  # in a reply, the sequence number of the message to which it refers
     id_ahead_ms: int = 0  # as in ``Message``
 
     @property
@@ -253,26 +253,26 @@ class TimelineItem(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class Timeline(msgspec.Struct, frozen=True, array_like=True, tag=110):
     """A part of a chat as the calling user sees it."""
 
-    items: tuple[TimelineItem, ...]  # the oldest first
+    items: tuple[TimelineItem, ...]  # oldest first
     as_of: int
     position: int  # a subscription from here delivers the entries after ``as_of``
-    previous: int = 0  # the ``before`` of the page of older items; 0: there is none
-    next: int = 0  # the ``after`` of the page of newer items; 0: there is none
+    previous: int = 0  # the ``before`` of the page of older items, or 0 if there is none
+    next: int = 0  # the ``after`` of the page of newer items, or 0 if there is none
 
 
 class ReactionEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """An entry of a chat's log that gave a reaction or took it back."""
 
     seq: int
-    author: int
+    author: int  # the user id of its author
     text: str  # as in ``Reaction``
-    active: bool  # its author gives its spelling now
+    active: bool  # whether its author now gives the reaction in this spelling
 
 
 class ReactionEntries(msgspec.Struct, frozen=True, array_like=True, tag=111):
     """A page of the entries that gave or took back reactions to one message."""
 
-    items: tuple[ReactionEntry, ...]  # the oldest first
+    items: tuple[ReactionEntry, ...]  # oldest first
     as_of: int
 
 
@@ -294,12 +294,12 @@ class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=81):
 
     chat_id: int
     name: str
-    as_of: int  # of that chat
-    read: int  # the marker; 0: the user has read nothing
+    as_of: int  # the sequence number of the chat's last message
+    read: int  # the sequence number of the read marker, or 0 if the user has read nothing
     unread: int  # texts and replies of others after the marker, except deleted ones; at most 100
     mentions: int = 0  # messages after the marker that mention the user
     topic: str = ""
-    user_id: int = 0  # of a direct chat: the other user
+    user_id: int = 0  # the other user of a direct chat; 0 in other chats
     private: bool = False  # also true for a direct chat
     muted: bool = False
     last_activity: Activity | None = None  # None from a node of an earlier release
@@ -311,7 +311,7 @@ class OpenChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
     chat_id: int
     name: str
     topic: str
-    is_member: bool  # the calling user
+    is_member: bool  # whether the calling user is a member
 
 
 class OpenChats(msgspec.Struct, frozen=True, array_like=True, tag=82):
@@ -324,9 +324,9 @@ class OpenChats(msgspec.Struct, frozen=True, array_like=True, tag=82):
 class Roles(msgspec.Struct, frozen=True, array_like=True, tag=57):
     """The user ids of a chat's owner and moderators."""
 
-    owner: int  # 0: nobody
-    moderators: tuple[int, ...]  # ascending
-    as_of: int  # of the chat
+    owner: int  # 0 if the chat has none
+    moderators: tuple[int, ...]  # in ascending order
+    as_of: int  # the sequence number of the chat's last message
 
 
 class Invitation(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -342,7 +342,7 @@ class Invitations(msgspec.Struct, frozen=True, array_like=True, tag=63):
     """A page of the user's pending invitations."""
 
     items: tuple[Invitation, ...]  # ascending by chat id
-    as_of: int  # of the directory
+    as_of: int  # the number of users
 
 
 class Found(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -355,13 +355,13 @@ class Found(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class FoundMessages(msgspec.Struct, frozen=True, array_like=True, tag=52):
     """A page of search results or mentions. More may follow a short or empty page, unless ``next`` is 0."""
 
-    items: tuple[Found, ...]  # the newest first
-    next: int  # the ``before`` of the next page; 0: there is none
-    as_of: int  # of the directory
+    items: tuple[Found, ...]  # newest first
+    next: int  # the ``before`` of the next page, or 0 if there is none
+    as_of: int  # the number of users
 
 
 class OwnTexts(msgspec.Struct, frozen=True, array_like=True, tag=83):
-    items: tuple[Found, ...]  # the oldest first
+    items: tuple[Found, ...]  # oldest first
 
 
 class OwnChats(msgspec.Struct, frozen=True, array_like=True, tag=51):

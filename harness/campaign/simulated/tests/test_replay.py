@@ -35,6 +35,7 @@ def test_a_failure_is_shrunk_replayed_byte_for_byte_and_reported_again(tmp_path)
     first = Path(summary["run_dir"])
     assert (shrunk.exit_code, summary["counterexample"]["failure"]["property"]) == (1, "vote-durability")
     assert load_plan(first).faults == ()  # a trial recovery finds the lost vote without a crash
+    assert summary["counterexample"]["replay"] in (first / "counterexample.txt").read_text()
     assert "took effect" not in shrunk.stderr  # that would describe the plan before shrinking
 
     replayed = harness("replay", tmp_path / "replay/latest", "--out", tmp_path)

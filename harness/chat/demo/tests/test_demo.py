@@ -1,4 +1,7 @@
-"""``telegraft demo`` with real nodes: a short run, an injected bug, an interruption, and a killed harness."""
+"""``telegraft demo`` with real nodes: an injected bug, an interruption, and a killed harness.
+
+``harness/tests/test_distribution.py`` examines the files of a valid run.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,6 @@ import httpx2
 import pytest
 
 from harness.chat.node_main import main as start_node
-from harness.run.checker_process import check_history
 from harness.simulation.core.seed_search import first_found, seeds_from
 from model_checks.mutants.demo_bug_names import DEMONSTRATED
 
@@ -28,36 +30,12 @@ PATIENCE_S = 240.0
 """For one short run on a machine that does other things as well."""
 
 
-def demo(out: Path, *options: str) -> tuple[int, dict[str, Any], str]:
-    """Return the exit code, the JSON on stdout, and stderr."""
+def demo(out: Path, *options: str) -> tuple[int, dict[str, Any]]:
+    """Return the exit code and the JSON on stdout."""
     command = [*DEMO, "--out", str(out), *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert done.stdout.count("\n") == 1, done.stdout + done.stderr
-    return done.returncode, json.loads(done.stdout), done.stderr
-
-
-@pytest.mark.long
-def test_a_short_run_is_recorded_checked_and_reported(tmp_path: Path) -> None:
-    code, record, words = demo(tmp_path, "--seed", "1", "--duration", "4")
-    # A busy machine may do too little for "valid"; it never makes the history wrong.
-    assert record["history_verdict"] == "valid", record
-    assert record["crashes"] == record["problems"] == []
-    assert code == {"valid": 0, "unknown": 3}[record["verdict"]]
-    assert record["seed"] == 1
-    assert sum(record["faults"].values()) >= 2
-    assert sum(counts["ok"] for counts in record["operations"].values()) > 20
-    assert {"verdict", "operations", "faults", "leader_changes", "seed", "run_dir", "check_s"} <= record.keys()
-    run_dir = Path(record["run_dir"])
-    assert (tmp_path / "latest").resolve() == run_dir.resolve()
-    for name in ("history.jsonl", "schedule.json", "params.json", "verdict.json", "report.html", "replay.txt"):
-        assert (run_dir / name).stat().st_size > 0, name
-    assert {path.name for path in (run_dir / "nodes").glob("*.log")} == {"1.log", "2.log", "3.log"}
-    assert "chatting under faults" in words
-    assert all(record["coverage"][name]["checked"] for name in ("Send", "ListBans", "CloseAccount", "UseSession"))
-    assert "ListBans" in (run_dir / "report.html").read_text()
-    assert check_history(run_dir / "history.jsonl", PATIENCE_S, "chat").coverage == record["coverage"]
-    again = json.loads((run_dir / "verdict.json").read_text())
-    assert again == record
+    return done.returncode, json.loads(done.stdout)
 
 
 @pytest.mark.long
@@ -65,7 +43,7 @@ def test_an_injected_bug_is_found_and_named_in_few_operations(tmp_path: Path) ->
     options = ("--duration", "4", "--bug", "no-dedupe", "--no-report")
 
     def found(seed: int) -> dict[str, Any] | None:
-        code, record, _ = demo(tmp_path, "--seed", str(seed), *options)
+        code, record = demo(tmp_path, "--seed", str(seed), *options)
         return record if code == 1 else None
 
     record = first_found(seeds_from(1, 4), found)
@@ -79,7 +57,7 @@ def test_an_injected_bug_is_found_and_named_in_few_operations(tmp_path: Path) ->
 @pytest.mark.parametrize("bug", [bug for bug in DEMONSTRATED if bug != "lost-vote"])
 def test_each_injected_bug_is_found_within_three_seeds(tmp_path: Path, bug: str) -> None:
     for seed in (1, 2, 3):
-        code, record, _ = demo(tmp_path, "--seed", str(seed), "--duration", "15", "--bug", bug, "--no-report")
+        code, record = demo(tmp_path, "--seed", str(seed), "--duration", "15", "--bug", bug, "--no-report")
         if code == 1:
             side_checks = "session [0-9]+ was used|chat [0-9]+ was delivered|received message [0-9]+ of chat [0-9]+"
             is_replayed = record["evidence"] or record["class"] == "unrequested-write"
@@ -98,7 +76,7 @@ def chatting(out: Path) -> Iterator[tuple[subprocess.Popen[str], list[int]]]:
             said = []
             for line in process.stderr:
                 said.append(line)
-                if "chatting" in line:
+                if "chatting under faults" in line:
                     break
             pids = []
             for log in (out / "latest" / "nodes").resolve().glob("*.log"):
