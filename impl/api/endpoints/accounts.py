@@ -128,13 +128,16 @@ class AccountEndpoints(EndpointGroup):
 
     async def _reauthenticate(self, actor: int, password: str) -> tuple[str, str]:
         """Verify the caller's password and return the username and hash (empty if none is set). Raises ``Problem``."""
-        self._context.account_logins.count(actor)  # as a string, the id could be another account's name
         reply = await self._execute(commands.LookUpUsers(actor, (actor,)), commands.Users)
         if not reply.items:
             raise problems.no_such_user(str(actor))
 
         username = reply.items[0].username
         account = await self._execute(commands.FindAccount(username), commands.Account)
+
+        # The attempt is counted after the lookups, which reject API tokens and ended sessions, so that those cannot use
+        # up the owner's attempts. It is counted before the verification, so that concurrent guesses are limited too.
+        self._context.account_logins.count(actor)  # as a string, the id could be another account's name
         if account.password and not await self._context.passwords.is_right(password, account.password):
             raise Problem(problems.WRONG_CREDENTIALS, "The current password is wrong.")
         return username, account.password
@@ -257,8 +260,16 @@ class AccountEndpoints(EndpointGroup):
     @Operation("POST", "/v1/administrators", problems=(problems.WRONG_CLAIM, problems.TOO_MANY_ATTEMPTS))
     async def claim_administration(self, actor: Caller, body: schemas.Claim) -> schemas.Done:
         """Become an administrator with the contents of a node's claim file."""
-        self._context.account_logins.count(actor)
-        return await self._done(commands.ClaimAdministration(actor, digest_of(body.claim)))
+        # One command both authorizes the caller and compares the secret. So the attempt is counted in advance, which
+        # limits concurrent guesses too, and is refunded if the caller was rejected before the comparison.
+        attempts = self._context.claim_attempts
+        attempts.count(actor)
+        try:
+            return await self._done(commands.ClaimAdministration(actor, digest_of(body.claim)))
+        except Problem as problem:
+            if problem.kind in (problems.OUT_OF_SCOPE, problems.UNAUTHENTICATED):
+                attempts.take(actor, -1, on_credit=True)
+            raise
 
 
 def _token_response(opened: commands.SessionOpened, secret: str, user_id: int) -> schemas.SessionOpened:

@@ -49,6 +49,8 @@ class Context:
     """Tells whether every node of the cluster knows a schema version."""
     cluster_time_ms: Callable[[], int] | None = None
     """Returns the Unix time that the nodes agree on. None means this machine's clock."""
+    claim_attempts: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ACCOUNT))
+    """Separate from ``account_logins``, so that unauthorized claims in flight cannot block a password change."""
 
     @cached_property
     def passwords(self) -> Passwords:

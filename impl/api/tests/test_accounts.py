@@ -1,6 +1,7 @@
 """Accounts and sessions over HTTP: login, session termination and error responses."""
 
 import pytest
+import trio
 
 from impl.api import rate_limiter
 from impl.api.app import create_app
@@ -425,6 +426,53 @@ async def test_login_under_a_name_that_equals_a_user_id_does_not_refill_that_use
         await log_in(app, namesake)
         assert (await ask(app, token, *guess)).status == 401
     assert (await ask(app, token, *guess)).status == 429
+
+
+GUESSES = [
+    ("PUT", "/v1/users/me/password", b'{"old":"wrong","new":"battery staple"}'),
+    ("PUT", "/v1/users/me/closed", b'{"password":"wrong"}'),
+    ("POST", "/v1/administrators", b'{"claim":"guessed"}'),
+]
+
+
+@pytest.mark.parametrize("guess", GUESSES)
+async def test_unauthorized_guesses_do_not_use_up_the_owners_attempts(app, ann, guess, mock_clock):
+    burst, _ = limits.LOGIN_LIMIT_PER_ACCOUNT
+    owner = await log_in(app)
+    ended = await log_in(app)
+    assert (await ask(app, ended, "PUT", f"/v1/administrators/{ann}")).status == 200  # login is now required
+    assert (await ask(app, owner, "DELETE", "/v1/sessions")).status == 200
+    read_only = (await ask(app, owner, "POST", "/v1/tokens", b'{"label":"bot","scope":"read"}')).json["token"]
+
+    for _ in range(burst + 1):
+        assert (await ask(app, read_only, *guess)).json["reason"] == "out-of-scope"
+        assert (await ask(app, ended, *guess)).json["reason"] == "session-ended"
+        assert (await call(app, *guess, user=ann)).json["reason"] == "session-needed"
+
+    assert (await ask(app, owner, *guess)).status in (401, 403)
+    change = b'{"old":"correct horse","new":"battery staple"}'
+    assert (await ask(app, owner, "PUT", "/v1/users/me/password", change)).status == 200
+
+
+@pytest.mark.parametrize("guess", GUESSES)
+async def test_concurrent_guesses_are_rate_limited(app, service, ann, guess, mock_clock, monkeypatch):
+    burst, _ = limits.LOGIN_LIMIT_PER_ACCOUNT
+    token = await log_in(app)
+    execute = service.execute
+    statuses = []
+
+    async def execute_after_other_tasks(command, **options):
+        await trio.lowlevel.checkpoint()
+        return await execute(command, **options)
+
+    async def send_guess():
+        statuses.append((await ask(app, token, *guess)).status)
+
+    monkeypatch.setattr(service, "execute", execute_after_other_tasks)
+    async with trio.open_nursery() as nursery:
+        for _ in range(burst + 5):
+            nursery.start_soon(send_guess)
+    assert statuses.count(429) == 5
 
 
 async def test_password_is_verified_even_for_an_unknown_username(app, ann, monkeypatch):
