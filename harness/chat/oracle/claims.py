@@ -83,7 +83,7 @@ def memberships_of(message: spec.Message) -> tuple[Membership, ...]:
     """Return what a message proves about who was a member just before and just after it was appended."""
     before, after = MEMBERSHIP.get(message.kind, BY_A_MEMBER)
     users = spec.affected_members(message)
-    if message.kind == "decline":  # it changes no membership, but proves that its author has none
+    if message.kind == "decline":  # changes no membership, but proves that its author is not a member
         users = (message.author,)
 
     facts = []
@@ -98,7 +98,11 @@ def memberships_of(message: spec.Message) -> tuple[Membership, ...]:
 
 
 def claims_of(call: Call, repeated: bool) -> dict[int, Claim]:
-    """Return what an operation's reply proves about each log, leaving out the chats that a chat list omits."""
+    """Return what an operation's reply proves about each log, by log key.
+
+    ``repeated`` says whether another operation uses the same transaction, so that the reply may be a stored response.
+    Chats that a chat list omits are not included; ``evidence`` handles those.
+    """
     assert call.reply is not None
     claims = _reported_claims(call, call.reply, repeated)
     flaw = _flaw(call.command, call.reply, repeated)
@@ -108,7 +112,10 @@ def claims_of(call: Call, repeated: bool) -> dict[int, Claim]:
 
 
 def _reported_claims(call: Call, reply: spec.Reply, repeated: bool) -> dict[int, Claim]:
-    """Return what a reply says about each log, taken at face value."""
+    """Return the lengths and entries that a reply reports for each log, without checking that they are possible.
+
+    If ``repeated``, the reply may be a response stored earlier, which puts no upper bound on the current length.
+    """
     command = call.command
     if isinstance(reply, spec.Chats) and call.target is Target.OWN_CHATS:
         claims = {}
@@ -152,6 +159,7 @@ def memberships_in(call: Call, claim: Claim) -> tuple[tuple[Membership, ...], fr
         return tuple(Membership(user, length, True) for user in reply.user_ids), frozenset(reply.user_ids)
 
     actor = getattr(call.command, "actor", 0)
+    # A decline can be redundant for members and non-members alike, so it proves nothing.
     if isinstance(reply, (spec.Messages, spec.Chats, spec.Unchanged)) and not isinstance(call.command, spec.Decline):
         is_member = not isinstance(call.command, spec.Leave)  # only a non-member's leave changes nothing
         return (Membership(actor, length, is_member),), None
@@ -189,6 +197,7 @@ def _flaw(command: spec.Command, reply: spec.Reply, repeated: bool) -> Flaw | No
 
 
 def _chat_list_flaw(reply: spec.Chats) -> Flaw | None:
+    """Return why no state can produce this chat list, or None if it is well-formed."""
     ids = [item.chat_id for item in reply.items]
     shortest = min([item.as_of for item in reply.items], default=1)
     if ids != sorted(set(ids)) or shortest < 1:
@@ -197,6 +206,10 @@ def _chat_list_flaw(reply: spec.Chats) -> Flaw | None:
 
 
 def _rejection_flaw(command: spec.Command, reply: spec.Rejected, repeated: bool) -> Flaw | None:
+    """Return why the command cannot get this rejection in any state, or None if it can.
+
+    ``repeated`` says whether another operation in the history uses the same transaction.
+    """
     info = BY_TYPE[type(command)]
     if reply.reason not in info.rejections:
         return Flaw("wrong-rejection", f"{info.name} is never rejected with {reply.reason}")
@@ -212,6 +225,10 @@ def _rejection_flaw(command: spec.Command, reply: spec.Rejected, repeated: bool)
 
 
 def _page_flaw(command: spec.ReadMessages, reply: spec.Messages) -> Flaw | None:
+    """Return why a page of messages cannot be the answer to this read, or None if it can.
+
+    A page must hold consecutive messages, from the requested position up to the limit or the end of the chat.
+    """
     seqs = [message.seq for message in reply.items]
     available = max(reply.as_of - command.after, 0)
     count = min(command.limit, available)
@@ -234,9 +251,11 @@ def _gap(command: spec.ReadMessages, reply: spec.Messages, problem: str) -> Flaw
 
 
 def _message_flaw(messages: Sequence[spec.Message]) -> Flaw | None:
-    """Return why the first impossible message cannot be in any chat, or None if there is none."""
+    """Return what is wrong with the first message that no chat can contain, or None if all are well-formed."""
     for message in messages:
-        if (message.seq == 1) != (message.kind in CREATIONS) or message.kind not in MESSAGE_KINDS:
+        is_first = message.seq == 1
+        creates_chat = message.kind in CREATIONS
+        if is_first != creates_chat or message.kind not in MESSAGE_KINDS:
             return Flaw("impossible-reply", f"message {message.seq} cannot be of kind {message.kind!r}")
         if message.kind in MEMBERSHIP:
             try:
@@ -254,17 +273,17 @@ class Conflict(NamedTuple):
 
 
 def first_window_conflict(claimed: Sequence[Claimed]) -> Conflict | None:
-    """Return the earliest-ending pair of operations of which the later saw a shorter log, or None if there is none.
+    """Find an operation that saw a shorter log than another, although it began after the other had returned.
 
-    Checking pairs is enough. A log only grows, so the write times of its entries form a chain, and bounds on a chain
-    are consistent if and only if each pair is.
+    Return the pair whose later operation ends first, or None if there is no such pair. Checking pairs is enough:
+    entries are written one after another, so the bounds on their write times are consistent if every two are.
     """
     conflicts = window_conflicts(claimed)
     return min(conflicts, key=lambda conflict: (conflict.later.call.end_ns, conflict.later.call.index), default=None)
 
 
 def window_conflicts(claimed: Sequence[Claimed]) -> Iterator[Conflict]:
-    """Yield a conflict for each operation that saw a shorter log than one that preceded it."""
+    """Yield a conflict for each operation that saw a shorter log than a reply had reported before its call."""
     upper_bounds = [bound for bound in claimed if bound.claim.most is not None]
     upper_bounds.sort(key=lambda bound: bound.call.operation.call)
 
@@ -273,7 +292,7 @@ def window_conflicts(claimed: Sequence[Claimed]) -> Iterator[Conflict]:
     longest_so_far = list(itertools.accumulate((bound.claim.least for bound in lower_bounds), max))
 
     for later in upper_bounds:
-        # If any reply with a longer log precedes it, the first to return does.
+        # Of the replies that report a longer log, it is enough to check the one that returned first.
         first = bisect.bisect_right(longest_so_far, later.claim.most or 0)
         if first < len(lower_bounds) and lower_bounds[first].call.operation.precedes(later.call.operation):
             yield Conflict(lower_bounds[first], later)

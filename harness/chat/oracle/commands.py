@@ -178,15 +178,15 @@ def is_reuse(reply: spec.Reply | None) -> bool:
 
 
 def is_ban(command: spec.Command) -> TypeGuard[spec.Manage]:
-    """Return whether this is the one write that can append two entries: a member is removed before its ban."""
+    """Return whether a command is a ban, the only write that can append two entries: a removal, then the ban."""
     return isinstance(command, spec.Manage) and command.kind == "ban"
 
 
 def rules_versions(command: spec.Command) -> tuple[int, ...]:
-    """Return the versions of the rules that may have applied to a command, the most permissive one last.
+    """Return the versions of the chat rules that may have applied to a command, the most permissive last.
 
-    A history does not name the release, and before ``RULES_V7`` a moderator could delete any message. The log of a run
-    has the version of each entry, which ``harness.chat.replay`` applies.
+    A history does not say which release produced it, and before ``RULES_V7`` a moderator could delete any message. The
+    exact version is only in the Raft log, which ``harness.chat.replay`` checks.
     """
     if isinstance(command, spec.SendAbout) and command.kind == "delete":
         return spec.RULES_V7, spec.RULES_V6
@@ -194,6 +194,7 @@ def rules_versions(command: spec.Command) -> tuple[int, ...]:
 
 
 def is_removal_by_ban(entry: spec.Message) -> bool:
+    """Return whether an entry is the automatic removal that precedes a member's ban. It has no transaction id."""
     return entry.kind == "remove" and not entry.txn_id
 
 

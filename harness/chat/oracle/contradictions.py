@@ -101,12 +101,14 @@ class _StatementIndex:
     """An index of the facts, derived from replies, that conflict with other such facts. The rest can be ignored."""
 
     def __init__(self, conflicts: Iterable[Nogood]) -> None:
+        """Index the statements in ``conflicts``, and the log positions whose entries can imply them."""
         self.statements: set[Statement] = {statement for nogood in conflicts for statement in nogood.statements}
         self.facts: dict[int, list[Membership]] = defaultdict(list)
         self.positions: set[int] = set()
         for statement in self.statements:
             if isinstance(statement, Membership):
                 self.facts[statement.length].append(statement)
+                # A message shows who was a member both just before and just after it.
                 self.positions |= {statement.length, statement.length + 1}
             elif isinstance(statement, Shows):
                 self.positions.add(statement.entry.seq)
@@ -114,15 +116,15 @@ class _StatementIndex:
     def made_by(self, call: Call, log: int, claim: Claim) -> frozenset[Statement]:
         """Return the facts that an operation's reply implies, limited to those that take part in some conflict."""
         memberships, all_members = memberships_in(call, claim)
-        made: set[Statement] = {Occurred(call.index), *memberships}
+        implied: set[Statement] = {Occurred(call.index), *memberships}
         for entry in claim.entries:
             if entry.seq in self.positions:
-                made |= {Shows(log, entry), *memberships_of(entry)}
+                implied |= {Shows(log, entry), *memberships_of(entry)}
                 if entry.kind in CREATIONS:
-                    made |= self._implied_by_members(spec.affected_members(entry), length=1)
+                    implied |= self._implied_by_members(spec.affected_members(entry), length=1)
         if all_members is not None:
-            made |= self._implied_by_members(all_members, claim.least)
-        return frozenset(made & self.statements)
+            implied |= self._implied_by_members(all_members, claim.least)
+        return frozenset(implied & self.statements)
 
     def _implied_by_members(self, members: Collection[int], length: int) -> set[Membership]:
         """Return the facts that hold if exactly these users are members at this length."""
@@ -144,6 +146,7 @@ def _nogood(observed: ObservedLog, anomaly: str, reason: str, *parts: spec.Messa
 
 
 def _flaws(observed: ObservedLog) -> Iterator[Nogood]:
+    """Yield a conflict for each reply that is impossible in every state."""
     for call, claim in observed.claimed:
         if claim.flaw is not None:
             yield _nogood(observed, claim.flaw.anomaly, claim.flaw.reason, call)
@@ -243,7 +246,11 @@ def _changed_responses(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood
 
 
 def _different_responses(observed: ObservedLog, uses: Sequence[Call]) -> Iterator[Nogood]:
-    """Yield a conflict for each pair of one transaction's answered uses that cannot share a stored response."""
+    """Yield a conflict for each two requests of one transaction that cannot have got the same stored response.
+
+    ``uses`` holds the answered requests. Unless they are rejected with ``transaction-reused``, all must be identical
+    and get identical replies.
+    """
     accepted = [use for use in uses if not is_reuse(use.reply)]
     for first, second in itertools.combinations(accepted, 2):
         is_same_type = type(first.reply) is type(second.reply)
@@ -258,7 +265,8 @@ def _different_responses(observed: ObservedLog, uses: Sequence[Call]) -> Iterato
 
 def _unfillable_holes(observed: ObservedLog) -> Iterator[Nogood]:
     """Yield a conflict if a log grew by more unseen entries than the writes of unknown outcome could have added."""
-    # A ban may have added two entries: a removal, and then itself.
+    # Banning a member appends a removal and then the ban. So an observed ban explains an unseen entry just before it,
+    # and a ban of unknown outcome counts as two writers.
     bans = {position for position, entry in observed.known.items() if entry.kind == "ban"}
     holes = [hole for hole in observed.holes if hole + 1 not in bans]
     writers = observed.fillers + [call for call in observed.fillers if is_ban(call.command)]
@@ -273,7 +281,11 @@ def _unfillable_holes(observed: ObservedLog) -> Iterator[Nogood]:
 
 
 def _first_unfillable_hole(observed: ObservedLog, holes: Sequence[int], writers: Sequence[Call]) -> Iterator[Nogood]:
-    """Yield a conflict if, for some n, the n-th hole existed before n of the writers had been called."""
+    """Yield a conflict for the first unobserved entry that existed before enough writes had been called.
+
+    ``holes`` lists, in ascending order, the log positions that no reply shows. Each needs its own writer, so n of
+    ``writers`` must have been called by the time a reply proves that the n-th of these positions exists.
+    """
     calls_ns = sorted(writer.operation.call for writer in writers)
     for needed, hole in enumerate(holes, start=1):
         reached = observed.reached(hole)
@@ -307,7 +319,7 @@ def _written_before_requested(observed: ObservedLog, scopes: Scopes) -> Iterator
 
 def _requests_for(observed: ObservedLog, entry: spec.Message, scopes: Scopes) -> list[Call]:
     """Return the operations that may have written a log entry: those with the same transaction and content."""
-    if is_removal_by_ban(entry):  # it has no transaction id, so any ban of that user by its author fits
+    if is_removal_by_ban(entry):  # without a transaction id, it matches any ban with the same author and target
         bans: list[Call] = []
         for (log, actor, _), calls in scopes.items():
             if log == observed.key and actor == entry.author:
@@ -354,12 +366,15 @@ def _membership_facts(observed: ObservedLog) -> dict[int, set[Membership]]:
 
 
 def _unexplained_changes(observed: ObservedLog, user: int, facts: Sequence[Membership]) -> Iterator[Nogood]:
-    """Yield a conflict for each two successive facts that differ, if no entry between them can be the cause."""
+    """Yield a conflict wherever a user's membership changes although no message can have changed it.
+
+    ``facts`` says whether the user was a member at various lengths of the chat, and must be sorted by length.
+    """
     for before, after in itertools.pairwise(facts):
         if before.member == after.member:
             continue
         between = [observed.known.get(position) for position in range(before.length + 1, after.length + 1)]
-        if any(_may_move(entry, user) for entry in between):
+        if any(_may_change_membership(entry, user) for entry in between):
             continue
 
         status = {True: "a member", False: "not a member"}
@@ -370,8 +385,8 @@ def _unexplained_changes(observed: ObservedLog, user: int, facts: Sequence[Membe
         yield Nogood(frozenset({before, after, *shown}), "wrong-membership", reason)
 
 
-def _may_move(entry: spec.Message | None, user: int) -> bool:
-    """Return whether an entry may change the user's membership. None stands for one that no reply shows."""
+def _may_change_membership(entry: spec.Message | None, user: int) -> bool:
+    """Return whether an entry may change the user's membership. An unobserved entry, given as None, always may."""
     return entry is None or (entry.kind in MEMBERSHIP and user in spec.affected_members(entry))
 
 
@@ -394,7 +409,10 @@ def _role_violations(observed: ObservedLog) -> Iterator[Nogood]:
 
 
 def _role_allows(chat: spec.Chat, entry: spec.Message) -> bool:
-    """Return whether the author of an action on a user has the role that it requires."""
+    """Return whether the author of a moderation message, such as a ban, outranks the user named in its text.
+
+    Only the owner may assign roles.
+    """
     rank = spec.rank_of(chat, entry.author)
     if entry.kind in spec.ROLES and rank < spec.OWNER_RANK:
         return False
@@ -419,6 +437,7 @@ def _with_roles_after(chat: spec.Chat, entry: spec.Message) -> spec.Chat:
 
 
 def _entries(observed: ObservedLog) -> Iterator[spec.Message]:
+    """Yield every entry that a reply shows, including all versions where replies disagree about a position."""
     for position, entry in interruptible_like(list(observed.known.items()), observed.claimed):
         if position in observed.variants:
             yield from sorted(observed.variants[position])
@@ -492,7 +511,7 @@ def contradiction(assertions: Sequence[Assertion]) -> Contradiction | None:
         return None
 
     made = {statement for assertion in assertions for statement in assertion.statements}
-    for nogood in assertions[0].nogoods:  # all assertions have the same
+    for nogood in assertions[0].nogoods:  # the assertions about one log share this list
         if nogood.statements <= made:
             return Contradiction(tuple(assertions), nogood)
 
@@ -510,7 +529,7 @@ def irreducible(assertions: Sequence[Assertion]) -> Contradiction | None:
         return None
 
     kept = sorted(assertions, key=lambda assertion: call_order(assertion.call))
-    for assertion in sorted(assertions, key=_end_ns, reverse=True):  # latest first, to keep the earliest core
+    for assertion in sorted(assertions, key=_end_ns, reverse=True):  # drop late replies first, to keep the earliest
         rest = [other for other in kept if other is not assertion]
         if rest and contradiction(rest) is not None:
             kept = rest
@@ -518,7 +537,11 @@ def irreducible(assertions: Sequence[Assertion]) -> Contradiction | None:
 
 
 def find(log: int, claimed: Sequence[Claimed], conflicts: Sequence[Nogood], subject: str) -> Contradiction | None:
-    """Return the minimal contradiction in one log that can be detected earliest, or None if there is none."""
+    """Return the minimal contradiction in one log that can be detected earliest, or None if there is none.
+
+    Replies contradict each other if together they imply all the facts of one of ``conflicts``, or if a later reply saw
+    a shorter log. ``subject`` names the log in the report.
+    """
     candidates = _content_contradictions(log, claimed, conflicts, subject)
     conflict = first_window_conflict(claimed)
     if conflict is not None and not _was_lost(log, conflict.earlier, candidates):
@@ -531,23 +554,23 @@ def find(log: int, claimed: Sequence[Claimed], conflicts: Sequence[Nogood], subj
     if best.nogood is None:
         return best
 
-    # Keep only this nogood, so that the same operations cannot produce a different reason.
-    untimed = []
+    # Drop the length bounds and all other conflicts, so that minimizing cannot arrive at a different reason.
+    narrowed = []
     for assertion in best.assertions:
         statements = assertion.statements & best.nogood.statements
-        untimed.append(Assertion(assertion.call, Claim(), statements, (best.nogood,), subject))
-    return irreducible(untimed)
+        narrowed.append(Assertion(assertion.call, Claim(), statements, (best.nogood,), subject))
+    return irreducible(narrowed)
 
 
 def preference(candidate: Contradiction) -> tuple[int, bool, int]:
-    """Return a key that prefers the earliest contradiction, then one about contents, then the smallest."""
+    """Return a sort key for contradictions: earliest first, then contents before lengths, then fewest operations."""
     return candidate.detected_ns, candidate.nogood is None, len(candidate.assertions)
 
 
 def _content_contradictions(
     log: int, claimed: Sequence[Claimed], conflicts: Sequence[Nogood], subject: str
 ) -> list[Contradiction]:
-    """Return a contradiction for each nogood whose statements the replies all make."""
+    """Return a contradiction for each of ``conflicts`` whose facts all follow from the replies in ``claimed``."""
     if not conflicts:
         return []
 
@@ -585,7 +608,10 @@ def by_statement(assertions: Iterable[Assertion]) -> dict[Statement, list[Assert
 
 
 def cover(nogood: Nogood, sources: dict[Statement, list[Assertion]]) -> tuple[Assertion, ...]:
-    """Return a few early replies that together imply all the conflicting facts in ``nogood``; empty if none do."""
+    """Choose a few replies that together imply all the conflicting facts in ``nogood``, preferring early replies.
+
+    ``sources`` maps each fact to the replies that imply it. Return () if no reply implies one of the facts.
+    """
     if not nogood.statements <= sources.keys():
         return ()
 

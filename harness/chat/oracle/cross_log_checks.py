@@ -71,7 +71,7 @@ class _Window(NamedTuple):
 
     @property
     def claimed(self) -> Claimed:
-        """The window as a claim about the length of one log that has all known entries."""
+        """These bounds, expressed as bounds on the length of the log that merges all known entries in id order."""
         most = None if self.high is None else self.high.rank - 1
         if self.low is None or self.uses:
             return Claimed(self.call, Claim(most, 0))
@@ -84,9 +84,9 @@ class _Ranks:
     def __init__(self, logs: Mapping[int, ObservedLog]) -> None:
         entries = [(key, entry) for key, log in logs.items() for entry in log.known.values()]
         # The first message of a chat has the chat's id, even if no reply shows it.
-        entries += [(key, _unobserved(key)) for key, log in logs.items() if key != DIRECTORY and log.is_hole(1)]
+        entries += [(key, _creation_stub(key)) for key, log in logs.items() if key != DIRECTORY and log.is_hole(1)]
         # Each user whose creation no reply shows gets a log with one entry.
-        entries += [(_user_log(user), _unobserved(user)) for user in logs[DIRECTORY].unplaced]
+        entries += [(_user_log(user), _creation_stub(user)) for user in logs[DIRECTORY].unplaced]
 
         by_id = sorted((entry.message_id, key, entry) for key, entry in entries)
         self.bounds = [Bound(rank, key, entry) for rank, (_, key, entry) in enumerate(by_id, start=1)]
@@ -111,7 +111,7 @@ class _Ranks:
         return bounds[count]
 
 
-def _unobserved(new_id: int) -> spec.Message:
+def _creation_stub(new_id: int) -> spec.Message:
     """Return a placeholder for the creation of a chat or a user, of which only the id is known."""
     return spec.Message(1, new_id, "create", 0, "", "")
 
@@ -132,13 +132,14 @@ def find_cross_log_contradiction(evidence: Evidence) -> Contradiction | None:
     windows += _first_uses(evidence, ranks)
     windows += _unobserved_creations(evidence, ranks)
 
-    empty = next((_empty_window(window) for window in windows if window.is_empty), None)
+    empty = next((_empty_window_conflict(window) for window in windows if window.is_empty), None)
     out_of_order = _order_violation(windows)
     candidates = [_contradiction_for(nogood, evidence) for nogood in (empty, out_of_order) if nogood]
     return min(filter(None, candidates), key=preference, default=None)
 
 
 def _duplicate_id(ranks: _Ranks) -> Nogood | None:
+    """Return a conflict for the first two entries, in any logs, that share an id; None if all ids are unique."""
     for first, second in itertools.pairwise(ranks.bounds):
         if first.entry.message_id == second.entry.message_id:
             places = (
@@ -150,7 +151,7 @@ def _duplicate_id(ranks: _Ranks) -> Nogood | None:
 
 
 def _window(evidence: Evidence, ranks: _Ranks, call: Call) -> _Window:
-    """Return the tightest bounds on when an operation took effect, combining what it proves about all logs."""
+    """Return the newest entry that must precede an operation, and the oldest that cannot, across all logs."""
     lows: list[Bound | None] = []
     highs: list[Bound | None] = []
     for log, claim in evidence.claims.get(call, {}).items():
@@ -159,19 +160,22 @@ def _window(evidence: Evidence, ranks: _Ranks, call: Call) -> _Window:
         if claim.most is not None:
             highs.append(ranks.not_reached(log, claim.most))
 
+    # A write of unknown outcome took effect when its entry, which another reply shows, was appended.
     if call in evidence.bound and call not in evidence.repeated:
         log, position = evidence.bound[call]
         highs.append(ranks.not_reached(log, position - 1))
 
+    # An operation follows its caller's creation, unless the caller was rejected as unknown.
     if call in evidence.actors:
         user, exists = evidence.actors[call]
         if exists:
-            lows.append(_existence(evidence, ranks, user))
+            lows.append(_user_creation(evidence, ranks, user))
         else:
-            highs.append(_existence(evidence, ranks, user))
+            highs.append(_user_creation(evidence, ranks, user))
 
     if call.target is Target.NEW_CHAT and is_reuse(call.reply) and not evidence.responses_expire:
-        # The first use came earlier and created this chat. Two chats would be a separate contradiction.
+        # An earlier request used this transaction id, so the chat that it created already existed.
+        # If the transaction created two chats, that is a separate contradiction.
         created = evidence.written.get(call.scope, [])
         if len(created) == 1:
             lows.append(ranks.reached(created[0].log, 1))
@@ -189,7 +193,10 @@ def _first_uses(evidence: Evidence, ranks: _Ranks) -> Iterator[_Window]:
 
 
 def _first_use(evidence: Evidence, ranks: _Ranks, use: Call) -> _Window:
-    """Return what one use of a transaction proves about the first, which saw the length that the response reports."""
+    """Return bounds on when a retried transaction first took effect, derived from ``use``, one of its requests.
+
+    A retry gets the stored response, so the log length in its reply is the length at the first attempt.
+    """
     lows: list[Bound | None] = []
     highs: list[Bound | None] = []
     for log, claim in evidence.claims.get(use, {}).items():
@@ -198,6 +205,8 @@ def _first_use(evidence: Evidence, ranks: _Ranks, use: Call) -> _Window:
             highs.append(ranks.not_reached(log, claim.least))
         elif claim.entries:
             highs.append(ranks.not_reached(log, claim.least - 1))
+
+    # The request got no reply, but another reply shows its entry.
     if use in evidence.bound:
         log, position = evidence.bound[use]
         highs.append(ranks.not_reached(log, position - 1))
@@ -205,9 +214,9 @@ def _first_use(evidence: Evidence, ranks: _Ranks, use: Call) -> _Window:
     actor = actor_of(use.command)
     if use.reply is not None and actor is not None:
         if is_rejected(use.reply, "unknown-user"):
-            highs.append(_existence(evidence, ranks, actor))
+            highs.append(_user_creation(evidence, ranks, actor))
         else:
-            lows.append(_existence(evidence, ranks, actor))
+            lows.append(_user_creation(evidence, ranks, actor))
 
     # Any identical request may have been the first, so only the earliest call bounds the time.
     identical = tuple(other for other in evidence.uses(use) if other.command == use.command)
@@ -215,7 +224,10 @@ def _first_use(evidence: Evidence, ranks: _Ranks, use: Call) -> _Window:
 
 
 def _unobserved_creations(evidence: Evidence, ranks: _Ranks) -> Iterator[_Window]:
-    """Yield a bound for each creation that no reply shows: it follows the earliest call that can have caused it."""
+    """Yield a time bound for each user or chat that exists although no reply shows its creation.
+
+    A request of unknown outcome must have created it, so it cannot be older than the earliest such request.
+    """
     for log, observed in evidence.logs.items():
         creators = [call for call in observed.fillers if call.target is not Target.CHAT]
         if not creators:
@@ -232,8 +244,8 @@ def _unobserved_creations(evidence: Evidence, ranks: _Ranks) -> Iterator[_Window
             yield _Window(first, low=None, high=ranks.not_reached(key, 0), uses=(first,))
 
 
-def _existence(evidence: Evidence, ranks: _Ranks, user: int) -> Bound | None:
-    """Return the entry that created a user."""
+def _user_creation(evidence: Evidence, ranks: _Ranks, user: int) -> Bound | None:
+    """Return the entry that created a user, or None if nothing shows that the user exists."""
     if user in evidence.users:
         return ranks.reached(DIRECTORY, evidence.users[user])
     return ranks.reached(_user_log(user), 1)
@@ -242,13 +254,14 @@ def _existence(evidence: Evidence, ranks: _Ranks, user: int) -> Bound | None:
 def _intersection(
     call: Call, lows: Sequence[Bound | None], highs: Sequence[Bound | None], uses: tuple[Call, ...] = ()
 ) -> _Window:
-    """Return the window between the tightest of these bounds. None is no bound."""
+    """Return the window from the highest of ``lows`` to the lowest of ``highs``, ignoring None in both."""
     low = max(filter(None, lows), default=None)
     high = min(filter(None, highs), default=None)
     return _Window(call, low, high, uses)
 
 
-def _empty_window(window: _Window) -> Nogood:
+def _empty_window_conflict(window: _Window) -> Nogood:
+    """Return the conflict for an operation that must take effect after one entry, yet before an older entry."""
     call, low, high, uses = window
     assert low is not None
     assert high is not None
@@ -259,7 +272,7 @@ def _empty_window(window: _Window) -> Nogood:
 
 
 def _order_violation(windows: Sequence[_Window]) -> Nogood | None:
-    """Return the conflict of two windows that contradict the real-time order of their operations, if any."""
+    """Return a conflict if an operation must precede an entry that already existed when it was called; else None."""
     claimed = [window.claimed for window in windows]
     conflict = first_window_conflict(claimed)
     if conflict is None:
@@ -287,6 +300,7 @@ def _order_violation(windows: Sequence[_Window]) -> Nogood | None:
 
 
 def _statements(low: Bound, high: Bound, *calls: Call) -> frozenset[Statement]:
+    """Return the facts that the entries ``low`` and ``high`` exist and that ``calls`` happened as recorded."""
     occurred = [Occurred(call.index) for call in calls]
     return frozenset({Shows(low.log, low.entry), Shows(high.log, high.entry), *occurred})
 
@@ -306,10 +320,11 @@ def _contradiction_for(nogood: Nogood, evidence: Evidence) -> Contradiction | No
 
 
 def _implies(evidence: Evidence, call: Call, statement: Statement) -> bool:
-    """Return whether an operation proves a statement."""
+    """Return whether ``statement`` says that this operation happened, or names an entry that it proves to exist."""
     if not isinstance(statement, Shows):
         return statement == Occurred(call.index)
 
+    # A user whose creation no reply shows is proved to exist by its own operations.
     actor, exists = evidence.actors.get(call, (0, False))
     if exists and statement.log == _user_log(actor):
         return True
@@ -317,5 +332,5 @@ def _implies(evidence: Evidence, call: Call, statement: Statement) -> bool:
     claim = evidence.claims.get(call, {}).get(statement.log)
     if claim is None:
         return False
-    proves_creation = claim.least > 0 and statement.entry == _unobserved(statement.log)
+    proves_creation = claim.least > 0 and statement.entry == _creation_stub(statement.log)
     return proves_creation or statement.entry in claim.entries

@@ -20,7 +20,11 @@ ANY_SIZE = 2**62
 
 
 def without_directory_sizes(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """If the directory is open, return the history as if it held only the users whose creation was acknowledged."""
+    """Return the history with its user counts rewritten, if it declares that other clients add or remove users.
+
+    The real counts cannot be checked in that case, so the replies are changed to count only the users whose creation
+    the history acknowledges. Any other history is returned unchanged.
+    """
     try:
         lookups = (op.input for op in operations if op.input[0] == "find_user")
         if not any(request.get(OPEN_DIRECTORY) for _, request in lookups):
@@ -29,12 +33,16 @@ def without_directory_sizes(operations: Sequence[Operation]) -> Sequence[Operati
         replies = (op.output for op in operations if op.output is not UNKNOWN)
         user_ids = sorted({reply["user_id"] for reply in replies if reply["type"] == "user_created"}, key=int)
         positions = {user_id: position for position, user_id in enumerate(user_ids, 1)}
-        return [_rewritten(op, positions) for op in operations]
+        return [_without_directory_size(op, positions) for op in operations]
     except DECODE_ERRORS:
         return operations  # a later stage reports the malformed operation
 
 
-def _rewritten(op: Operation, positions: dict[str, int]) -> Operation:
+def _without_directory_size(op: Operation, positions: dict[str, int]) -> Operation:
+    """Return the operation with a reply that does not depend on the real number of users.
+
+    ``positions`` numbers the users that the history creates, from 1 in id order.
+    """
     reply = op.output
     if reply is UNKNOWN:
         return op
@@ -44,6 +52,7 @@ def _rewritten(op: Operation, positions: dict[str, int]) -> Operation:
         return replace(op, output=reply | {"as_of": ANY_SIZE})
 
     _, request = op.input
-    if reply["type"] == "rejected" and "chat" not in request:  # also because others have closed registration
+    if reply["type"] == "rejected" and "chat" not in request:
+        # Such a rejection reports the number of users, and other clients may have caused it by closing registration.
         return without_outcome(op)
     return op

@@ -130,10 +130,11 @@ class ObservedLog:
         return self.known[position]
 
     def is_hole(self, position: int) -> bool:
+        """Return whether the log is known to reach ``position``, although no reply shows the entry there."""
         return position <= self.length and position not in self.known
 
     def reached(self, position: int) -> Milestone | None:
-        """Return the first reply to prove the log at least ``position`` long, or None."""
+        """Return the earliest reply that proves that the log had at least ``position`` entries, or None."""
         index = bisect.bisect_left(self._milestones, position, key=lambda milestone: milestone.length)
         if index == len(self._milestones):
             return None
@@ -141,7 +142,7 @@ class ObservedLog:
 
     @functools.cached_property
     def _milestones(self) -> list[Milestone]:
-        """The replies that returned before all those with a greater length, the shortest first."""
+        """The replies that returned before any reply that reports a longer log, sorted by length and by time."""
         milestones: list[Milestone] = []
         longest_first = sorted(self.claimed, key=lambda claimed: -claimed.claim.least)
         for call, claim in longest_first:
@@ -197,30 +198,35 @@ class Evidence:
         self.responses_expire = False
 
     def _decode(self, scan: _RawScan | None) -> None:
-        """Decode the operations that the fast first pass skipped, and all writes that share a transaction."""
+        """Decode operations into ``decoded``, and group the writes among them by transaction in ``scopes``.
+
+        Without a ``scan``, decode all operations. Otherwise decode only those that the scan skipped and the writes that
+        share a transaction.
+        """
         operations = self.operations
         decode = Decoder().call
         numbers = range(len(operations)) if scan is None else scan.skipped
         decoded = {number: decode(operations[number]) for number in ticking(numbers, self.tick)}
 
-        # Only the decoded scopes show whether writes with one id belong to one transaction.
-        suspects = [] if scan is None else scan.sharing_a_transaction_id(decoded.values())
-        if suspects:
-            decoded |= {number: decode(operations[number]) for number in ticking(suspects, self.tick)}
+        # Different users and chats may use the same transaction id, so only decoding shows which writes are retries.
+        possible_retries = [] if scan is None else scan.sharing_a_transaction_id(decoded.values())
+        if possible_retries:
+            decoded |= {number: decode(operations[number]) for number in ticking(possible_retries, self.tick)}
             decoded = dict(sorted(decoded.items()))
 
         for call in ticking(list(decoded.values()), self.tick):
             if isinstance(call.command, spec.Write):
                 self.scopes.setdefault(spec.scope_of(call.command), []).append(call)
 
-        for number in suspects:
+        for number in possible_retries:
             if len(self.uses(decoded[number])) > 1:
                 self.raw[number] = None
-            else:  # the same id in another scope
+            else:  # not a retry after all
                 del decoded[number]
         self.decoded = decoded
 
     def _add_claims(self) -> None:
+        """Record what each decoded reply proves, and update the lengths and entries of the logs accordingly."""
         for call in ticking(self.calls, self.tick):
             if call.reply is None:
                 continue
@@ -235,7 +241,7 @@ class Evidence:
                         self.add_entry(log, entry)
 
     def add_entry(self, log: ObservedLog, entry: spec.Message) -> None:
-        """Record an entry that a reply shows."""
+        """Record an entry that a reply shows. If its position already has a different entry, keep both as variants."""
         first = log.entry(entry.seq)
         if first is None:
             log.known[entry.seq] = entry
@@ -284,7 +290,7 @@ class Evidence:
                 return (True,)
             return (True, False)
 
-        # No reply shows its creation, but a write of unknown outcome may have created it.
+        # No reply shows the user's creation, but a write of unknown outcome may have created the user.
         if directory.fillers or actor in directory.unplaced:
             return (True, False)
         return (False,)
@@ -327,7 +333,10 @@ class _RawScan:
         self._capacity = len(evidence.operations)  # all logs together have no more entries than there are operations
 
     def run(self) -> _RawScan:
-        """Scan all operations. This is the oracle's hottest loop, so it avoids a function call per operation."""
+        """Append a summary of each operation to ``evidence.raw``, or None if it needs decoding, and return self.
+
+        This is the oracle's hottest loop, so the common cases are inlined to avoid a function call per operation.
+        """
         evidence = self._evidence
         ids = self._ids
         txn_ids = self._txn_ids
@@ -339,12 +348,12 @@ class _RawScan:
             claim: RawClaim | None = None  # stays None for anything unusual, which is then decoded
             reply = op.output
             try:
-                f, request = op.input
+                name, request = op.input
                 if reply is UNKNOWN or op.outcome is not OK:
                     pass
 
-                elif f in RAW_WRITES and reply["type"] == "posted":
-                    kind, text_field = RAW_WRITES[f]
+                elif name in RAW_WRITES and reply["type"] == "posted":
+                    kind, text_field = RAW_WRITES[name]
                     txn_id = request["txn_id"]
                     text = request[text_field] if text_field else ""
                     seq = reply["seq"]
@@ -367,7 +376,7 @@ class _RawScan:
                             txn_ids.append(txn_id)
                             claim = header
 
-                elif f == "read" and reply["type"] == "messages":
+                elif name == "read" and reply["type"] == "messages":
                     after = request["after"]
                     limit = request["limit"]
                     as_of = reply["as_of"]
@@ -387,7 +396,7 @@ class _RawScan:
                                 log.length = as_of
 
                 else:
-                    claim = self._membership_claim(f, request, reply)
+                    claim = self._membership_claim(name, request, reply)
             except DECODE_ERRORS:
                 pass  # the decoder reports the error
 
@@ -408,21 +417,21 @@ class _RawScan:
         shared = {txn_id for txn_id, count in Counter(txn_ids).items() if count > 1}
         numbers = []
         for number, op in enumerate(self._evidence.operations):
-            f, request = op.input
-            if f not in QUERIES and request["txn_id"] in shared and self._evidence.raw[number] is not None:
+            name, request = op.input
+            if name not in QUERIES and request["txn_id"] in shared and self._evidence.raw[number] is not None:
                 numbers.append(number)
         return numbers
 
-    def _membership_claim(self, f: str, request: Any, reply: Any) -> RawClaim | None:
+    def _membership_claim(self, name: str, request: Any, reply: Any) -> RawClaim | None:
         """Return the chat length and membership proved by a member list or a redundant join; otherwise None."""
         reply_type = reply["type"]
         as_of = reply["as_of"]
         if type(as_of) is not int or as_of < 0:
             return None
 
-        if f == "list_members" and reply_type == "members" and type(reply["user_ids"]) is list:
+        if name == "list_members" and reply_type == "members" and type(reply["user_ids"]) is list:
             members = tuple([self._ids[user] for user in reply["user_ids"]])
-        elif f == "join" and reply_type == "unchanged" and type(request["txn_id"]) is str:
+        elif name == "join" and reply_type == "unchanged" and type(request["txn_id"]) is str:
             members = None
         else:
             return None
@@ -432,7 +441,7 @@ class _RawScan:
         actor = self._ids[request["actor"]]
         log = self._evidence.logs[chat]
         log.length = max(log.length, as_of)
-        if f == "join":
+        if name == "join":
             self._txn_ids.append(request["txn_id"])
         return (READ, chat, as_of, actor, members)
 
@@ -446,12 +455,15 @@ class _RawScan:
             recorded += [None] * missing
 
     def _add_message(self, recorded: list[Any], seq: int, message: tuple[Any, ...], header: EntryHeader) -> bool:
-        """Record an acknowledged message. Return False if its position has another message or acknowledgment."""
+        """Store the message of a successful write at position ``seq`` of ``recorded``, a chat's undecoded log.
+
+        Return False if a read showed a different message there, or another write already reported that position.
+        """
         self._extend(recorded, seq)
-        before = recorded[seq - 1]
-        if before is not None:
-            was_read = type(before) is dict
-            return was_read and FIELDS(before) == message
+        existing = recorded[seq - 1]
+        if existing is not None:
+            was_read = type(existing) is dict  # reads store dicts, and writes store tuples
+            return was_read and FIELDS(existing) == message
 
         recorded[seq - 1] = message
         self._evidence.headers.append(header)
@@ -462,11 +474,11 @@ class _RawScan:
         recorded = log.recorded
         self._extend(recorded, after + len(page))
         for seq, item in enumerate(page, after + 1):
-            before = recorded[seq - 1]
-            if before is item:
+            existing = recorded[seq - 1]
+            if existing is item:
                 continue
-            if type(before) is dict:  # an earlier page showed this position
-                if before != item:
+            if type(existing) is dict:  # an earlier page showed this position
+                if existing != item:
                     return False
                 continue
 
@@ -474,11 +486,11 @@ class _RawScan:
             shown_seq = fields[0]
             if type(shown_seq) is not int or shown_seq != seq:
                 return False
-            if before is None:
+            if existing is None:
                 message = _message(fields)
                 log.known[seq] = message
                 self._evidence.headers.append((message.message_id, log.key, seq, message.author, message.kind))
-            elif before != fields:  # its writer was told otherwise
+            elif existing != fields:  # the write acknowledged at this position had a different message
                 return False
             recorded[seq - 1] = item
         return True
@@ -493,7 +505,7 @@ def collect_evidence(history: Sequence[Operation]) -> Evidence:
     tick = getattr(history, "tick", lambda: None)
     evidence = Evidence(interruptible_like(operations, history), tick, raw=False)
 
-    # A chat that only writes of unknown outcome name gets an empty log.
+    # A chat gets a log, which is empty, even if it appears only in unanswered requests.
     named = evidence.logs.keys() | {log_of(call.command) for call in evidence.unanswered}
     logs = _Logs({key: evidence.logs[key] for key in sorted(named)})
     evidence.logs = logs
@@ -503,7 +515,8 @@ def collect_evidence(history: Sequence[Operation]) -> Evidence:
     for log in logs.values():
         log.claimed = interruptible_like([], history)
         log.responses_expire = evidence.responses_expire
-        # More holes than operations cannot be filled, and one corrupt length must not exhaust the memory.
+        # List the positions that no reply shows, but stop once they outnumber the operations that could have written
+        # them. Otherwise one corrupt length could exhaust the memory.
         holes = (position for position in range(1, log.length + 1) if position not in log.known)
         log.holes = list(itertools.islice(holes, len(evidence.calls) + 1))
 
@@ -515,7 +528,11 @@ def collect_evidence(history: Sequence[Operation]) -> Evidence:
 
 
 def _group_claims_by_log(evidence: Evidence) -> None:
-    """Give each log the claims about it, and the lengths at which repeated transactions were first rejected."""
+    """Add what each reply proves about a log to that log's ``claimed`` list.
+
+    Also record in ``decided_at`` the length at which each retried request was rejected or changed nothing. Its first
+    attempt must have run at that length, which lets the search discard other orders early.
+    """
     for call in evidence.calls:
         if call.reply is None:
             continue
@@ -528,7 +545,7 @@ def _group_claims_by_log(evidence: Evidence) -> None:
 
 
 def _normalized(op: Operation) -> Operation:
-    """Return the operation. If only one of "succeeded" and "has a reply" holds, make its outcome and reply unknown."""
+    """Return the operation, marked as unknown if it succeeded without a reply or has a reply without succeeding."""
     if (op.outcome is OK) == (op.output is not UNKNOWN):
         return op
     return replace(op, output=UNKNOWN, outcome=Outcome.UNKNOWN)
@@ -538,17 +555,22 @@ def _responses_expire(evidence: Evidence) -> bool:
     """Return whether the history spans so much time that the service may have dropped responses stored for retries."""
     stamps_ms = sorted(entry_id >> spec.TIME_SHIFT for entry_id, *_ in evidence.headers)
     gaps_ms = [later - earlier for earlier, later in itertools.pairwise(stamps_ms)]
-    steps_ms = sum(min(gap_ms, spec.LOG_TIME_STEP_MS) for gap_ms in gaps_ms)
+
+    # Responses expire by the service's log time, which one write advances by at most ``LOG_TIME_STEP_MS``.
+    log_time_ms = sum(min(gap_ms, spec.LOG_TIME_STEP_MS) for gap_ms in gaps_ms)
 
     # Writes without an entry advance log time too, and their ids are unknown.
     writes = [call for call in evidence.calls if not call.is_query]
-    unseen = max(0, len(writes) - len(stamps_ms))
-    steps_ms += unseen * spec.LOG_TIME_STEP_MS
-    return min(sum(gaps_ms), steps_ms) > spec.RETENTION_MS
+    unseen_writes = max(0, len(writes) - len(stamps_ms))
+    log_time_ms += unseen_writes * spec.LOG_TIME_STEP_MS
+    return min(sum(gaps_ms), log_time_ms) > spec.RETENTION_MS
 
 
 def _find_actors(evidence: Evidence) -> None:
-    """Record whether each operation's user existed, where the operation proves it."""
+    """Record in ``evidence.actors`` whether the caller existed, for each operation that proves it either way.
+
+    Users who existed although no reply shows their creation go in the directory's ``unplaced`` set.
+    """
     for call in evidence.calls:
         actor = actor_of(call.command)
         is_repeated = call in evidence.repeated
@@ -582,7 +604,7 @@ def _find_fillers(evidence: Evidence) -> None:
 
 
 def _add_omitted_chats(evidence: Evidence) -> None:
-    """Record what each chat list proves about the chats that it omits (constraints 4 and 6 in the module docstring)."""
+    """Record what each chat list proves by omitting a chat: its caller had not joined yet, or had already left."""
     claims_if_omitted: dict[int, dict[ObservedLog, Claim]] = defaultdict(dict)  # by user
     for log in evidence.logs.values():
         for user, claim in _omission_claims(log).items():
@@ -597,6 +619,7 @@ def _add_omitted_chats(evidence: Evidence) -> None:
             if log.key not in claims:
                 claims[log.key] = claim
                 log.claimed.append(Claimed(call, claim))
+                # The user may have left, unobserved, at any time until the list returned.
                 log.leavers[actor] = max(call.operation.ret or 0, log.leavers.get(actor, 0))
 
     for log in evidence.logs.values():
@@ -614,13 +637,14 @@ def _omission_claims(log: ObservedLog) -> dict[int, Claim]:
 
     claims = {}
     for user, entries in changes.items():
-        if not any(MEMBERSHIP[entry.kind].after for entry in entries):
+        if not any(MEMBERSHIP[entry.kind].after for entry in entries):  # no entry makes the user a member
             continue
         if len(entries) == 1 and not log.holes:  # the user never left, so the list was read before the join
             claims[user] = Claim(most=entries[0].seq - 1)
         else:
             claims[user] = NO_CLAIM
 
+    # Writes of unknown outcome may have added or removed members without any reply showing it.
     for call in log.fillers:
         for user in users_moved_by(call.command):
             if may_add_member(call.command):
@@ -631,7 +655,11 @@ def _omission_claims(log: ObservedLog) -> dict[int, Claim]:
 
 
 def _drop_early_leavers(log: ObservedLog) -> None:
-    """Keep only the leavers whose chat list may have been read after the log reached its known length."""
+    """Remove from ``log.leavers`` the users whose chat lists all returned before the chat's last known message.
+
+    ``log.leavers`` holds the users who may have left after that message, since their chat list omits the chat. Such a
+    late leave cannot explain a list that returned earlier.
+    """
     saw_shorter_log = [call for call, claim in log.claimed if claim.most is not None and claim.most < log.length]
     earliest_ns = max((call.operation.call for call in saw_shorter_log), default=0)
     log.leavers = {actor: listed_ns for actor, listed_ns in log.leavers.items() if listed_ns >= earliest_ns}

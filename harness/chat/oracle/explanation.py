@@ -85,6 +85,7 @@ def reason(core: Sequence[Operation]) -> str | None:
 
 
 def _describe_failed_search(core: Sequence[Operation]) -> str | None:
+    """Return a sentence that lists the operations for which no valid order exists, or None if there are too many."""
     if len(core) > MAX_NAMED_OPERATIONS:
         return None
 
@@ -156,6 +157,7 @@ def _distinguishing_decimals(*times_ns: int) -> int:
 
 
 def _contradiction(core: Sequence[Operation]) -> Contradiction | None:
+    """Return the contradiction among these operations, or None if only the search showed them to be invalid."""
     if not all(isinstance(op.input, Assertion) for op in core):
         return None
     return contradiction([op.input for op in core])
@@ -177,6 +179,7 @@ def order_anomaly(earlier: Call, later: Call) -> str:
 
 
 def _describe_conflict(earlier: Assertion, later: Assertion) -> str:
+    """Return a sentence saying that ``later`` saw a shorter log, although it began after ``earlier`` returned."""
     returned_ns = earlier.call.operation.ret
     began_ns = later.call.operation.call
     assert returned_ns is not None
@@ -187,17 +190,17 @@ def _describe_conflict(earlier: Assertion, later: Assertion) -> str:
     began = _seconds(began_ns, decimals)
     gap_ms = (began_ns - returned_ns) / NS_PER_MS
     gap_decimals = max(3, decimals - 3)
-    late = f"{gap_ms:.{gap_decimals}f} ms"
+    gap = f"{gap_ms:.{gap_decimals}f} ms"
 
     noun = "user" if earlier.subject == log_name(DIRECTORY) else "message"
     if _is_append(earlier.call):
-        known = f"{_name(earlier.call)} ({noun} {earlier.claim.least}) was acknowledged at {returned}"
+        earlier_clause = f"{_name(earlier.call)} ({noun} {earlier.claim.least}) was acknowledged at {returned}"
     else:
-        known = f"{_name(earlier.call)} had seen {noun} {earlier.claim.least} when it returned at {returned}"
+        earlier_clause = f"{_name(earlier.call)} had seen {noun} {earlier.claim.least} when it returned at {returned}"
 
     if _is_append(later.call):
         place = f"which became {noun} {later.claim.least}"
-        return f"{known}; {_name(later.call)}, {place}, began only at {began}, {late} later"
+        return f"{earlier_clause}; {_name(later.call)}, {place}, began only at {began}, {gap} later"
 
     if isinstance(later.call.reply, spec.Chats) and later.claim.least == 0:
         saw = "did not list the chat"
@@ -205,4 +208,4 @@ def _describe_conflict(earlier: Assertion, later: Assertion) -> str:
         saw = f"was rejected ({later.call.reply.reason}) as of {noun} {later.claim.most}"
     else:
         saw = f"saw only up to {noun} {later.claim.most}"
-    return f"{known}; {_name(later.call)}, which began at {began}, {saw}: {late} stale"
+    return f"{earlier_clause}; {_name(later.call)}, which began at {began}, {saw}: {gap} stale"

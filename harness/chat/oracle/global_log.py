@@ -88,7 +88,10 @@ class GlobalLog:
     # --- authors -----------------------------------------------------------------------------------------------
 
     def _assign_authors(self) -> bool:
-        """Choose the writer of each entry that a reply shows. Return False if a transaction has no first use."""
+        """Decide which operation wrote each observed entry, and collect the writes that may have added the others.
+
+        Return False if the replies to a retried transaction fit no choice of its first attempt.
+        """
         evidence = self.evidence
         for call, claims in evidence.claims.items():
             # A write's entry is in its first claim.
@@ -96,7 +99,7 @@ class GlobalLog:
             if claim.entries:
                 self.authors[call] = (log, claim.least)
 
-        answered: set[Call] = set()  # first uses whose reply a retry received
+        answered: set[Call] = set()  # first attempts that wrote nothing, and whose response is known
         for uses in evidence.scopes.values():
             if len(uses) > 1 and not self._choose_first_use(uses, answered):
                 return False
@@ -135,7 +138,7 @@ class GlobalLog:
         return set(got_stored_response) <= set(candidates)  # different requests cannot share a response
 
     def _set_first_use(self, first: Call, uses: Sequence[Call]) -> None:
-        """Make one use of a transaction the only author of its entry, if there is any, and the others retries."""
+        """Mark ``first`` as the writer of its transaction's entry, if any, and the rest of ``uses`` as retries."""
         for call in uses:
             self.authors.pop(call, None)
         for log, entry in self.evidence.written.get(first.scope, ()):
@@ -143,8 +146,10 @@ class GlobalLog:
         self.retries |= set(uses) - {first}
 
     def _assign_creations(self) -> bool:
-        """For each chat whose first message no reply shows, choose a ``create_chat`` of unknown outcome as its writer.
-        That message has the id of the chat. Return False if there are too few such calls."""
+        """Guess which request of unknown outcome created each chat whose first message no reply shows.
+
+        Add those messages to the evidence. Return False if there are more such chats than requests.
+        """
         logs = self.evidence.logs
         chats = sorted(key for key, log in logs.items() if key != DIRECTORY and log.length)
         without_creation = [chat for chat in chats if logs[chat].entry(1) is None]
@@ -156,12 +161,14 @@ class GlobalLog:
         for chat in without_creation:
             if not creators:
                 return False
+
+            # Prefer a request with the name that chat lists show. There may be none, if the chat was renamed.
             named = (call for call in creators if names.get(chat) in (None, entry_of(call.command).text))
-            creator = next(named, creators[0])  # the chat may have been renamed
+            creator = next(named, creators[0])
 
             creators.remove(creator)
             self._fillers.remove(creator)
-            self.evidence.add_entry(logs[chat], entry_of(creator.command, 1, chat))
+            self.evidence.add_entry(logs[chat], entry_of(creator.command, seq=1, message_id=chat))
             self.authors[creator] = (chat, 1)
         return True
 
@@ -171,7 +178,10 @@ class GlobalLog:
     # --- holes -------------------------------------------------------------------------------------------------
 
     def _headers(self) -> list[EntryHeader] | None:
-        """Summarize each entry in id order. Return None if an unobserved entry cannot be attributed to any request."""
+        """Return the headers of the entries of all logs in id order, guessing the entries that no reply shows.
+
+        Return None if no request can have written one of those entries.
+        """
         logs = self.evidence.logs
         shown = sorted(self.evidence.headers)
         missing = sum(log.length for log in logs.values()) - len(shown)
@@ -183,12 +193,12 @@ class GlobalLog:
         counts = Counter([log for _, log, _, _, _ in shown])
         incomplete = {key: log for key, log in logs.items() if counts[key] < log.length}
         timing = _Timing(self.evidence, incomplete)
-        guesses = self._fill(incomplete, timing)
+        guesses = self._guess_unobserved_entries(incomplete, timing)
         if guesses is None:
             return None
         return self._insert(shown, self._assign_slots(shown, guesses, timing))
 
-    def _fill(self, incomplete: dict[int, ObservedLog], timing: _Timing) -> list[_Guess] | None:
+    def _guess_unobserved_entries(self, incomplete: dict[int, ObservedLog], timing: _Timing) -> list[_Guess] | None:
         """Guess the writer and write time of each entry that no reply shows. Return None if no write fits an entry."""
         candidates: dict[int, list[Call]] = {key: [] for key in incomplete}
         for call in self._fillers:
@@ -204,17 +214,18 @@ class GlobalLog:
                 entry = log.entry(position)
                 if entry is None:
                     self.evidence.tick()
-                    filler = _choose_filler(key, candidates[key], members, timing.not_after[key][position])
-                    if filler is None:
+                    writer = _likeliest_writer(key, candidates[key], members, timing.not_after[key][position])
+                    if writer is None:
                         return None
 
-                    candidates[key].remove(filler)
-                    self.authors[filler] = (key, position)
-                    instant = max(instant, filler.operation.call, timing.not_before[key][position])
+                    candidates[key].remove(writer)
+                    self.authors[writer] = (key, position)
+                    instant = max(instant, writer.operation.call, timing.not_before[key][position])
                     guesses.append(_Guess(key, position, instant))
-                    entry = entry_of(filler.command, position, 0)
+                    entry = entry_of(writer.command, position, message_id=0)
                     self._guessed[key, position] = entry
 
+                # Track the members, because they determine who can have written the next unobserved entry.
                 if entry.kind not in MEMBERSHIP:
                     continue
                 if MEMBERSHIP[entry.kind].after:
@@ -226,10 +237,13 @@ class GlobalLog:
     def _assign_slots(
         self, shown: Sequence[EntryHeader], guesses: Sequence[_Guess], timing: _Timing
     ) -> dict[int, list[_Guess]]:
-        """Return the guesses in each *slot*. Slot n is the gap before ``shown[n]``."""
+        """Decide where each guessed entry goes among ``shown``, the observed entries of all logs in id order.
+
+        Return the guesses by slot, where slot n is the gap before ``shown[n]``. Each gets the earliest slot that fits.
+        """
         locations = [(log, position) for _, log, position, _, _ in shown]
         index = {location: number for number, location in enumerate(locations)}
-        floors = self._floors(index, {guess.log for guess in guesses})
+        floors = self._lowest_slots(index, {guess.log for guess in guesses})
 
         # A guess must precede the next shown entry of its log.
         last_slots: dict[Location, int] = {}
@@ -247,18 +261,19 @@ class GlobalLog:
             log, position, instant = guess
             last_slot = last_slots[log, position]
 
-            # It follows its predecessor, whether that is guessed or shown,
+            # The guess follows the previous entry of its own log, whether that is guessed or shown.
             predecessor = (log, position - 1)
             after_shown_predecessor = index.get(predecessor, -1) + 1
             slot = slot_of.get(predecessor, after_shown_predecessor)
             slot = max(slot, floors[log][position])
 
-            # and every entry that was acknowledged before it can have been written.
+            # It also follows every entry that was acknowledged before its earliest possible write time.
             for number in reversed(range(slot, last_slot)):
                 if timing.acknowledged.get(locations[number], NO_BOUND) < instant:
                     slot = number + 1
                     break
 
+            # Each guess needs an id of its own between those of its neighbors.
             while slot < last_slot and _unused_ids(shown, slot) <= len(in_slot[slot]):
                 slot += 1
             slot_of[log, position] = slot
@@ -266,7 +281,7 @@ class GlobalLog:
         return in_slot
 
     def _insert(self, shown: Sequence[EntryHeader], in_slot: dict[int, list[_Guess]]) -> list[EntryHeader]:
-        """Return the ordered entries ``shown``, merged with the guessed entries in the slots between them."""
+        """Return the observed entries ``shown``, with the guessed entries ``in_slot[n]`` inserted before the n-th."""
         headers: list[EntryHeader] = []
         copied = 0
         for slot, guesses in sorted(in_slot.items()):
@@ -278,9 +293,12 @@ class GlobalLog:
         headers += shown[copied:]
         return headers
 
-    def _floors(self, index: dict[Location, int], logs: set[int]) -> dict[int, list[int]]:
-        """Return, for each position of ``logs``, the lowest index in the merged log at which its entry can go. If a
-        user's chat list does not include an entry yet, that entry must follow all entries that the list includes."""
+    def _lowest_slots(self, index: dict[Location, int], logs: set[int]) -> dict[int, list[int]]:
+        """Return, for each position of ``logs``, the lowest index in the merged log at which its entry can go.
+
+        A chat list reports the lengths of several chats at one instant, so the next entry of any of them follows all
+        the entries that it counts. ``index`` maps each observed entry to its index in the merged log.
+        """
         floors = {log: [0] * (self.evidence.logs[log].length + 2) for log in logs}
         for reply in self._chat_lists():
             if not any(item.chat_id in floors for item in reply.items):
@@ -321,7 +339,10 @@ class _Timing:
             self.not_after[key] = list(accumulate(reversed(self.not_after[key]), min))[::-1]
 
     def _add(self, log: int, least: int, most: int | None, is_write: bool, call_ns: int, return_ns: int) -> None:
-        """Tighten the bounds with one operation's claim and interval."""
+        """Narrow the write times of a log's entries, using one operation.
+
+        The log had at most ``most`` entries at ``call_ns``, and at least ``least`` at ``return_ns``.
+        """
         if is_write and return_ns < self.acknowledged.get((log, least), NO_BOUND):
             self.acknowledged[log, least] = return_ns
         if log in self.not_after:
@@ -340,8 +361,12 @@ def _unused_ids(shown: Sequence[EntryHeader], slot: int) -> int:
     return next_id - previous_id - 1
 
 
-def _choose_filler(log: int, candidates: Iterable[Call], members: set[int], deadline: int) -> Call | None:
-    """Return the write most likely to have added, by ``deadline``, a log entry that no reply shows; or None."""
+def _likeliest_writer(log: int, candidates: Iterable[Call], members: set[int], deadline: int) -> Call | None:
+    """Return the write most likely to have added a log entry that no reply shows, or None if none can have.
+
+    The write must have been called by ``deadline``, and be possible while the chat has these ``members``.
+    ``candidates`` must be in call order.
+    """
     fallback: Call | None = None
     for call in candidates:
         if call.operation.call > deadline:

@@ -72,6 +72,8 @@ class Field(NamedTuple):
 
 
 def _list_of(read_item: Callable[[Any], Any]) -> Callable[[Any], tuple[Any, ...]]:
+    """Return a function that decodes a JSON list to a tuple by applying ``read_item`` to each item."""
+
     def read(value: Any) -> tuple[Any, ...]:
         if not isinstance(value, list | tuple):
             raise TypeError
@@ -247,6 +249,7 @@ class Decoder:
             raise HistoryError(f"{place}: {problem}", advice=advice) from None
 
     def _reply(self, reply: Any) -> spec.Reply:
+        """Decode a reply, which may be wrapped in an object under the key ``reply``."""
         if "type" not in reply:
             reply = reply["reply"]
         kind = reply["type"]
@@ -257,6 +260,7 @@ class Decoder:
         return decoded
 
     def _cached_message(self, item: Any) -> spec.Message:
+        """Decode a message, reusing the earlier result if the same record was decoded before."""
         message_id = item["message_id"]
         cached = self._messages.get(message_id)
         if cached is not None:

@@ -31,6 +31,7 @@ class _LogView(list[Any]):
         return iter(self.visible)
 
     def __getitem__(self, part: Any) -> Any:
+        """Return a slice of the log as a tuple, decoding messages on demand."""
         entries = super().__getitem__(part)
         if self.observed is None or None not in entries:
             return tuple(entries)
@@ -51,7 +52,11 @@ class IncrementalSpec:
     def __init__(
         self, repeated: Collection[Scope] | None = None, observed: Mapping[int, ObservedLog] | None = None
     ) -> None:
-        """Start empty. If ``repeated`` is given, store responses only for these transactions."""
+        """Create a service without users or chats.
+
+        If ``repeated`` is given, responses are stored only for those transactions. ``observed`` holds the logs as the
+        replies show them, for comparison with the messages that commands append.
+        """
         self._transactions = None if repeated is None else {txn_id for _, _, txn_id in repeated}
         self._observed: Mapping[int, ObservedLog] = observed or {}
         self.matches_known_entries = True
@@ -75,7 +80,7 @@ class IncrementalSpec:
             return spec.query(state, command)
 
         if self._transactions is not None and command.txn_id not in self._transactions:
-            # Its response is never needed again, so only log time and the id remain of ``spec.apply``.
+            # The command is never retried, so bypass ``spec.apply``, which would store its response.
             self._advance(proposed_id)
             after, reply = spec.write(state, command, max(self._last_id + 1, proposed_id), rules_version)
         else:
@@ -110,7 +115,7 @@ class IncrementalSpec:
         users = [self._by_id.get(getattr(command, "actor", -1))]
         chat = self._chats.get(log_of(command))
         if chat is not None:
-            users.append(self._by_id.get(chat.owner))  # otherwise the chat would pass to a successor
+            users.append(self._by_id.get(chat.owner))  # if the owner were missing, another member would take over
         elif isinstance(command, spec.OpenDirect):
             users.append(self._by_id.get(command.user_id))
         elif BY_TYPE[type(command)].target in (Target.DIRECTORY, Target.USERS):
@@ -122,6 +127,7 @@ class IncrementalSpec:
         return self._users
 
     def _chats_seen_by(self, command: spec.Command) -> tuple[spec.Chat, ...]:
+        """Return the chats that a command can access: the chat that it names, or else those of its caller."""
         if BY_TYPE[type(command)].target is Target.CHAT:
             chat = self._chats.get(log_of(command))
             return () if chat is None else (chat,)
@@ -139,9 +145,9 @@ class IncrementalSpec:
     def _store_chats(self, chats: tuple[spec.Chat, ...]) -> None:
         """Merge the chats that the specification returned, each holding only its new message, into the stored chats."""
         for chat in chats:
-            if not isinstance(chat.messages, tuple):  # it still has its view, so nothing was appended
+            if not isinstance(chat.messages, tuple):  # appending would have turned the ``_LogView`` into a tuple
                 continue
-            if len(chat.messages) > 1:  # the ban of a member, which is left to the search
+            if len(chat.messages) > 1:  # banning a member appends two messages; only the exact search handles that
                 self.matches_known_entries = False
                 continue
 
@@ -186,10 +192,10 @@ class IncrementalSpec:
     # --- undecoded operations -----------------------------------------------------------------------------------
 
     def post(self, message_id: int, chat_id: int, seq: int, author: int, kind: str) -> bool:
-        """Apply an undecoded send, join or leave whose transaction is not repeated.
+        """Apply a send, join or leave directly, without building a command. It must have no retries.
 
-        Return whether it appends a message with this id and kind at ``seq``; if not, nothing changes. The message
-        itself is looked up in the observed log if a later command needs it.
+        Return False, and change nothing, if the rules do not let it append a message with this id at ``seq``. Only a
+        placeholder is stored; the message is looked up in the observed log if a later command needs it.
         """
         chat = self._chats.get(chat_id)
         if chat is None or seq != len(chat.messages) + 1 or message_id <= self._last_id:
@@ -215,6 +221,7 @@ class IncrementalSpec:
         return chat.guests is None or spec.is_admitted(chat, user)
 
     def _join_or_leave(self, chat: spec.Chat, user: int, kind: str) -> None:
+        """Add or remove a member, and update the chat's invitations, guests and moderators to match."""
         if kind == "join":
             changed = spec.without_invitation(chat, user)
             changed = spec.with_guest(changed, user)

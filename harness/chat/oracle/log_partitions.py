@@ -81,10 +81,10 @@ class Label(NamedTuple):
 
 
 def partitions(history: Sequence[Operation]) -> dict[Hashable, Sequence[Operation]]:
-    """Return one partition per log, preceded by the earliest contradiction in a log, or failing that across logs.
+    """Split a history into parts that can be checked separately: one for each chat, and one for the directory.
 
-    The contradiction comes first because it is decided at once and explains best. Raise ``HistoryError`` for a
-    malformed operation.
+    If some replies contradict each other, they form an extra part. It comes first, because the checker rejects it at
+    once and it gives the clearest explanation. Raise ``HistoryError`` for a malformed operation.
     """
     evidence = collect_evidence(history)
     within_logs = filter(None, [contradiction_in(evidence, log) for log in evidence.logs])
@@ -104,6 +104,7 @@ def partitions(history: Sequence[Operation]) -> dict[Hashable, Sequence[Operatio
 
 
 def contradiction_partition(violation: Contradiction) -> dict[Hashable, Sequence[Operation]]:
+    """Return a single labeled partition that holds the operations of a contradiction."""
     label = Label(violation.assertions[0].subject, is_contradiction=True)
     return {label: assertion_operations(violation)}
 
@@ -112,8 +113,9 @@ def contradiction_in(evidence: Evidence, log: int) -> Contradiction | None:
     """Return the earliest detectable contradiction in one log, or None."""
     observed = evidence.logs[log]
     conflicts = contradictions.nogoods(observed, evidence.scopes)
-    bound = (Claimed(call, NO_CLAIM) for call in evidence.unanswered if evidence.is_bound_to(call, log))
-    return contradictions.find(log, [*observed.claimed, *bound], conflicts, log_name(log))
+    # An unanswered write proves nothing itself, but a conflict about its entry can refer to it.
+    unanswered = (Claimed(call, NO_CLAIM) for call in evidence.unanswered if evidence.is_bound_to(call, log))
+    return contradictions.find(log, [*observed.claimed, *unanswered], conflicts, log_name(log))
 
 
 def assertion_operations(violation: Contradiction) -> list[Operation]:
@@ -136,7 +138,7 @@ def assertion_operations(violation: Contradiction) -> list[Operation]:
 def project(evidence: Evidence, log: int) -> list[Operation]:
     """Return the partition of one log: every operation that concerns it, reduced to that log."""
     observed = evidence.logs[log]
-    projected = [_answered(evidence, call, log, claim) for call, claim in observed.claimed]
+    projected = [_project_answered(evidence, call, log, claim) for call, claim in observed.claimed]
     unanswered = [call for call in evidence.unanswered if evidence.is_bound_to(call, log)]
     unanswered += observed.fillers
 
@@ -147,14 +149,17 @@ def project(evidence: Evidence, log: int) -> list[Operation]:
         unanswered += [call for call in repeated if call.target is Target.NEW_CHAT]
 
     for call in sorted(unanswered, key=call_order):
-        operation = _unanswered(evidence, call, log)
+        operation = _project_unanswered(evidence, call, log)
         if operation is not None:
             projected.append(operation)
     return projected
 
 
 def _existence_checks(evidence: Evidence) -> list[Operation]:
-    """Return a step in the directory for each operation on a chat by a user whose creation no reply shows."""
+    """Return operations that check, in the user directory, whether the callers of operations on chats existed.
+
+    Only users whose creation no reply shows need this; ``cross_log_checks`` covers the others.
+    """
     directory = evidence.logs[DIRECTORY]
     already_included = {call.index for call, _ in directory.claimed}
     checks = []
@@ -167,7 +172,8 @@ def _existence_checks(evidence: Evidence) -> list[Operation]:
     return checks
 
 
-def _answered(evidence: Evidence, call: Call, log: int, claim: Claim) -> Operation:
+def _project_answered(evidence: Evidence, call: Call, log: int, claim: Claim) -> Operation:
+    """Return an answered operation as the search of one log sees it, omitting what its reply says of other logs."""
     reply = call.reply
     assert reply is not None
     if isinstance(reply, spec.Chats) and claim.flaw is None:
@@ -186,6 +192,7 @@ def _answered(evidence: Evidence, call: Call, log: int, claim: Claim) -> Operati
 def _request_with_reply(
     evidence: Evidence, call: Call, log: int, claim: Claim, reply: spec.Reply, retain: Retain
 ) -> Request:
+    """Return the search's input for an operation. ``reply`` gives its entry's id and whether its caller existed."""
     entry = acknowledged_entry(call.command, reply)
     entry_id = 0 if entry is None else entry.message_id
     exists = not is_rejected(reply, "unknown-user")
@@ -206,18 +213,19 @@ def _output(call: Call) -> object:
 # --- operations of unknown outcome -------------------------------------------------------------------------------
 
 
-def _unanswered(evidence: Evidence, call: Call, log: int) -> Operation | None:
+def _project_unanswered(evidence: Evidence, call: Call, log: int) -> Operation | None:
     """Return a write of unknown outcome as an operation on one log, or None if it cannot affect that log."""
     if call not in evidence.repeated:
-        request = _single_use(evidence, call, log)
+        request = _unretried_request(evidence, call, log)
         if request is None:
             return None
         return _projected(call, request, UNKNOWN)
 
-    if evidence.responses_expire:  # then the other uses say nothing about this one
-        return _projected(call, _repeated_use(evidence, call, log), UNKNOWN)
+    if evidence.responses_expire:  # a retry may then run afresh, so its reply says nothing about this attempt
+        return _projected(call, _retried_request(evidence, call, log), UNKNOWN)
 
-    # If a use received the stored response, this one matters only as the first use, which got that response too.
+    # If another attempt received the transaction's response, this write matters only if it ran first and produced
+    # that response, which requires an identical request.
     for use in evidence.uses(call):
         if use.reply is None or is_reuse(use.reply):
             continue
@@ -230,20 +238,24 @@ def _unanswered(evidence: Evidence, call: Call, log: int) -> Operation | None:
     entry = entry_of(call.command)
     written = evidence.written.get((log_of(call.command), entry.author, entry.txn_id))
     if written is not None and content(written[-1].entry) != content(entry):
-        return None  # another use was the first
-    return _projected(call, _repeated_use(evidence, call, log), UNKNOWN)
+        return None  # a different request wrote the transaction's entry
+    return _projected(call, _retried_request(evidence, call, log), UNKNOWN)
 
 
-def _single_use(evidence: Evidence, call: Call, log: int) -> Request | None:
-    """Return the request of a write of unknown outcome that has no retry, or None if no reply can depend on it."""
+def _unretried_request(evidence: Evidence, call: Call, log: int) -> Request | None:
+    """Return the search's input for a write of unknown outcome that was never retried.
+
+    Return None if no reply can depend on whether the write took effect.
+    """
     observed = evidence.logs[log]
     command = call.command
-    if evidence.is_bound_to(call, log):
+    if evidence.is_bound_to(call, log):  # a reply shows the entry that it wrote
         _, position = evidence.bound[call]
         ids = (observed.known[position].message_id,)
         return Request(call, command, observed, NO_CLAIM, ids=ids, bound_to=position, must_append=True)
 
     if call.target is Target.DIRECTORY:
+        # The write may have created a user whose creation no reply shows.
         matters = bool(observed.unplaced or observed.holes)
     else:
         matters = _may_explain_omission(call, observed) or _may_fill(call, observed)
@@ -263,22 +275,25 @@ def _may_explain_omission(call: Call, observed: ObservedLog) -> bool:
 
 
 def _without_unobserved_texts(command: spec.Command) -> spec.Command:
-    """Replace the texts that no reply shows, which makes the writes of one author interchangeable for the search."""
+    """Return a write whose message no reply shows, with placeholders for its transaction id and text.
+
+    This makes such writes by one author equal, so the search need not try them in every order.
+    """
     info = BY_TYPE[type(command)]
     fields = {name for name, value in command._asdict().items() if isinstance(value, str)}
     fields.discard("kind")
-    if info.is_listed:
+    if info.is_listed:  # a chat list may show the text
         fields.discard(info.text)
     return command._replace(**dict.fromkeys(fields, UNOBSERVED))  # type: ignore[arg-type]
 
 
-def _repeated_use(evidence: Evidence, call: Call, log: int) -> Request:
-    """Return the request of a write of unknown outcome that may have been the first use of its transaction."""
+def _retried_request(evidence: Evidence, call: Call, log: int) -> Request:
+    """Return the search's input for a write of unknown outcome that shares its transaction with other requests."""
     bound_to: int | None = None
     ids = _possible_ids(evidence, call, log)
     exists = evidence.may_exist(call)
     if evidence.is_bound_to(call, log) and not evidence.responses_expire:
-        # It can only have written the entry that a reply shows.
+        # A reply shows the transaction's entry, which fixes its position and id and proves that its author existed.
         _, bound_to = evidence.bound[call]
         ids = ids[:1]
         exists = (True,)

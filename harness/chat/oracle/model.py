@@ -38,6 +38,7 @@ class ChatModel(Model[State]):
         return START
 
     def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
+        """Return the states that can follow an operation produced by ``partition``; none if it is illegal here."""
         if isinstance(input, Assertion):
             if not isinstance(state, OpenWorldState):  # the first step of a contradiction
                 state = OpenWorldState()
@@ -50,15 +51,22 @@ class ChatModel(Model[State]):
         return step(input, state, output)
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        """Return one partition per log and one for a contradiction. Raise ``HistoryError`` if malformed."""
-        violation, logged = run_side_checks(operations)
+        """Split a history into one part per log, and an extra part for any replies that contradict each other.
+
+        If a check in ``non_log_checks`` fails, return only its contradiction. Raise ``HistoryError`` for a malformed
+        operation.
+        """
+        violation, remaining = run_side_checks(operations)
         if violation is not None:
             return contradiction_partition(violation)
-        return partitions(logged)
+        return partitions(remaining)
 
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        """Return a verdict on the whole history if a shortcut finds one, otherwise None. The shortcuts are the checks
-        in ``non_log_checks``, replaying one likely order, and, in a long history, checking one chat at a time."""
+        """Return a verdict on the whole history if a shortcut finds one, otherwise None.
+
+        The shortcuts are the checks in ``non_log_checks``, replaying one likely order, and, in a long history, checking
+        one chat at a time.
+        """
         violation, operations = run_side_checks(operations)
         if violation is not None:
             return _confirmed(assertion_operations(violation))
@@ -77,13 +85,13 @@ class ChatModel(Model[State]):
         mark = next((record.value for record in history.observations if record.f == RECORDING_MARK), None)
         if not isinstance(mark, dict):
             return result
-        from harness.chat.replay.run_check import check_run  # it loads the API's routes, which takes time
+        from harness.chat.replay.run_check import check_run  # imported late: loading the API's routes is slow
 
         return check_run(self, history, mark.get("run"), result, deadline_s)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
-        _, logged = run_side_checks(operations)
-        return length_claims(logged)
+        _, remaining = run_side_checks(operations)
+        return length_claims(remaining)
 
     def count_violations(self, operations: Sequence[Operation]) -> Mapping[str, int]:
         return _count_violations(operations)
@@ -153,14 +161,16 @@ class OpenWorld(Model[OpenWorldState]):
 def _count_violations(operations: Sequence[Operation]) -> Counter[str]:
     """Return a lower bound on the number of violations of each anomaly class.
 
-    One violation can break a rule several times: a message stored three times makes three pairs. So each nogood is
-    attributed to the last position, operation or membership that it names, and the largest of the three counts is used.
+    One violation can cause several conflicts: a message stored three times makes three conflicting pairs. So each
+    conflict is blamed on a user's membership, a log position or an operation, and the distinct culprits are counted.
+    Culprits of different kinds may stem from one violation, so only the most frequent kind counts.
+
     Violations across chats and those that only the search finds are not counted.
     """
-    violations, logged = all_side_contradictions(operations)
+    violations, remaining = all_side_contradictions(operations)
     culprits = [_culprit(0, violation.nogood) for violation in violations if violation.nogood is not None]
 
-    evidence = collect_evidence(logged)
+    evidence = collect_evidence(remaining)
     order_anomalies: dict[int, str] = {}  # by operation, because a chat list can be stale in several logs
     for log, observed in evidence.logs.items():
         replaced = _replaced_positions(observed)
@@ -168,8 +178,8 @@ def _count_violations(operations: Sequence[Operation]) -> Counter[str]:
             if not _is_consequence(nogood, observed, replaced):
                 culprits.append(_culprit(log, nogood))
 
-        certain = [claimed for claimed in observed.claimed if claimed.claim.least not in replaced]
-        for earlier, later in window_conflicts(certain):
+        undisputed = [claimed for claimed in observed.claimed if claimed.claim.least not in replaced]
+        for earlier, later in window_conflicts(undisputed):
             order_anomalies.setdefault(later.call.index, explanation.order_anomaly(earlier.call, later.call))
     culprits += [_Culprit(anomaly, Occurred, index) for index, anomaly in order_anomalies.items()]
 
@@ -192,7 +202,11 @@ def _replaced_positions(observed: ObservedLog) -> set[int]:
 
 
 def _is_consequence(nogood: Nogood, observed: ObservedLog, replaced: set[int]) -> bool:
-    """Return whether a nogood only follows from replies that disagree about an entry, which another one reports."""
+    """Return whether a conflict is only a side effect of replies that show different entries at one position.
+
+    Such conflicts are not counted as violations of their own. ``replaced`` holds the positions at which even the
+    entries' ids differ.
+    """
     disputed = _positions_in(nogood) & observed.variants.keys()
     if not disputed:
         return False
@@ -214,6 +228,7 @@ class _Culprit(NamedTuple):
 
 
 def _culprit(log: int, nogood: Nogood) -> _Culprit:
+    """Return what to blame for a conflict: a user's membership, else its last log position, else its last operation."""
     for statement in nogood.statements:
         if isinstance(statement, Membership):
             return _Culprit(nogood.anomaly, Membership, (log, statement.user))

@@ -79,18 +79,25 @@ def all_side_contradictions(history: Sequence[Operation]) -> tuple[Iterator[Cont
     if not rejected and not reopened:
         return violations, operations
 
-    uses = Counter([op.input[1].get("txn_id") for op in operations if isinstance(op.input[1], dict)])
-    violations = chain(violations, _stale_rejections(operations, rejected, uses), _duplicate_direct_chats(operations))
-    return violations, _without(operations, rejected.keys() | reopened, uses)
+    txn_counts = Counter([op.input[1].get("txn_id") for op in operations if isinstance(op.input[1], dict)])
+    stale_rejections = _stale_rejections(operations, rejected, txn_counts)
+    violations = chain(violations, stale_rejections, _duplicate_direct_chats(operations))
+    return violations, _without_operations(operations, rejected.keys() | reopened, txn_counts)
 
 
-def _without(operations: Sequence[Operation], indices: set[int], uses: Counter[str | None]) -> list[Operation]:
-    """Return the history without the replies of the operations with these indices."""
+def _without_operations(
+    operations: Sequence[Operation], indices: set[int], txn_counts: Counter[str | None]
+) -> list[Operation]:
+    """Return the history without the operations that have these indices.
+
+    An operation that shares its transaction id stays, with an unknown outcome, because it may be the reason why another
+    request was rejected. ``txn_counts`` holds the number of requests with each transaction id.
+    """
     remaining = []
     for op in operations:
         if op.index not in indices:
             remaining.append(op)
-        elif _is_repeated(op, uses):  # another use may have been rejected because of it
+        elif _is_repeated(op, txn_counts):
             remaining.append(without_outcome(op))
     return remaining
 
@@ -130,10 +137,10 @@ class _Directory:
 
         self.by_id: dict[int, _Sighting] = {}
         self.by_name: dict[str, _Sighting] = {}
-        for call in (*sorted(creations, key=_returned), *sorted(lookups, key=_returned)):
+        for call in (*sorted(creations, key=_return_time), *sorted(lookups, key=_return_time)):
             for user in _users_shown(call):
-                _learn(self.by_id, user.user_id, user, call)
-                _learn(self.by_name, user.username, user, call)
+                _record_sighting(self.by_id, user.user_id, user, call)
+                _record_sighting(self.by_name, user.username, user, call)
 
     def contradictions(self, call: Call) -> Iterator[Contradiction]:
         """Yield each way in which a user lookup's reply is impossible or disagrees with other replies about users."""
@@ -151,12 +158,12 @@ class _Directory:
                     yield contradiction_of("diverged", reason, SUBJECT, source, call)
 
             requested_ns = self.requested.get(user.username, math.inf)
-            if requested_ns > _returned(call):
+            if requested_ns > _return_time(call):
                 reason = f"the lookup returned {user.username!r} before any client requested its creation"
                 yield contradiction_of("phantom-message", reason, SUBJECT, call)
 
         for user, source in self._omitted_by(call):
-            if _returned(source) < call.operation.call:
+            if _return_time(source) < call.operation.call:
                 reason = f"user {user.user_id}, {user.username!r}, existed before the lookup that omits it was called"
                 yield contradiction_of("stale-read", reason, SUBJECT, source, call)
 
@@ -200,12 +207,14 @@ def _shows_only_requested_users(lookup: Call) -> bool:
     return ids == sorted(set(ids) & set(command.user_ids))
 
 
-def _learn(users: dict[Any, _Sighting], key: int | str, user: spec.User, call: Call) -> None:
-    """Store a user and the call that showed it in ``users[key]``, unless a different user is already stored there. If
-    the same user is, keep the call that returned first."""
+def _record_sighting(users: dict[Any, _Sighting], key: int | str, user: spec.User, call: Call) -> None:
+    """Record in ``users[key]`` that the reply to ``call`` shows ``user``.
+
+    An existing record is replaced only by an earlier reply that shows the same user.
+    """
     sighting = _Sighting(user, call)
     first = users.setdefault(key, sighting)
-    if first.user == user and _returned(call) < _returned(first.source):
+    if first.user == user and _return_time(call) < _return_time(first.source):
         users[key] = sighting
 
 
@@ -217,7 +226,7 @@ def _users_shown(call: Call) -> tuple[spec.User, ...]:
     return ()
 
 
-def _returned(call: Call) -> float:
+def _return_time(call: Call) -> float:
     return math.inf if call.operation.ret is None else call.operation.ret
 
 
@@ -228,8 +237,8 @@ def _duplicate_direct_chats(operations: Sequence[Operation]) -> Iterator[Contrad
     """Yield the pairs of operations that got different direct chats for the same users."""
     first: dict[frozenset[Any], Operation] = {}
     for op in operations:
-        f, request = op.input
-        if f != "open_direct" or "chat_id" not in _reply(op):
+        name, request = op.input
+        if name != "open_direct" or "chat_id" not in _reply(op):
             continue
 
         users = frozenset((request.get("actor"), request.get("user_id")))
@@ -242,7 +251,10 @@ def _duplicate_direct_chats(operations: Sequence[Operation]) -> Iterator[Contrad
 
 
 def opaque_rejections(operations: Sequence[Operation]) -> Mapping[int, Operation]:
-    """Return, by index, the rejections and redundant leaves whose replies withhold the chat's current length."""
+    """Return, by index, the rejections and redundant leaves whose replies withhold the chat's current length.
+
+    A non-member must not learn that length, so it is told 0 or the position at which it last left the chat.
+    """
     no_ops = [op for op in operations if type(op.output) is dict and op.output.get("type") in NO_OP]
     suspects = [op for op in no_ops if _may_withhold_length(op)]
     if not suspects:
@@ -260,10 +272,10 @@ def opaque_rejections(operations: Sequence[Operation]) -> Mapping[int, Operation
 
 
 def _may_withhold_length(no_op: Operation) -> bool:
-    """Return whether a non-member of an existing chat can get this rejection or ``unchanged``."""
+    """Return whether a ``rejected`` or ``unchanged`` reply may have gone to a non-member, hiding the chat's length."""
     if no_op.output["type"] == "unchanged" and no_op.input[0] not in LEAVES:
         return False
-    if no_op.output.get("reason") == "unknown-chat":  # really decided at length 0
+    if no_op.output.get("reason") == "unknown-chat":  # the reported length of 0 is the true one
         return False
     chat, _ = _caller(no_op)
     return chat is not None
@@ -281,13 +293,13 @@ def _position_of_leave(op: Operation) -> Any:
 def _leaves(operations: Sequence[Operation]) -> Iterator[tuple[Caller, Operation]]:
     """Yield each operation that may have caused a leave or removal, with the chat and the affected user."""
     for op in operations:
-        f, request = op.input
+        name, request = op.input
         if type(request) is not dict:
             continue
 
         if request.get("kind") in ("remove", "ban"):
             user = request.get("user_id")
-        elif f in LEAVES:
+        elif name in LEAVES:
             user = request.get("actor")
         else:
             continue
@@ -296,21 +308,24 @@ def _leaves(operations: Sequence[Operation]) -> Iterator[tuple[Caller, Operation
 
 
 def _stale_rejections(
-    operations: Sequence[Operation], rejections: Mapping[int, Operation], uses: Counter[str | None]
+    operations: Sequence[Operation], rejections: Mapping[int, Operation], txn_counts: Counter[str | None]
 ) -> Iterator[Contradiction]:
-    """Yield a stale-read violation for each rejection of a caller whom an earlier reply proved a member or a user."""
-    callers = _Callers(operations, {_caller(op) for op in rejections.values()}, uses)
+    """Yield a stale read for each rejection that an earlier reply disproves.
+
+    Either the caller was reported as unknown after its creation, or it was treated as a non-member after joining.
+    """
+    callers = _Callers(operations, {_caller(op) for op in rejections.values()}, txn_counts)
     for op in rejections.values():
-        if _is_repeated(op, uses):
+        if _is_repeated(op, txn_counts):  # a stored response may legitimately be out of date
             continue
 
-        f, _ = op.input
+        name, _ = op.input
         chat, user = _caller(op)
         code = op.output.get("reason")  # None for a leave or decline that changed nothing
         if code == "unknown-user":
             proof = callers.creations.get(user)
             reason = f"user {user} was rejected as unknown after it had been created"
-        elif code in (None, "not-a-member") and f != "decline":
+        elif code in (None, "not-a-member") and name != "decline":
             proof = callers.proof_of_membership(op)
             reason = f"user {user} was treated as a non-member, but had joined before and had not left"
         else:
@@ -323,7 +338,8 @@ def _stale_rejections(
 class _Callers:
     """The operations that show when the ``rejected`` callers were created, were members, and may have left."""
 
-    def __init__(self, operations: Sequence[Operation], rejected: set[Caller], uses: Counter[str | None]) -> None:
+    def __init__(self, operations: Sequence[Operation], rejected: set[Caller], txn_counts: Counter[str | None]) -> None:
+        """Index the user creations, the leaves, and the replies that show a ``rejected`` caller to be a member."""
         self.creations: dict[Any, Operation] = {}  # by user
         self._as_member: defaultdict[Caller, list[Operation]] = defaultdict(list)
         self._leaves: defaultdict[Caller, list[Operation]] = defaultdict(list)  # removals, too
@@ -342,7 +358,7 @@ class _Callers:
                 _, creator = caller
                 caller = (reply.get("chat_id"), creator)
             # A retry proves nothing, because its stored response may be older than a leave.
-            if caller in rejected and op.input[0] not in LEAVES and not _is_repeated(op, uses):
+            if caller in rejected and op.input[0] not in LEAVES and not _is_repeated(op, txn_counts):
                 self._as_member[caller].append(op)
 
         for caller, op in _leaves(operations):
@@ -363,7 +379,7 @@ class _Callers:
 
 
 def _violation(anomaly: str, reason: str, subject: str, *operations: Operation) -> Contradiction:
-    """Return the contradiction of these undecoded operations."""
+    """Decode the operations, and return a contradiction stating that their replies cannot all be correct."""
     decoder = Decoder()
     calls = [decoder.call(op) for op in operations]
     return contradiction_of(anomaly, reason, subject, *calls)
@@ -381,14 +397,16 @@ def _caller(op: Operation) -> Caller:
     return request.get("chat"), request.get("actor")
 
 
-def _is_repeated(op: Operation, uses: Counter[str | None]) -> bool:
-    """Return whether another operation has the same transaction id, so that the reply may be a stored response. The
-    id's user and chat are ignored, which can only cause some checks to be skipped."""
+def _is_repeated(op: Operation, txn_counts: Counter[str | None]) -> bool:
+    """Return whether another operation has the same transaction id, so that the reply may be a stored response.
+
+    Equal ids of different users or chats count too. That is safe: it can only cause some checks to be skipped.
+    """
     request = op.input[1]
     if type(request) is not dict:
         return False
     txn_id = request.get("txn_id")
-    return txn_id is not None and uses[txn_id] > 1
+    return txn_id is not None and txn_counts[txn_id] > 1
 
 
 # --- deleted texts -------------------------------------------------------------------------------------------------
@@ -408,7 +426,7 @@ UNRESTRICTED_KIND = "react"
 BEYOND_ANY_CHAT = 2**62
 """No message has a sequence number this large."""
 
-_identify = itemgetter("chat", "seq", "kind", "actor", "txn_id")
+_request_key = itemgetter("chat", "seq", "kind", "actor", "txn_id")
 
 
 def _without_deleted_texts(operations: Sequence[Operation]) -> tuple[list[Contradiction], Sequence[Operation]]:
@@ -425,7 +443,11 @@ def _without_deleted_texts(operations: Sequence[Operation]) -> tuple[list[Contra
 
 
 def _without_undeletable_targets(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """Redirect the deletions of edits and reactions that got ``no-such-message``, and their retries."""
+    """Return the history with each rejected deletion of an edit or reaction aimed at a nonexistent message instead.
+
+    Deleting an edit is rejected with ``no-such-message``, as was deleting a reaction in earlier releases. The later
+    checks would expect success, because they use the current rules and see edits of deleted messages as reactions.
+    """
     undeletable: set[MessageKey] = set()
     rejected = []
     for op in _about_messages(operations):
@@ -437,29 +459,30 @@ def _without_undeletable_targets(operations: Sequence[Operation]) -> Sequence[Op
     if not rejected:
         return operations
 
+    # Reads also show edits and reactions whose own replies were lost.
     for op in operations:
         _, request = op.input
         for item in _messages_shown(op):
             if item["kind"] in UNDELETABLE:
                 undeletable.add((request["chat"], item["seq"]))
 
-    deletions = {_identify(request) for request in rejected if (request["chat"], request["seq"]) in undeletable}
+    deletions = {_request_key(request) for request in rejected if (request["chat"], request["seq"]) in undeletable}
     return _redirected(operations, deletions)
 
 
 def _redirected(operations: Sequence[Operation], deletions: set[Any]) -> list[Operation]:
-    """Return the history in which these deletions name messages that do not exist."""
+    """Return the history with each request in ``deletions`` changed to name a message that does not exist."""
     redirected = []
     for op in operations:
-        f, request = op.input
-        if f == "send_about" and _identify(request) in deletions:
-            op = replace(op, input=(f, request | {"seq": BEYOND_ANY_CHAT + request["seq"]}))
+        name, request = op.input
+        if name == "send_about" and _request_key(request) in deletions:
+            op = replace(op, input=(name, request | {"seq": BEYOND_ANY_CHAT + request["seq"]}))
         redirected.append(op)
     return redirected
 
 
 def _about_messages(operations: Sequence[Operation]) -> list[Operation]:
-    """Return the replies, edits, deletions and reactions."""
+    """Return the operations that reply to, edit, delete or react to a message."""
     return [op for op in operations if type(op.input) is tuple and op.input[0] == "send_about"]
 
 
@@ -487,25 +510,28 @@ class _DeletedTexts:
     def _writers(self) -> Iterator[tuple[Any, int, tuple[Any, Any]]]:
         """Yield the chat, the position, and the author and transaction id of each message that can be deleted."""
         for op in self._operations:
-            f, request = op.input
-            if _reply_type(op) == "posted" and (f == "send" or request.get("kind") in DELETABLE):
+            name, request = op.input
+            if _reply_type(op) == "posted" and (name == "send" or request.get("kind") in DELETABLE):
                 yield request["chat"], op.output["seq"], (request["actor"], request["txn_id"])
             for item in _messages_shown(op):
                 if item["kind"] in DELETABLE:
                     yield request["chat"], item["seq"], (item["author"], item["txn_id"])
 
     def emptied(self) -> Iterator[Operation]:
-        """Yield the operations as if the deleted texts had always been empty."""
-        # An attempt of unknown outcome must stay the same request as its rejected retry.
+        """Yield the operations as if the deleted texts had always been empty.
+
+        An empty message cannot be edited, so edits of deleted messages become reactions, unless they were rejected.
+        """
+        # Collect the rejected requests first: an unanswered attempt must remain identical to its rejected retry.
         rejected = set()
         for op in _about_messages(self._operations):
             _, request = op.input
             if _rejection(op) not in (None, REUSED):
-                rejected.add(_identify(request))
+                rejected.add(_request_key(request))
 
         for op in self._operations:
-            f, request = op.input
-            if f not in ("send", "send_about"):
+            name, request = op.input
+            if name not in ("send", "send_about"):
                 yield self._with_emptied_page(op)
                 continue
 
@@ -517,11 +543,11 @@ class _DeletedTexts:
             if _rejection(op) == REUSED:  # without its text, it would be a correct retry
                 continue
 
-            text_field = "text" if f == "send" else "remark"
+            text_field = "text" if name == "send" else "remark"
             changes = {text_field: ""}
-            if edits_deleted and (_reply_type(op) == "posted" or _identify(request) not in rejected):
+            if edits_deleted and (_reply_type(op) == "posted" or _request_key(request) not in rejected):
                 changes["kind"] = UNRESTRICTED_KIND
-            yield replace(op, input=(f, request | changes))
+            yield replace(op, input=(name, request | changes))
 
     def _with_emptied_page(self, op: Operation) -> Operation:
         """Return the operation without the deleted texts that its reply shows."""
@@ -541,8 +567,8 @@ class _DeletedTexts:
     @staticmethod
     def _edited(op: Operation) -> MessageKey:
         """Return the key of the message that a request edits; for other requests, a key that matches none."""
-        f, request = op.input
-        if f == "send_about" and request["kind"] == "edit":
+        name, request = op.input
+        if name == "send_about" and request["kind"] == "edit":
             return request["chat"], request["seq"]
         return request["chat"], None
 

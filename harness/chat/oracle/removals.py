@@ -18,7 +18,10 @@ ADMITTING = ("invite", "make_private")
 
 
 def with_explicit_removals(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """Return the rewritten history."""
+    """Return the history with each ``remove`` request that really withdrew an invitation changed to ``uninvite``.
+
+    If no read shows which of the two a successful request did, its outcome becomes unknown.
+    """
     try:
         rewritten = _rewritten_removals(operations)
     except DECODE_ERRORS:
@@ -29,7 +32,7 @@ def with_explicit_removals(operations: Sequence[Operation]) -> Sequence[Operatio
 
 
 def _rewritten_removals(operations: Sequence[Operation]) -> dict[int, Operation]:
-    """Return, by index, a replacement for each removal that may have appended ``uninvite``."""
+    """Return, by operation index, a replacement for each ``remove`` request that may have withdrawn an invitation."""
     removals = [op for op in _named(operations, "manage") if _request(op)["kind"] == "remove"]
     if not removals:
         return {}
@@ -37,11 +40,14 @@ def _rewritten_removals(operations: Sequence[Operation]) -> dict[int, Operation]
     admitting_chats = {_request(op)["chat"] for op in _named(operations, *ADMITTING)}
     ambiguous = [op for op in removals if _request(op)["chat"] in admitting_chats]
     shown = _kinds_shown(operations, chats={_request(op)["chat"] for op in ambiguous})
-    return {op.index: _explicit(op, shown) for op in ambiguous}
+    return {op.index: _with_actual_kind(op, shown) for op in ambiguous}
 
 
 def _kinds_shown(operations: Sequence[Operation], chats: set[Any]) -> dict[tuple[Any, ...], str]:
-    """Return the kind of each removal that a read of these chats shows, by chat, author and transaction id."""
+    """Find the ``remove`` and ``uninvite`` messages that reads of ``chats`` returned.
+
+    Return the kind of each message, keyed by its chat, author and transaction id.
+    """
     kinds: dict[tuple[Any, ...], str] = {}
     for op in _named(operations, "read"):
         chat = _request(op)["chat"]
@@ -53,7 +59,11 @@ def _kinds_shown(operations: Sequence[Operation], chats: set[Any]) -> dict[tuple
     return kinds
 
 
-def _explicit(op: Operation, shown: dict[tuple[Any, ...], str]) -> Operation:
+def _with_actual_kind(op: Operation, shown: dict[tuple[Any, ...], str]) -> Operation:
+    """Return a ``remove`` operation with its kind set to that of the message it wrote, as found in ``shown``.
+
+    If it wrote a message that no read shows, the kind cannot be known, so its outcome is made unknown instead.
+    """
     name, request = op.input
     kind = shown.get((request["chat"], request["actor"], request["txn_id"]))
     if kind is not None:

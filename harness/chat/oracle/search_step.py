@@ -91,6 +91,7 @@ class Request:
     _key: Hashable = field(init=False)
 
     def __post_init__(self) -> None:
+        """Build the key for equality and hashing. It omits the times, so that interchangeable requests are equal."""
         window = (self.claim.most, self.claim.least, self.call.reply is not None)
         options = (self.ids, self.actor_exists, self.retain, self.bound_to, self.must_append)
         self._key = (self.observed.key, type(self.command), self.command, *window, *options)
@@ -127,7 +128,7 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
     command = request.command
     observed = request.observed
     removals = 0 if request.call.is_no_op else _removals_before(command, state.spec)
-    position = state.length + removals + 1  # of its own entry
+    position = state.length + removals + 1  # where the command's own entry would go
 
     # Most attempts fail on the length alone, which is much cheaper than applying the command.
     most = request.claim.most
@@ -139,7 +140,7 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
         if request.bound_to != position:
             return
     elif request.must_append and observed.key != DIRECTORY and position in observed.known:
-        return  # an unbound write cannot append a known entry
+        return  # a reply shows the entry at this position, and another request wrote it
 
     for actor_exists in request.actor_exists:
         before = _state_for(request, state.spec, actor_exists)
@@ -158,7 +159,10 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
 
 
 def _state_for(request: Request, state: spec.State, actor_exists: bool) -> spec.State:
-    """Return the state to which a request is applied. A chat's partition gets the users that the command needs."""
+    """Return the specification state to which the search applies a request.
+
+    The search of a chat does not track users, so those that the command needs are added here.
+    """
     if request.observed.key == DIRECTORY:
         if request.call.is_query:
             return state._replace(chats=())  # the directory checks only the length of a chat list
@@ -169,15 +173,16 @@ def _state_for(request: Request, state: spec.State, actor_exists: bool) -> spec.
     users = {getattr(request.command, "actor", 0)}
     if isinstance(request.command, spec.OpenDirect):
         users.add(request.command.user_id)
-    if not request.call.is_query:  # a write would pass a chat without its owner to a successor
+    if not request.call.is_query:  # if the owner were missing, a write would make another member the owner
         users.update(chat.owner for chat in state.chats if chat.owner)
     return state._replace(users=tuple(spec.User(user, "") for user in sorted(users)))
 
 
 def _successor(request: Request, state: LogState, after: spec.State, removals: int) -> LogState | None:
-    """Return the search state for the result ``after`` of a write, or None if the evidence rules that result out.
+    """Return the search state that follows a write, or None if the history's replies rule it out.
 
-    ``removals`` is 1 if the write bans a member, which appends a removal before the ban, and otherwise 0.
+    ``after`` is the specification's state after the write. ``removals`` is 1 if the write bans a member, which appends
+    a removal before the ban, and otherwise 0.
     """
     observed = request.observed
     is_directory = observed.key == DIRECTORY
@@ -221,7 +226,10 @@ def _id_of_removal(observed: ObservedLog, position: int, ban_id: int) -> int:
 
 
 def _removal_fits(observed: ObservedLog, removal: spec.Message) -> bool:
-    """Return whether the removal that precedes a ban is as shown. No reply can have seen it as the last entry."""
+    """Return whether the removal that precedes a ban agrees with what the replies show.
+
+    Both entries are appended in one step, so no reply can have seen the log end with the removal.
+    """
     return observed.known.get(removal.seq, removal) == removal and removal.seq != observed.length
 
 
@@ -271,13 +279,15 @@ def _chat_state(observed: ObservedLog, before: LogState, after: spec.State, leng
 
 
 def _drop_unused_response(request: Request, before: spec.State, after: spec.State) -> spec.State:
-    """Return the state without the part of the new stored response that no later operation needs."""
+    """Return ``after`` with the response that a write just stored removed or blanked, unless a retry needs it."""
     if len(after.responses) <= len(before.responses) or request.retain is Retain.RESPONSE:
         return after
     if request.retain is Retain.NOTHING:
         return after._replace(responses=after.responses[:-1])
-    used = after.responses[-1]._replace(reply=UNOBSERVED_REPLY)
-    return after._replace(responses=(*after.responses[:-1], used))
+
+    # Later requests only need to find that the transaction id is taken.
+    blanked = after.responses[-1]._replace(reply=UNOBSERVED_REPLY)
+    return after._replace(responses=(*after.responses[:-1], blanked))
 
 
 def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
@@ -293,12 +303,13 @@ def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
     known = observed.known.get(position)
     if known is not None:
         return known == entry
-    if request.bound_to is not None:
+    if request.bound_to is not None:  # a reply shows this write's entry at another position
         return False
-    if position <= observed.length:  # it fills a hole
+    if position <= observed.length:  # some entry exists here, and no reply shows which
         return True
 
-    # Beyond the known length, an entry matters only if it explains an actor, or a chat that a list omits.
+    # Beyond the greatest reported length, an entry matters only if it creates a user who is known to exist,
+    # or removes a member whose chat list omits this chat.
     if observed.key == DIRECTORY:
         return entry.message_id in observed.unplaced
     if not may_remove_member(request.command):

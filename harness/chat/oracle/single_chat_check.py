@@ -41,13 +41,16 @@ def first_contradiction(operations: Sequence[Operation], tick: Callable[[], None
         parts = _split_by_chat(operations, tick)
     except DECODE_ERRORS:
         return None  # the decoder reports the error
+
+    # Splitting gains nothing with one chat. If stored responses may have expired, it is unsafe, because expiry
+    # depends on the ids of all chats.
     if len(parts.by_chat) < 2 or parts.span_ms > spec.RETENTION_MS:
         return None
 
     violations: list[Contradiction] = []
     for chat, numbers in sorted(parts.by_chat.items()):
         part = interruptible_like([operations[number] for number in sorted(parts.creations + numbers)], operations)
-        if check_total_order(part, tick) is not None:
+        if check_total_order(part, tick) is not None:  # this chat is valid
             continue
         evidence = collect_evidence(part)
         if chat not in evidence.logs:
@@ -59,7 +62,7 @@ def first_contradiction(operations: Sequence[Operation], tick: Callable[[], None
 
 
 class _Parts(NamedTuple):
-    """The numbers of a history's operations, by what they concern."""
+    """The indices of a history's operations: those that create users or chats, and those on each chat."""
 
     creations: list[int]
     by_chat: dict[int, list[int]]
@@ -67,18 +70,21 @@ class _Parts(NamedTuple):
 
 
 def _split_by_chat(operations: Sequence[Operation], tick: Callable[[], None]) -> _Parts:
-    """Group the operations that may have taken effect. Raise one of ``DECODE_ERRORS`` if one is malformed."""
+    """Group the indices of the operations by chat, keeping the creations of users and chats separate.
+
+    Failed operations and chat lists are left out. Raise one of ``DECODE_ERRORS`` if an operation is malformed.
+    """
     creations: list[int] = []
     by_chat: dict[int, list[int]] = defaultdict(list)
     stamps_ms: set[int] = set()
     for number, op in enumerate(ticking(operations, tick)):
-        f, request = op.input
+        name, request = op.input
         if op.outcome is Outcome.FAIL:
             continue
         if op.output is not UNKNOWN:
             stamps_ms.update(_stamps_ms(op.output))
 
-        target = BY_NAME[f].target
+        target = BY_NAME[name].target
         if target is Target.CHAT:
             by_chat[parse_id(request["chat"])].append(number)
         elif target is not Target.OWN_CHATS:

@@ -85,6 +85,7 @@ class _Ordered(Sequence[Operation]):
 
 
 def _replayed_order(operations: Sequence[Operation], tick: Callable[[], None]) -> list[int] | None:
+    """Guess an order of the operations, and return their indices in it if a replay confirms it; otherwise None."""
     log = GlobalLog(Evidence(operations, tick, raw=True))
     if not _is_supported(log.evidence) or not log.build():
         return None
@@ -107,11 +108,11 @@ def _is_supported(evidence: Evidence) -> bool:
                 return False
             continue
 
-        first_claim = next(iter(evidence.claims[call].values()), NO_CLAIM)  # a flaw is in every claim
+        first_claim = next(iter(evidence.claims[call].values()), NO_CLAIM)  # an impossible reply marks all its claims
         if op.outcome is not OK or first_claim.flaw is not None:
             return False
         if isinstance(call.reply, spec.Messages):
-            return False  # the raw scan accepts every correct page
+            return False  # a page is decoded only if the first pass found something wrong with it
     return True
 
 
@@ -182,7 +183,7 @@ class _Schedule:
             return True
 
         if call.reply is None:
-            # It wrote nothing, so it matters only if it stored a response for later uses of its transaction.
+            # An unanswered request that wrote no entry matters only if it stored a response for its retries.
             if call in self._evidence.repeated and call not in log.retries:
                 window = self._first_use_window(call)
                 if window is not None:
@@ -205,7 +206,10 @@ class _Schedule:
         return True
 
     def _reply_window(self, call: Call) -> tuple[int, int]:
-        """Return the lowest and highest rank at which an operation that wrote nothing can get its reply."""
+        """Return the least and greatest length of the merged log at which an operation can get its recorded reply.
+
+        The operation must not have written an entry.
+        """
         log = self._log
         least = 0
         most = NO_BOUND
@@ -216,6 +220,7 @@ class _Schedule:
             if ranks[claim.least + 1] <= most:
                 most = ranks[claim.least + 1] - 1
 
+        # An operation follows its caller's creation, unless the caller was rejected as unknown.
         actor_created = log.users.get(getattr(call.command, "actor", -1))
         if actor_created is not None:
             if is_rejected(call.reply, "unknown-user"):
@@ -234,22 +239,27 @@ class _Schedule:
         return max(least, self._first_ranks[call.scope]), most
 
     def _observe(self, number: int, least: int, most: int) -> None:
+        """Record that operation ``number`` ran while the merged log had between ``least`` and ``most`` entries."""
         self._observers.append(number)
         self._least.append(least)
         self._beyond.append(min(most + 1, self._log.end))
 
     def _list_ranges(self, actor: int, reply: spec.Chats, least: int, most: int) -> tuple[Range, ...]:
-        """Return the ranges of the global log in which the user can be a member of exactly the listed chats."""
-        since, chats = self._chats[actor]
-        period = bisect_right(since, least) - 1
-        if period + 1 == len(since) or since[period + 1] > most:
+        """Return the ranges of lengths of the merged log at which ``actor`` can get the chat list ``reply``.
+
+        Only lengths from ``least`` to ``most`` are considered. A *period* is a range in which the actor joins and
+        leaves no chat.
+        """
+        starts, chats = self._chats[actor]
+        period = bisect_right(starts, least) - 1
+        if period + 1 == len(starts) or starts[period + 1] > most:
             return (Range(least, most),)  # the actor's chats do not change here; the replay compares them with the list
 
         listed = frozenset([item.chat_id for item in reply.items])
         ranges: list[Range] = []
-        while period < len(since) and since[period] <= most:
-            until = since[period + 1] - 1 if period + 1 < len(since) else NO_BOUND
-            first = max(least, since[period])
+        while period < len(starts) and starts[period] <= most:
+            until = starts[period + 1] - 1 if period + 1 < len(starts) else NO_BOUND
+            first = max(least, starts[period])
             last = min(most, until)
             if chats[period] == listed and first <= last:
                 ranges.append(Range(first, last))
@@ -257,8 +267,11 @@ class _Schedule:
         return tuple(ranges)
 
     def _first_use_window(self, call: Call) -> tuple[int, int] | None:
-        """Return the lengths of the merged log between which a retried request first ran, or None if unconstrained.
-        ``call`` is that first attempt, which has an unknown outcome and wrote nothing."""
+        """Return the least and greatest length of the merged log at which a retried request can first have run.
+
+        ``call`` is that first attempt, which has an unknown outcome and wrote nothing. Return None if no reply requires
+        it to have run, or if no length is found at which it would have changed nothing.
+        """
         most = NO_BOUND
         for use in self._evidence.uses(call):
             if use.reply is not None and use.is_no_op:
@@ -272,12 +285,12 @@ class _Schedule:
             return None
 
         # Take the last ranks at which the command is a no-op: a join by a member, or anything else by a non-member.
-        since, chats = self._chats[call.command.actor]  # type: ignore[union-attr]
-        for period in reversed(range(bisect_right(since, most))):
+        period_starts, chats = self._chats[call.command.actor]  # type: ignore[union-attr]
+        for period in reversed(range(bisect_right(period_starts, most))):
             is_member = log_of(call.command) in chats[period]
             if is_member == may_add_member(call.command):
-                return since[period], most
-            most = since[period] - 1
+                return period_starts[period], most
+            most = period_starts[period] - 1
         return None
 
     def _first_rank(self, call: Call) -> int:
@@ -296,7 +309,11 @@ class _Schedule:
         return least
 
     def _sweep(self) -> list[int]:
-        """Return the order that writes each entry as early as the calls allow."""
+        """Return the operation numbers in the order that writes each entry as early as possible.
+
+        Operations are numbered in call order, so the numbers also serve as times. An *observer* is an operation that
+        wrote nothing, and its *window* is the range of ranks, or positions in the merged log, that fit its reply.
+        """
         authors = self._authors
         observers = self._observers
 
@@ -309,7 +326,7 @@ class _Schedule:
 
         order: list[int] = []
         waiting: defaultdict[int, list[int]] = defaultdict(list)  # observers, by the first rank of their window
-        done = 0
+        next_observer = 0
         count = len(observers)
         for rank, next_write in enumerate(next_writes):
             if rank:
@@ -318,17 +335,20 @@ class _Schedule:
                 order += waiting[rank]
 
             # Observers that are called before the next write see this rank, or wait for their window.
-            while done < count and observers[done] <= next_write:
-                least = self._least[done]
+            while next_observer < count and observers[next_observer] <= next_write:
+                least = self._least[next_observer]
                 if least <= rank:
-                    order.append(observers[done])
+                    order.append(observers[next_observer])
                 else:
-                    waiting[least].append(observers[done])
-                done += 1
+                    waiting[least].append(observers[next_observer])
+                next_observer += 1
         return order
 
     def _solve(self) -> list[int] | None:
-        """Find the order with the solver of ``linearizability.log``, which supports predicates."""
+        """Return the operation numbers in an order found by the general log solver, or None if it finds none.
+
+        Unlike ``_sweep``, the solver handles replies that fit several separate ranges of the merged log.
+        """
         operations = self._evidence.operations
         appends = [Append(operations[number], rank, rank) for rank, number in enumerate(self._authors[1:], 1)]
         appends.sort(key=lambda append: (append.op.call, append.op.index))
@@ -346,21 +366,21 @@ class _Schedule:
     def _first_uses_first(self, order: list[int]) -> list[int]:
         """Return ``order`` with each original request moved ahead of its retries, which saw the same log lengths."""
         repeated = {number: call for number, call in self._evidence.decoded.items() if call in self._evidence.repeated}
-        earliest: dict[Scope, int] = {}  # by transaction, the use that comes first in the order
-        moved: dict[int, int] = {}  # that use -> the first use, which goes before it
+        earliest: dict[Scope, int] = {}  # by transaction, the request that comes first in ``order``
+        original_of: dict[int, int] = {}  # retry -> the original request to insert before it
         for number in filter(repeated.__contains__, order):
             call = repeated[number]
             ordered_first = earliest.setdefault(call.scope, number)
             if ordered_first != number and call not in self._log.retries:
-                moved[ordered_first] = number
-        if not moved:
+                original_of[ordered_first] = number
+        if not original_of:
             return order
 
-        already_placed = set(moved.values())
+        already_placed = set(original_of.values())
         result: list[int] = []
         for number in order:
-            if number in moved:
-                result.append(moved[number])
+            if number in original_of:
+                result.append(original_of[number])
             if number not in already_placed:
                 result.append(number)
         return result
