@@ -58,8 +58,11 @@ class WriteQueue:
         return expired
 
     def take(self, room: int, room_bytes: int = DEFAULT_LIMITS.max_group_bytes) -> tuple[tuple[Token, bytes], ...]:
-        """Remove and return the oldest writes, at most ``room`` of them and ``room_bytes`` in total. If ``room_bytes``
-        is positive, the first write is returned whatever its size."""
+        """Remove the oldest writes from the queue, and return them as (token, payload) pairs.
+
+        At most ``room`` writes and ``room_bytes`` bytes are taken. If there is any room, the first write is taken
+        whatever its size, so that a large write cannot block the queue.
+        """
         if room_bytes <= 0:
             return ()
 

@@ -89,6 +89,7 @@ class _Job(msgspec.Struct, frozen=True):
 
 
 def _is_due(heap: list[_WaitingQuery], index: int) -> bool:
+    """Return whether any query in ``heap`` can be answered once log entry ``index`` is applied."""
     return bool(heap) and heap[0].index <= index
 
 
@@ -159,15 +160,18 @@ class Applier(Generic[M]):
         return self._disk_monitor.is_full_for(WRITER) and self.machine.applied_index < self._last_index
 
     def take(self, entries: Sequence[Entry], *, may_delay: bool = False, evicted: int = 0) -> None:
-        """Apply committed entries now or queue them. With ``may_delay`` they may wait to form a larger batch. Entries
-        that are skipped, or queued and ``evicted``, are read from the log later."""
+        """Apply newly committed entries now, or queue them for the background task.
+
+        With ``may_delay``, they may wait briefly to form a larger batch. ``evicted`` is the last index that the Raft
+        log has dropped from memory. If the queue falls that far behind, it is emptied and later refilled from disk.
+        """
         self._last_index = entries[-1].index
         first_index = entries[0].index
         if self._entries and self._entries[0].index <= evicted and first_index == self._queued_index + 1:
             # The queue must not keep in memory what the log has evicted.
             self._queued_index = self._entries[0].index - 1
             self._entries.clear()
-        if first_index > self._queued_index + 1:  # a gap, which ``_refill`` closes
+        if first_index > self._queued_index + 1:  # earlier entries are missing; ``_refill`` will read them all
             self._wake.notify()
             return
 
@@ -184,7 +188,7 @@ class Applier(Generic[M]):
             try:
                 replies = self.machine.apply(entries, commit=False)
             except self.storage_errors:
-                pass  # the task retries and handles the error
+                pass  # the background task retries and handles the error
             else:
                 self._after_apply(entries, replies)
                 return
@@ -204,7 +208,10 @@ class Applier(Generic[M]):
         self._wake.notify()
 
     async def rebuild(self, base: Base) -> None:
-        """Replace the state with the stored snapshot at ``base``, an applied entry. The log is replayed from there."""
+        """Replace a diverged state with the stored snapshot at ``base``, and wait until that is done.
+
+        The snapshot may be older than the current state. The entries after it are then replayed from the log.
+        """
         last_index = max(self._last_index, self.machine.applied_index)
         self.take_snapshot(base)
         self._last_index = last_index
@@ -212,17 +219,20 @@ class Applier(Generic[M]):
         await self._rebuilt.wait()
 
     async def query(self, query: Any, index: int, deadline: float = math.inf) -> Any:
-        """Answer a query once the log entry at ``index`` has been applied (0: do not wait). Raises ``NotDone``, or
-        ``DeadlineExceeded`` at the deadline."""
+        """Return the answer to a query, once the log entry at ``index`` has been applied (0: any state will do).
+
+        Raises ``NotDone`` if the disk is full, or ``DeadlineExceeded`` at the deadline.
+        """
         is_up_to_date = index <= self.machine.applied_index and not self._entries
         if is_up_to_date and self._is_idle and self._can_run_inline((query,)):
-            with suppress(*self.storage_errors):  # the task retries and handles the error
+            with suppress(*self.storage_errors):  # the background task retries and handles the error
                 reply = self.machine.query(query)
                 self._counters.queries += 1
                 return reply
 
         heap = self._queries if self._application.is_short(query) else self._long_queries
-        index = max(index, self.machine.applied_index)  # stale reads must not overtake the others forever
+        # The lowest index is served first, so a stream of queries with index 0 could starve all others.
+        index = max(index, self.machine.applied_index)
         self._counters.waiting_queries += 1
         try:
             with self._futures.open(deadline) as future:
@@ -231,18 +241,25 @@ class Applier(Generic[M]):
                 return await future.wait()
         finally:
             self._counters.waiting_queries -= 1
-            if len(heap) > 2 * self._counters.waiting_queries:  # most are abandoned; their index may never be reached
+            # A cancelled query stays in the heap until its index is applied, which may never happen. Drop such queries
+            # once they are the majority. A sorted list is a valid heap.
+            if len(heap) > 2 * self._counters.waiting_queries:
                 heap[:] = sorted(waiting for waiting in heap if waiting.future.is_open)
 
     async def between_batches(self, job: Callable[[M], T], release: Callable[[T], None] = lambda _: None) -> T:
-        """Run a short job on the worker thread with exclusive access to the state machine. If the caller is cancelled,
-        the result is passed to ``release`` for cleanup."""
+        """Run a short job on the worker thread with exclusive access to the state machine, and return its result.
+
+        If the caller is cancelled, the result is passed to ``release`` for cleanup.
+        """
         wait_for_result = self.schedule(job, release, 0)
         return await wait_for_result()
 
     def schedule(self, job: Callable[[M], T], release: Callable[[T], None], index: int) -> Callable[[], Awaitable[T]]:
-        """Queue a job like ``between_batches``, to run right after entry ``index``, or at once if the state is past it.
-        Return a function that waits for the result, which the caller must call."""
+        """Queue a job to run right after log entry ``index`` is applied, or at once if it already has been.
+
+        Return an async function that waits for the job's result. The caller must await it, or the job's future leaks.
+        If that wait is cancelled, the result is passed to ``release`` for cleanup.
+        """
         future = self._futures.open()
         queued = _Job(index, job, release, future)
         insort(self._jobs, queued, key=lambda job: job.index)
@@ -253,7 +270,7 @@ class Applier(Generic[M]):
                 try:
                     (result,) = await future.wait()
                 except trio.Cancelled:
-                    if queued in self._jobs and index:  # that entry may never be applied
+                    if queued in self._jobs and index:  # the entry that the job waits for may never be applied
                         self._jobs.remove(queued)
                     if isinstance(future.value, tuple):  # the result arrived just after the cancellation
                         release(future.value[0])
@@ -309,7 +326,7 @@ class Applier(Generic[M]):
         if not self._entries and self._queued_index < self._last_index:
             await self._refill()
             if self._snapshot is not None:
-                return  # it has arrived meanwhile, and comes before the entries that are queued now
+                return  # a snapshot arrived during the read, and must be restored before any queued entry
 
         entries = self._next_batch()
         await self._apply(entries, self._queries, self._limits.max_turn_queries)
@@ -318,8 +335,8 @@ class Applier(Generic[M]):
 
         # What is left waits for the next turn, so that other tasks run in between.
         index = self.machine.applied_index
-        has_more = self._entries or (entries and self._queued_index < self._last_index)
-        if has_more or _is_due(self._queries, index) or _is_due(self._long_queries, index):
+        has_more_entries = self._entries or (entries and self._queued_index < self._last_index)
+        if has_more_entries or _is_due(self._queries, index) or _is_due(self._long_queries, index):
             self._wake.notify()
 
         # A job may open a snapshot, which sees only what is committed.
@@ -331,7 +348,7 @@ class Applier(Generic[M]):
             await self._run_job(self._jobs.pop(0))
 
     def _next_batch(self) -> list[Entry]:
-        """Remove and return the entries of one turn. The batch ends where a job has to run."""
+        """Remove and return the next entries to apply, stopping at the first index at which a job is scheduled."""
         sizes_bytes = [len(entry.payload) for entry in islice(self._entries, self._limits.max_apply_entries)]
         count = count_within_bytes(sizes_bytes, self._limits.max_apply_bytes)
         for job in self._jobs:
@@ -340,6 +357,7 @@ class Applier(Generic[M]):
         return [self._entries.popleft() for _ in range(count)]
 
     async def _run_job(self, job: _Job) -> None:
+        """Run a job on the worker thread and deliver its result, or release the result if nobody waits any more."""
         result = await self._run_blocking(job.run, self.machine)
         if job.future.is_open:
             job.future.put((result,))  # wrapped, because the result may be None or an exception
@@ -347,7 +365,10 @@ class Applier(Generic[M]):
             job.release(result)
 
     async def _refill(self) -> None:
-        """Queue the next entries from the log. It lacks them only if a received snapshot is about to be restored."""
+        """Read the next committed entries from the log into the queue.
+
+        The read returns nothing if a received snapshot has replaced those entries and is about to be restored.
+        """
         first = self._queued_index + 1
         entries = await self._read_log(first, self._last_index)
         if entries and first == self._queued_index + 1:  # unless a snapshot has moved the queue meanwhile
@@ -367,6 +388,7 @@ class Applier(Generic[M]):
         self._deliver_results(queries, query_results)
 
     def _after_apply(self, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
+        """Schedule a commit of the newly applied entries, and pass their responses to the node."""
         self._applied.set()
         if self.machine.uncommitted >= self._limits.commit_entries:
             self._commit_is_due = True
@@ -376,6 +398,11 @@ class Applier(Generic[M]):
     async def _try_to_apply(
         self, entries: Sequence[Entry], heap: list[_WaitingQuery], index_after: int, count: int
     ) -> tuple[list[_WaitingQuery], Sequence[Any], list[Any]]:
+        """Make one attempt to apply ``entries`` and then answer up to ``count`` queries from ``heap``.
+
+        ``index_after`` is the applied index once the entries are applied, and decides which queries are due. Return
+        those queries, the responses to the entries, and the answers to the queries.
+        """
         queries = _take_due(heap, index_after, count)
         try:
             if self._can_run_inline([waiting.query for waiting in queries]):
@@ -383,7 +410,7 @@ class Applier(Generic[M]):
             else:
                 replies, query_results = await self._run_blocking(self._apply_and_query, entries, queries)
         except BaseException:
-            for waiting in queries:  # the next attempt answers them
+            for waiting in queries:  # put them back for the next attempt
                 heapq.heappush(heap, waiting)
             raise
         return queries, replies, query_results
@@ -399,10 +426,14 @@ class Applier(Generic[M]):
         return is_disk_healthy and not self._application.may_block and all(map(self._application.is_short, queries))
 
     async def _replace(self, base: Base) -> None:
+        """Replace the state with the stored snapshot at ``base``.
+
+        A snapshot that is not ahead of the state is skipped, unless ``rebuild`` has requested it.
+        """
         rebuilt = self._rebuilt
         self._rebuilt = None
         if rebuilt is None and base.index <= self.machine.applied_index:
-            return  # its entries have been applied already
+            return  # the state already includes everything in the snapshot
 
         def replace() -> None:
             blocks = self._read_snapshot(base)
@@ -421,6 +452,7 @@ class Applier(Generic[M]):
         self._on_restored(base)
 
     async def _retry_while_disk_full(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Return the result of ``attempt``, retrying while the disk is full and serving queries in between."""
         while True:
             try:
                 result = await attempt()
@@ -460,10 +492,12 @@ class Applier(Generic[M]):
     def _apply_and_query(
         self, entries: Sequence[Entry], queries: Iterable[_WaitingQuery]
     ) -> tuple[Sequence[Any], list[Any]]:
+        """Apply entries and then run queries. Return the responses to the entries and the answers to the queries."""
         replies = self.machine.apply(entries, commit=False) if entries else []
         return replies, [self._query(waiting.query) for waiting in queries]
 
     def _query(self, query: Any) -> Any:
+        """Return the answer to a query. If the disk is too full to run it, return (not raise) a ``NotDone``."""
         try:
             return self.machine.query(query)
         except self.storage_errors as error:

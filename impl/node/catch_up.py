@@ -34,6 +34,7 @@ class CatchUp:
         return 0
 
     def note_append(self, append: AppendEntries) -> None:
+        """Update the index that this node must apply before it is ready, from an append by the current leader."""
         if append.term != self._core.term:
             return
 

@@ -144,7 +144,10 @@ class ClusterClock:
         self._chosen_at_ms = wall_ms
 
     def _choose_base(self, own_base: int) -> int:
-        """Return the base of the cluster time: the median of the voters' known bases."""
+        """Return the cluster time as a base, which is a wall-clock time minus this node's monotonic time.
+
+        The result is the median of the voters' bases. While no majority of them is known, the last choice is kept.
+        """
         voters = self._core.configuration.voters
         known = {**self._bases, self._core.node_id: own_base}
         bases = sorted([known[voter] for voter in voters if voter in known])
@@ -169,7 +172,11 @@ class ClusterClock:
         return base
 
     def _settle_dispute(self, earlier: int, later: int) -> int:
-        """Choose between the two medians of an even number of clocks."""
+        """Return which of two disagreeing median clocks to follow, when the number of clocks is even.
+
+        Prefer the one closer to the last undisputed time. Without such a time, prefer the earlier clock, whose error is
+        cheaper to correct, unless it is behind the latest timestamp in the log.
+        """
         undisputed = self._undisputed_base
         if undisputed is not None:
             return min(earlier, later, key=lambda base: abs(base - undisputed))
@@ -180,7 +187,7 @@ class ClusterClock:
     # --- periodic work -----------------------------------------------------------------------------------------------
 
     def check(self) -> None:
-        """Ask the peers that are due, and update the alarm. Call it when time has passed."""
+        """Ask peers for their time when due, recompute the cluster time and update the alarm. Called on Raft ticks."""
         monotonic_ms = self._monotonic_ms()
         if monotonic_ms < self._next_check_ms:
             return
@@ -263,7 +270,10 @@ class ClusterClock:
                 self.ask(source, is_mutual=False)
 
     def receive_report(self, source: NodeId, body: bytes) -> None:
-        """Update a peer's base from its answer, by as little as the round trip allows."""
+        """Update the estimate of a peer's clock from its answer to a time request.
+
+        The estimate moves only as far as the answer requires, so that a slow link does not look like clock skew.
+        """
         try:
             report = msgspec.msgpack.decode(body, type=TimeReport)
         except _UNDECODABLE:
@@ -271,7 +281,8 @@ class ClusterClock:
         if report.request.run_id != self._run_id:
             return
 
-        # The peer read its clock between the question and now, so its base lies between these two.
+        # The peer read its clock between the request and now. That bounds its base: its wall-clock time minus this
+        # node's monotonic time.
         least = report.unix_ms - self._monotonic_ms()
         greatest = report.unix_ms - report.request.asked_ms
         assumed = self._bases.get(source, self._announced_base - self.offset_ms)

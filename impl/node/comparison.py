@@ -182,8 +182,10 @@ class Comparisons:
 
     @property
     def must_abstain(self) -> bool:
-        """Whether this node is out of service for another reason. If its log is in doubt or its files are gone, its
-        state proves nothing, and may be the only copy of some writes."""
+        """Whether this node must stay out of comparisons, because an alarm other than ``DIVERGED`` stops service.
+
+        If its log is in doubt or its files are gone, its state proves nothing, and may be the only copy of some writes.
+        """
         return any(kind != DIVERGED for kind in self.alarms.all_blocking())
 
     @property
@@ -212,7 +214,11 @@ class Comparisons:
     # --- asking for a round ------------------------------------------------------------------------------------------
 
     def check(self) -> None:
-        """Have the state compared after the start, and then periodically. Call it when time has passed."""
+        """Request a comparison round if one is due. Called on Raft ticks.
+
+        The leader requests rounds periodically. Any node requests one while its own state needs confirmation, as it
+        does after a restart.
+        """
         now_s = trio.current_time()
         if now_s < self._next_check_s:
             return
@@ -226,7 +232,7 @@ class Comparisons:
             self._ask(_Request(is_full=True, is_paced=True))
 
     async def end_exports_on_exit(self) -> None:
-        """Background task: when the node stops, end the running exports, for which it would have to wait."""
+        """Background task: abort the running exports when the node stops, so that they do not delay shutdown."""
         try:
             await trio.sleep_forever()
         finally:
@@ -237,7 +243,10 @@ class Comparisons:
         return trio.current_time() >= self._full_round_ended_s + self.min_pause_s
 
     async def compare(self, *, is_full: bool, unless: Callable[[], bool] = lambda: False) -> Participation | None:
-        """Take part in a new round. Return None if the leader begins none, or if ``unless`` becomes true first."""
+        """Request a new comparison round, wait until this node has finished it, and return its ``Participation``.
+
+        Return None if no round begins in time, or if ``unless()`` becomes true before one does.
+        """
         begun = self._last_begun
         deadline = trio.current_time() + self.peer_timeout_s
         while True:
@@ -308,6 +317,7 @@ class Comparisons:
         self._handle(source, message)
 
     def _handle(self, source: NodeId, message: _Message) -> None:
+        """Handle a request for a comparison round, the announcement of a round, or the members' digests."""
         match message:
             case _Request():
                 if self._may_announce(source, message):
@@ -323,6 +333,7 @@ class Comparisons:
                     self._add_readings(part, message.readings)
 
     def _may_announce(self, source: NodeId, request: _Request) -> bool:
+        """Return whether this node is the leader and may now begin the comparison round that ``source`` requests."""
         core = self.driver.core
         if core.leader is None or not self.is_possible or core.configuration.member(source) is None:
             return False
@@ -330,11 +341,12 @@ class Comparisons:
             return False  # a follower may have applied more than this leader knows to be committed
         if request.is_paced and not self._is_pause_over():
             return False
-        # A full round does not wait for those of snapshots, which may follow each other without a pause.
+        # A full round may overlap a snapshot's round. Otherwise back-to-back snapshots could starve it.
         is_busy = any(part.round.satisfies(is_full=request.is_full) for part in self._running)
         return not is_busy and len(self._running) < MAX_RUNNING_ROUNDS
 
     def _announce(self, requester: NodeId, *, is_full: bool) -> None:
+        """Begin a comparison round at the commit index, inviting the requester and all members that can take part."""
         core = self.driver.core
         peers = [peer for peer, progress in core.progress.items() if _can_take_part(progress)]
         announced = Round(
@@ -348,7 +360,7 @@ class Comparisons:
             self._send(member, _Announcement(announced))
 
     def _add_readings(self, part: Participation, readings: dict[NodeId, Reading]) -> None:
-        """Add readings to a round. Its leader passes them on to the members that wait for them."""
+        """Record members' digests for a round. The round's leader also relays them to the members that need them."""
         tally = part.tally
         # A member that has its result needs no more readings, unless the round is full: an operator may want them all.
         served = [member for member in tally.readings if not part.round.is_full and part.is_final(member)]
@@ -357,7 +369,7 @@ class Comparisons:
         tally.readings.update(readings)
         if tally.agreeing() and not was_agreed:
             delay_s = max(trio.current_time() - part.reported_s, 0.0)
-            self._peer_delay_s = min(delay_s, self.peer_timeout_s)  # one paused peer must not make it wait for hours
+            self._peer_delay_s = min(delay_s, self.peer_timeout_s)  # or a paused peer would inflate the timeout
         self._notify_waiters()
 
         if part.leader_id == self._node_id and len(tally.readings) > 1:
@@ -412,6 +424,11 @@ class Comparisons:
             part.duration_s = self.environment.timer_s() - started_s
 
     async def _take_part(self, part: Participation, opened: Callable[[], Awaitable[SnapshotSource | None]]) -> None:
+        """Do this node's work in a comparison round, and then set ``part.done``.
+
+        ``opened`` waits for a view of the state at the round's index. It returns None if that view is unavailable.
+        """
+
         async def progress() -> object:
             """Return a value that changes for as long as the state is worth waiting for."""
             index = self.applier.applied_index
@@ -440,7 +457,10 @@ class Comparisons:
         self._notify_waiters()
 
     async def read(self, part: Participation, write: Callable[[bytes], object] | None = None) -> None:
-        """Export the state, also to ``write``, compare its digest with the others, and set ``part.result``."""
+        """Export the state, compare its digest with those of the other members, and set ``part.result``.
+
+        If ``write`` is given, it receives each exported block, so that the same export can serve as a snapshot.
+        """
         reading = Reading(is_damaged=part.damage is not None)
         if part.state is not None:
             reading = await self.run_blocking(self._digest, part, part.state, write)
@@ -459,7 +479,8 @@ class Comparisons:
         part.result = part.tally.result(self._node_id)
         self._counters.rounds += 1
 
-        # A later round may have overtaken this one, but only a full round looks for all kinds of damage.
+        # Ignore this result if a later round has already concluded. If this round found damage, only a later full
+        # round overrides it, because other rounds do not look for every kind of damage.
         concluded = self._last_concluded if part.damage is None else self._last_concluded_full
         if part.number > concluded:
             self._last_concluded = max(self._last_concluded, part.number)

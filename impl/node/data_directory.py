@@ -101,6 +101,7 @@ def _open(
     stored_index: Callable[[Identity], int],
     limits: Limits,
 ) -> OpenDirectory[M]:
+    """Make one attempt to open the data directory. Damage to the log is raised for the caller to repair."""
     max_bytes = math.inf if config.trace_file else limits.max_log_memory_bytes  # a trace starts with all entries
     wal, recovered = Wal.open(
         disk, config.data_dir, identity, segment_bytes=limits.segment_bytes, max_memory_bytes=max_bytes, check_tail=True

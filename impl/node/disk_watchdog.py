@@ -72,6 +72,7 @@ class WatchedWorker(Worker):
         self._worker.begin(function, *arguments)
 
     async def result(self) -> Any:
+        """Return the result of the current call, after awaiting the ``before_result`` hook if there is one."""
         try:
             result = await self._worker.result()
         except Exception:  # but not a cancellation, after which the call may still run
@@ -146,7 +147,10 @@ class DiskWatchdog:
     # --- hangs -------------------------------------------------------------------------------------------------------
 
     def check_if_due(self, snapshot: Snapshot | None) -> None:
-        """Count the running calls and start an inspection, once per interval. ``snapshot`` is the newest one."""
+        """Once per interval, look for hanging disk calls and start a check for missing files.
+
+        ``snapshot`` is the node's newest snapshot, whose file is checked too.
+        """
         now_s = current_time()
         if now_s < self._due_s:
             return
@@ -173,7 +177,10 @@ class DiskWatchdog:
             self.log_thread.checks = 0
 
     def _inspect(self, snapshot: Snapshot | None, should_probe: bool) -> str | Snapshot:
-        """Return the name of a missing file, or else the snapshot if that is missing, or else ""."""
+        """Look for missing files and, if ``should_probe``, test the disk with a write. Blocks.
+
+        Return the name of a missing file, ``snapshot`` if only its file is missing, or "" if nothing is missing.
+        """
         if name := self._find_missing():
             return name
         if should_probe:
@@ -202,7 +209,7 @@ class DiskWatchdog:
             previous = missing
 
             if isinstance(missing, Snapshot):
-                self._missing = ""  # the node can take another
+                self._missing = ""  # a lost snapshot does not stop service, because the node can take another
                 if is_confirmed:
                     on_snapshot_lost(missing.base, SnapshotMissing(missing.path))
             elif is_confirmed or not missing:
@@ -235,13 +242,13 @@ class DiskWatchdog:
         return find_file(self._disk, self._lock_path) == self._lock_file.file_id
 
     async def _confirm_write(self) -> None:
-        """Return once a finished log write may be acknowledged."""
+        """Wait until a finished log write may be acknowledged: no call hangs, and the files are still in place."""
         self._idle_checks = 0
         wal = self._wal
         while True:
             while not self._is_healthy:
                 await self._updated.wait()
-            # A new segment has its name even if it was created in a directory that has replaced this node's.
+            # A new segment looks in place even if the whole directory was replaced, so check the lock file as well.
             if wal.is_in_place() and (wal.path is self._confirmed_segment or self._has_lock()):
                 self._confirmed_segment = wal.path
                 return
@@ -251,6 +258,7 @@ class DiskWatchdog:
     # --- alarms ------------------------------------------------------------------------------------------------------
 
     def _update_alarms(self) -> None:
+        """Activate or clear the alarms for hangs and missing files, and wake a log write that waits for recovery."""
         limit_s = HANG_CHECKS * self._interval_s
         details = {}
         if self.log_thread.hangs or self._thread.hangs:

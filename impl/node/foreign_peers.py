@@ -73,7 +73,10 @@ class ForeignPeers:
         return is_related(self._introduce(hello.source), hello)
 
     async def screen(self, hello: Hello) -> str:
-        """Return why a peer is foreign, and report it. Return an empty string if nothing shows that it is."""
+        """Return the evidence that a peer comes from another bootstrap or restore, or "" if there is none.
+
+        Such a peer raises an alarm, and may also show that this node's data directory has been superseded.
+        """
         ours = self._introduce(hello.source)
         evidence = why_foreign(ours, hello)
         if not evidence:
@@ -88,7 +91,11 @@ class ForeignPeers:
         return evidence
 
     async def check_superseded(self) -> None:
-        """Decide whether this node is superseded. Call it after pinning a peer too, which may refute a witness."""
+        """Activate or clear the alarm that another data directory has taken this node's place.
+
+        The evidence comes from witnesses: foreign peers that know this node by another directory or incarnation. Call
+        this after recording a peer's directory too, because that may disqualify a witness.
+        """
         if self._pins.is_superseded:
             return
 

@@ -81,26 +81,26 @@ class Deadlines:
         self._watched: list[tuple[float, Token, Future[Any]]] = []  # a heap; includes completed futures
         self._prune_at = self._limits.min_watched_deadlines
         self._sleep = trio.CancelScope()  # until the first deadline
-        self._first = math.inf
+        self._earliest_deadline = math.inf
 
     def watch(self, future: Future[Any], deadline: float) -> None:
-        """Make the future fail with ``DeadlineExceeded`` at the deadline. It fails immediately if the deadline has
-        already passed, as can happen after the process was paused."""
-        if deadline <= current_time():
+        """Make ``future`` fail with ``DeadlineExceeded`` at the deadline, unless it has an outcome by then."""
+        if deadline <= current_time():  # for example, after the process was paused
             future.put(DeadlineExceeded())
             return
 
         if len(self._watched) >= self._prune_at:
             self._prune()
         heapq.heappush(self._watched, (deadline, future.token, future))
-        if deadline < self._first:
-            self._first = deadline
+        if deadline < self._earliest_deadline:
+            self._earliest_deadline = deadline
             self._sleep.deadline = deadline
 
     def _prune(self) -> None:
-        """Drop the completed futures. The heap must double before the next time, so the cost per request is fixed."""
+        """Drop the completed futures from the heap."""
         self._watched = [(deadline, token, future) for deadline, token, future in self._watched if future.value is None]
         heapq.heapify(self._watched)
+        # Letting the heap double before the next pruning keeps the amortized cost per request constant.
         self._prune_at = 2 * len(self._watched) + self._limits.min_watched_deadlines
 
     def _expire(self, now_s: float) -> float:
@@ -110,14 +110,15 @@ class Deadlines:
             if deadline > now_s and future.is_open:
                 return deadline
             heapq.heappop(self._watched)
-            future.put(DeadlineExceeded())  # a completed one ignores it
+            future.put(DeadlineExceeded())  # no effect if the future already has an outcome
         return math.inf
 
     async def run(self) -> None:
         """Background task: time out expired requests."""
         while True:
-            self._first = self._expire(trio.current_time())
-            with trio.CancelScope(deadline=self._first) as self._sleep:
+            self._earliest_deadline = self._expire(trio.current_time())
+            # ``watch`` shortens this sleep when it is given an earlier deadline.
+            with trio.CancelScope(deadline=self._earliest_deadline) as self._sleep:
                 await trio.sleep_forever()
 
 

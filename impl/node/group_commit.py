@@ -68,7 +68,7 @@ class LogWriter:
         self._limits = limits
 
         self._waiting: list[Persist] = []
-        self._begun: Sequence[Persist] = ()  # the waiting batches that are being written
+        self._in_flight: Sequence[Persist] = ()  # the waiting batches that are being written
         self._is_idle = False  # while ``run`` awaits a result, and nothing is being written
         self._wants_new_file = False  # start a new log file after the current write
         self._is_writing = False  # may stay set in an abandoned thread if the disk hangs
@@ -92,17 +92,20 @@ class LogWriter:
             self._begin(())
 
     async def run(self) -> None:
-        """Background task: write queued batches. Raises ``StorageError``."""
+        """Background task: write queued batches, and tell the Raft core when they are durable.
+
+        Waits for space if the disk is full. Raises ``StorageError`` if a write fails for another reason.
+        """
         self._write_next()
         try:
             while True:
                 try:
-                    taken_s, written_bytes = await self._disk.result()
+                    duration_s, written_bytes = await self._disk.result()
                 except DiskFull as error:
                     await self._retry_first_batch(error)
                     continue
 
-                written = self._begun  # empty if only a new file was begun
+                written = self._in_flight  # empty if only a new file was begun
                 del self._waiting[: len(written)]
                 if written:
                     self._disk_monitor.report_success("log")
@@ -110,16 +113,19 @@ class LogWriter:
                 self._write_next()  # first, so that the disk works while the core handles the result
                 if written:
                     self._post(Persisted(written[-1].sequence))
-                    self._count(taken_s, written_bytes)
+                    self._count(duration_s, written_bytes)
         finally:
             self._is_idle = False
 
     async def _retry_first_batch(self, error: DiskFull) -> None:
-        """Write the first batch of a frame that did not fit. If it was alone already, wait for space first."""
-        if len(self._begun) == 1:
+        """Retry a write that found the disk full, with only its first batch, which may still fit.
+
+        If the failed write was a single batch already, report the full disk and pause before the retry.
+        """
+        if len(self._in_flight) == 1:
             self._disk_monitor.report_full("log", error)
             await trio.sleep(RETRY_S)
-        self._begin(self._begun[:1])
+        self._begin(self._in_flight[:1])
 
     def _write_next(self) -> None:
         """Start writing the next queued batches to the log, or go idle. The previous write must have finished."""
@@ -133,7 +139,7 @@ class LogWriter:
 
     def _begin(self, batches: Sequence[Persist]) -> None:
         """Start writing these batches to the log as a single record (frame)."""
-        self._begun = batches
+        self._in_flight = batches
         self._disk_monitor.log_writes_since_s = current_time()
         self._disk.begin(self._write, *merged(batches))
 
@@ -142,7 +148,7 @@ class LogWriter:
         sizes_bytes = (_payload_bytes(batch.entries) for batch in self._waiting)
         count = count_within_bytes(sizes_bytes, self._limits.max_group_bytes)
         for position in range(1, count):
-            if self._waiting[position].base is not None:  # a base starts a new frame
+            if self._waiting[position].base is not None:  # a new log base may replace the earlier entries
                 return self._waiting[:position]
         return self._waiting[:count]
 
@@ -161,11 +167,12 @@ class LogWriter:
             self._is_writing = False
         return self._clock_s() - started, _payload_bytes(entries)
 
-    def _count(self, taken_s: float, written_bytes: int) -> None:
+    def _count(self, duration_s: float, written_bytes: int) -> None:
+        """Add one completed log write to the statistics."""
         self._syncs += 1
         self._written_bytes += written_bytes
-        self._seconds += taken_s
-        self._syncs_by_bucket[bisect_left(SYNC_BUCKETS_S, taken_s)] += 1
+        self._seconds += duration_s
+        self._syncs_by_bucket[bisect_left(SYNC_BUCKETS_S, duration_s)] += 1
 
     def close(self) -> None:
         """Close the log, unless a write is still hanging. All completed writes have already been synced."""
@@ -186,8 +193,10 @@ class LogWriter:
 
 
 def merged(batches: Sequence[Persist]) -> tuple[HardState | None, Sequence[Entry], Base | None]:
-    """Merge batches of log writes into one (term and vote, entries, base) record. ``base`` is the snapshot position at
-    which the log now starts; only the first batch may set it."""
+    """Merge batches of log writes into one record, and return its (term and vote, entries, base).
+
+    The base is the snapshot position at which the log now starts. Only the first batch may set it.
+    """
     if not batches:
         return None, (), None
     if len(batches) == 1:
@@ -198,8 +207,9 @@ def merged(batches: Sequence[Persist]) -> tuple[HardState | None, Sequence[Entry
     for batch in batches:
         hard_state = batch.hard_state or hard_state
         if batch.entries:
+            # A later batch overwrites the entries of earlier batches from its first index on.
             while entries and entries[-1].index >= batch.entries[0].index:
-                entries.pop()  # replaced before it ever reached the disk
+                entries.pop()
             entries.extend(batch.entries)
     return hard_state, entries, batches[0].base
 

@@ -26,7 +26,10 @@ UNANNOUNCED = Lineage()
 
 
 def lineage_of(core: Core, known: Iterable[Pin]) -> Lineage:
-    """Describe a node that knows these directories, its own included."""
+    """Return the summary of this node's origin that it sends in handshakes.
+
+    ``known`` lists the data directories that the node has recorded (pinned), including its own.
+    """
     index, configuration = core.log.committed_configuration(core.commit_index)
     pinned = _owners(known)
     met = {member.node_id for member in configuration.members if (member.node_id, member.incarnation) in pinned}
@@ -90,6 +93,7 @@ def why_foreign(ours: Hello, theirs: Hello) -> str:
 
 
 def _initial_members_differ(ours: Hello, theirs: Hello) -> bool:
+    """Return whether two handshakes show that the nodes' clusters were bootstrapped with different members."""
     have_met = _pin_for(theirs, ours) and _pin_for(ours, theirs)
     if have_met and (ours.configuration_index or theirs.configuration_index):
         return False  # the initial members no longer matter, and a repaired log may have taken them from ``peers``
@@ -119,6 +123,7 @@ def is_related(ours: Hello, theirs: Hello) -> bool:
 
 
 def _adopts(holder: Hello, node: Hello) -> bool:
+    """Return whether ``holder`` lists ``node`` as a member, and ``node`` belongs to no cluster yet."""
     return holder.expects == node.incarnation and not _lineage(node).is_established
 
 
@@ -126,8 +131,10 @@ def _adopts(holder: Hello, node: Hello) -> bool:
 
 
 def is_witness(ours: Hello, theirs: Hello) -> bool:
-    """Whether a foreign peer testifies that this node stands in the place of another directory. One whose own
-    place is taken by another directory here is a stray, and does not count."""
+    """Return whether a foreign peer's handshake is evidence that another data directory holds this node's place.
+
+    A peer does not count if its own directory differs from the one that this node has recorded for it.
+    """
     if _pins_other_directory(ours, theirs):
         return False
     if _pins_other_directory(theirs, ours):
@@ -137,9 +144,10 @@ def is_witness(ours: Hello, theirs: Hello) -> bool:
 
 
 def is_superseded_by(ours: Hello, witness: Hello) -> bool:
-    """Whether one witness is enough: this node is new, or the witness is a member here and has the longer log.
+    """Return whether the handshake of a single foreign peer, ``witness``, proves that this node is superseded.
 
-    In the second case, a majority lost its disks and was formatted again.
+    It does if this node is new. It also does if the peer is listed as a member here and its log is at least as long,
+    which happens when a majority has lost its disks and was formatted again.
     """
     if not _lineage(ours).is_established:
         return True

@@ -61,6 +61,7 @@ class _History(msgspec.Struct, frozen=True, array_like=True):
 
 
 def _decode(body: bytes, kind: type[T]) -> T | None:
+    """Decode a peer's message as type ``kind``. Return None if it is malformed."""
     with suppress(msgspec.MsgspecError, ValueError, RecursionError):
         return msgspec.msgpack.decode(body, type=kind)
     return None
@@ -136,7 +137,10 @@ class LogGuard:
         return self._file.stored
 
     async def run(self) -> None:
-        """Background task: store and send marks, and lead a fenced node back. Raises ``StorageFailed``."""
+        """Background task: keep the integrity file current, send progress marks, and help a fenced node rejoin.
+
+        Raises ``StorageFailed`` if the file cannot be written.
+        """
         while True:
             self._wake = trio.Event()
             if self._has_rejoined and self._core.fence is None:
@@ -156,6 +160,7 @@ class LogGuard:
                 await self._wake.wait()
 
     async def _try_to_store(self, integrity: Integrity) -> None:
+        """Write the integrity file. If the disk is full or the directory is gone, leave it to a later attempt."""
         try:
             await self._run_blocking(self._file.save, integrity)
         except DiskFull:
@@ -166,7 +171,10 @@ class LogGuard:
                 raise
 
     def check(self) -> None:
-        """Do the periodic work. Call it when time has passed, so that an idle node needs no timer for it."""
+        """Send progress marks, notify followers that have lost entries, and schedule a save if one is needed.
+
+        Runs at most once per ``MARK_PERIOD_S``. The node calls it on Raft ticks, so it needs no timer of its own.
+        """
         now_s = trio.current_time()
         if now_s < self._next_check_s:
             return
@@ -188,7 +196,9 @@ class LogGuard:
             integrity = replace(integrity, damaged_end=(0, 0), shared_index=0)
         if self._sent_marks or self.stored.landmarks:  # a node without peers writes nothing
             integrity = replace(integrity, landmarks=self.landmarks.all(), marks=dict(self._peer_marks))
-        if self._sent_marks:  # otherwise, restarts alone could hide a rollback
+        # Count this start only once a peer has connected. Otherwise a rolled-back node could hide the rollback by
+        # restarting until its count reaches the one that its peers remember.
+        if self._sent_marks:
             integrity = replace(integrity, runs=self._runs)
         return integrity
 
@@ -202,11 +212,14 @@ class LogGuard:
         return msgspec.msgpack.encode(_History(self.landmarks.all(), self._peer_marks.get(peer)))
 
     def admit(self, hello: Hello) -> None:
-        """Check the handshake of an accepted peer, before any of its messages."""
+        """Check a peer's handshake for signs that this node has lost data, or that their histories conflict.
+
+        Must be called before any message from the peer is delivered.
+        """
         peer = hello.source
         self._conflicts.pop(peer, None)
         history = _decode(hello.history, _History)
-        if history is None:  # an earlier release
+        if history is None:  # the peer runs an earlier release, which sends no history
             self._sent_marks.pop(peer, None)
             return
 
@@ -221,7 +234,10 @@ class LogGuard:
         self._wake.set()
 
     def _check_growth(self, peer: NodeId, index: int) -> None:
-        """Take note of a committed configuration with other voters. A sole voter that lacks it has forgotten them."""
+        """Fence this node if it believes that it is the only voter, but has forgotten that others were added.
+
+        ``index`` is the log index of a committed configuration with other voters, which ``peer`` has reported.
+        """
         core = self._core
         self._shared_index = max(self._shared_index, index)
         is_sole_voter = core.is_voter and len(all_voters(core.configuration)) == 1
@@ -233,18 +249,20 @@ class LogGuard:
             self._fence(f"node {peer} knows more voters")
 
     def _check_mark(self, peer: NodeId, mark: Mark) -> None:
-        """Fence this node if a peer has seen it further ahead than it is."""
+        """Fence this node if it is behind ``mark``, the progress that it once reported to ``peer``."""
         start = self._at_start
         if mark.run_id == start.run_id:  # a virtual machine can be rolled back with its memory
-            is_ahead = mark.term > self._core.term or mark.index > self._core.log.last_index
+            is_rolled_back = mark.term > self._core.term or mark.index > self._core.log.last_index
         else:
             self._runs = max(self._runs, mark.runs + 1)
-            was_ahead = mark.runs > start.runs or mark.term > start.term or mark.index > start.index
-            is_ahead = was_ahead and not self._fence_count  # one fence covers all that earlier processes knew
-        if is_ahead:
+            started_behind_mark = mark.runs > start.runs or mark.term > start.term or mark.index > start.index
+            # If this process has been fenced before, that fence already covers what was lost before it started.
+            is_rolled_back = started_behind_mark and not self._fence_count
+        if is_rolled_back:
             self._fence(f"its data directory is older than node {peer} has seen it")
 
     def _send_marks(self) -> None:
+        """Send this node's durable progress (its mark) to each peer that has not been sent the current one."""
         core = self._core
         if self._fence_reason or self.stored.runs != self._runs:
             return  # a new mark would overwrite the evidence of a rollback
@@ -259,6 +277,7 @@ class LogGuard:
                 self._notify(peer, MARK_KIND, msgspec.msgpack.encode(mark))
 
     def _receive_mark(self, source: NodeId, body: bytes) -> None:
+        """Remember a peer's progress mark. The first mark after the peer has started is stored without delay."""
         mark = _decode(body, Mark)
         if mark is None:
             return
@@ -267,7 +286,8 @@ class LogGuard:
         self._peer_marks[source] = mark
 
     def _receive_loss(self, source: NodeId, body: bytes) -> None:
-        if _decode(body, int) == self._core.term:  # a repeated notice is from before the term in which it rejoined
+        """Fence this node, because the leader reports that it lacks entries that it had acknowledged."""
+        if _decode(body, int) == self._core.term:  # a notice from an earlier term may predate the repair
             self._fence(f"it lacks entries that it had acknowledged to node {source}")
 
     # --- fencing -----------------------------------------------------------------------------------------------------
@@ -294,11 +314,12 @@ class LogGuard:
 
     @property
     def _fence_id(self) -> bytes:
-        """Names the current fence, so that no earlier report counts."""
+        """A unique id of the current fence. Peers echo it, so that replies to an earlier fence can be ignored."""
         return f"{self._at_start.run_id}-{self._fence_count}".encode()
 
     @property
     def _needs_reports(self) -> bool:
+        """Whether this node is fenced and should keep asking its peers where their logs end."""
         if not self._fence_reason:
             return False
         # Without a leader, the best log may have lost an unsynced end since its report. Under a leader, new reports
@@ -312,6 +333,7 @@ class LogGuard:
             self._try_to_rejoin()
 
     def _own_report(self) -> LogReport:
+        """Return a report of this node's log for a fenced node. A diverged log is reported as empty."""
         core = self._core
         position = (0, 0) if self._divergence else (core.log.last_term, core.log.last_index)
         return LogReport(
@@ -322,6 +344,7 @@ class LogGuard:
         self._notify(source, LOG_REPORT_KIND, msgspec.msgpack.encode((request, self._own_report())))
 
     def _receive_report(self, source: NodeId, body: bytes) -> None:
+        """Record a peer's report of where its log ends, and rejoin the cluster if enough peers have reported."""
         answer = _decode(body, tuple[bytes, LogReport])
         if answer is None:
             return
@@ -348,11 +371,14 @@ class LogGuard:
     # --- diverging ---------------------------------------------------------------------------------------------------
 
     def accepts(self, message: Message) -> bool:
-        """Return whether the core may get a message now. The driver calls this just before the step."""
+        """Return whether a peer's message may be passed to the Raft core.
+
+        If the message shows that the current leader's history contradicts this node's, also fence the node for good.
+        """
         if self._divergence:
             return False
-        can_change_log = type(message) is AppendEntries or type(message) is InstallSnapshot
-        if not can_change_log:
+        # Only messages that change the log can contradict this node's history.
+        if type(message) is not AppendEntries and type(message) is not InstallSnapshot:
             return message.source not in self._conflicts
 
         core = self._core

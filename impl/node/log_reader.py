@@ -27,7 +27,10 @@ class LogReader:
         self._wake = Wakeup()
 
     async def read(self, first: int, last: int) -> tuple[Entry, ...]:
-        """Return entries from ``first`` on, up to ``last`` at most; none if compacted. Raises ``StorageError``."""
+        """Return consecutive log entries from index ``first`` up to at most ``last``, from memory or from disk.
+
+        The result may stop short of ``last``, and is empty if ``first`` has been compacted. Raises ``StorageError``.
+        """
         if first > self._log.evicted:
             return self._log.slice(first, last)
 
@@ -63,6 +66,7 @@ class LogReader:
                 await self._load_for(next(iter(self._waiting_peers)))
 
     async def _load_for(self, peer: NodeId) -> None:
+        """Read the entries that ``peer`` needs next from disk, and pass them to the Raft core."""
         progress = self._driver.core.progress.get(peer)
         entries: tuple[Entry, ...] = ()
         if progress is not None:  # otherwise the member is gone, or this node no longer leads

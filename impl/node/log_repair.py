@@ -85,7 +85,7 @@ class LogRepair:
         self._snapshots.has_accounts = owner is not None and owner.has_accounts
 
     def run(self, damage: StorageError) -> None:
-        """Repair the directory, which has raised ``damage``. Raises that again if it cannot be repaired."""
+        """Repair the data directory after opening it failed with ``damage``. Re-raises ``damage`` if that fails."""
         lock = lock_directory(self._disk, self._directory)
         try:
             finish_replacement(self._disk, self._directory)
@@ -185,8 +185,11 @@ class LogRepair:
     def _base_past_damage(
         self, salvage: Salvage, base: Base, damage: StorageError, *, is_sole_voter: bool, may_export: bool = True
     ) -> Base:
-        """Return a base from which the intact entries reach the end of the log, or raise ``damage``. If ``base`` is not
-        one, the stored state becomes the newest snapshot."""
+        """Return a snapshot position from which the salvaged entries reach the end of the log without a gap.
+
+        That is ``base`` if possible. Otherwise, if ``may_export``, the stored state is saved as a new snapshot that
+        covers the gap. Raises ``damage`` if neither works.
+        """
 
         def last_index_from(start: Base) -> int:
             return _last(start, salvage.entries_after(start, is_sole_voter=is_sole_voter)).index

@@ -114,8 +114,9 @@ class HealthMonitor:
         return {member.node_id: self._health(member.node_id) for member in core.configuration.members}
 
     def _health(self, node_id: NodeId) -> MemberHealth:
+        """Return a member's health, from its answers to heartbeats and its latest report."""
         progress = self._driver.core.progress.get(node_id)
-        if progress is None:  # only the leader has none
+        if progress is None:  # this member is the leader, which tracks only its peers' progress
             return self._own_health()
 
         health = self._health_from_heartbeats(progress)
@@ -230,6 +231,7 @@ class HealthMonitor:
         }
 
     def _log_changes(self, leader: Leader, down: set[NodeId]) -> None:
+        """Log the peers that have become unreachable or reachable again. ``down`` holds those now unreachable."""
         for peer in sorted(down - self._logged_down):
             log.warning("peer is unreachable", peer=peer, do="check that the node runs, its log, and the network")
         for peer in sorted(self._logged_down - down):

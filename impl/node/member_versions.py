@@ -66,7 +66,10 @@ class MemberVersions:
         return tuple(self._records.values())
 
     async def record(self, hello: Hello) -> None:
-        """Record what a pinned peer announces about itself and others. One task at a time may change the pins."""
+        """Record the releases that a peer's handshake reports for the peer itself and for other nodes.
+
+        The peer's directory must already be pinned. The caller ensures that no other task changes the pins meanwhile.
+        """
         self._assume(min(hello.schema, LAST_UNRECORDED_SCHEMA))
         for reported in hello.versions:
             if self._is_newer(reported):
@@ -88,7 +91,10 @@ class MemberVersions:
         self._connected.pop(peer, None)
 
     def _assume(self, schema: int) -> None:
-        """Keep exactly one record per pin. Those that nobody has observed get at most this schema version."""
+        """Make sure that exactly the pinned peers have a version record.
+
+        A peer whose release no node has observed is assumed to support at most schema version ``schema``.
+        """
         records = {}
         for pin in self._pins.all:
             assumed = PeerVersion(pin.node_id, pin.incarnation, ASSUMED, format=0, schema=schema, has_program=True)

@@ -136,7 +136,7 @@ class PeerVerifier:
         fatal ``StorageFailed`` if the directory cannot be recorded.
         """
         if hello.incarnation == NO_INCARNATION:
-            raise NotAdmitted  # the refusal tells it what this node knows
+            raise NotAdmitted  # the peer has no data directory yet, and needs only the handshake in the refusal
 
         presented = Pin(hello.source, hello.incarnation, hello.directory_id)
         listed = member_at(index, configuration, presented.node_id)
@@ -152,7 +152,7 @@ class PeerVerifier:
             claimed_index = hello.configuration_index if is_same_cluster else 0
             self._check_incarnation(MemberAt(claimed_index, presented.incarnation), presented, listed)
             if self._foreign and not self._foreign.is_related(hello):
-                raise NotAdmitted  # one of the two waits to be added, perhaps to another cluster
+                raise NotAdmitted  # this node or the peer waits to be added, perhaps to another cluster
 
             others = [pin for pin in hello.pins if pin.node_id != self._identity.node_id]
             if new_pins := self._pins.new_pins(presented, others):
@@ -190,6 +190,7 @@ class PeerVerifier:
             self._present[presented.node_id] = claimed
 
     async def _remember(self, presented: Pin, new_pins: list[Pin]) -> None:
+        """Durably record the data directories that a peer's handshake has made known."""
         await self._write(presented, self._run_blocking(self._pins.add, new_pins))
         for pin in new_pins:
             log.info("peer recorded", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
@@ -209,6 +210,7 @@ class PeerVerifier:
             raise NotAdmitted from error
 
     def _refuse(self, presented: Pin, problem: str, advice: str, **known: str | int) -> NoReturn:
+        """Reject a peer by raising ``NotAdmitted``. The peer keeps retrying, so log the problem only once."""
         self._refused[presented.node_id] += 1
         if presented not in self._warned and len(self._warned) < MAX_REMEMBERED_WARNINGS:
             self._warned.add(presented)

@@ -71,7 +71,10 @@ class Reads:
     async def query(
         self, query: Any, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
     ) -> Any:
-        """Answer a query, or raise ``NotDone``. ``stale_index`` returns the log index that a stale read waits for."""
+        """Return the answer to a query at the requested consistency, or raise ``NotDone``.
+
+        A stale read accepts any state, unless ``stale_index`` is given to supply the log index that it must wait for.
+        """
         self._alarms.check_in_service()
         if consistency == "stale":
             self._counters.stale += 1
@@ -112,7 +115,7 @@ class Reads:
                 if core.commit_index >= index or core.role == "leader":
                     break
                 with suppress(NotDone):
-                    await self.read_index()
+                    await self.read_index()  # triggers a heartbeat, which carries the commit index
 
     # --- effects of the core -----------------------------------------------------------------------------------------
 
@@ -124,10 +127,10 @@ class Reads:
     def refused(self, refused: Refused) -> bool:
         """Raise ``NotDone`` in the pending read that Raft refused. Return False for any other kind of request."""
         error = NotDone(refused.reason, REFUSAL_DETAILS.get(refused.reason, refused.reason))
-        is_ours = self._futures.put(refused.token, error)
-        if is_ours:
+        is_read = self._futures.put(refused.token, error)
+        if is_read:
             self._counters.refused += 1
-        return is_ours
+        return is_read
 
     def statistics(self) -> ReadsStatistics:
         return msgspec.structs.replace(self._counters, waiting=len(self._futures))

@@ -104,13 +104,16 @@ class Rebuilder:
     # --- on the node that has diverged -------------------------------------------------------------------------------
 
     def diverged(self, part: Participation) -> None:
-        """Go out of service and begin to rebuild the state. If that is unreadable and no majority offers another,
-        raise its error: the application then rebuilds it from this node's snapshot and log at the next start."""
+        """Take the node out of service and start rebuilding its state, which a comparison has found to be wrong.
+
+        If the state is unreadable and no majority agrees on a replacement, raise the storage error instead. The
+        application then rebuilds the state from this node's snapshot and log at the next start.
+        """
         agreeing = part.tally.agreeing()
         if part.damage is not None:
             if not agreeing:
                 raise part.damage
-            log.warning("the state is damaged", error=str(part.damage))  # not in the alarm: it may quote a text
+            log.warning("the state is damaged", error=str(part.damage))  # may quote user data, so not in the alarm
         self._evidence = part
         self._reason = DIFFERED
         peers = ", ".join(map(str, agreeing))
@@ -182,7 +185,7 @@ class Rebuilder:
         remove_marker(self.environment.disk, self.data_dir)
 
     async def _rebuild(self, source: NodeId, index: int) -> None:
-        """Try to replace the state and the newest snapshot with a snapshot of ``source`` from ``index`` on."""
+        """Try to replace the state and the newest snapshot with a snapshot from ``source`` at ``index`` or later."""
         snapshot = await self._copy_snapshot(source, index)
         if snapshot is None:
             return
@@ -192,7 +195,10 @@ class Rebuilder:
         log.warning(log_events.STATE_REBUILT_FROM_PEER, peer=source, index=snapshot.base.index)
 
     async def _copy_snapshot(self, source: NodeId, index: int) -> Snapshot | None:
-        """Store a snapshot of ``source`` from ``index`` on, and return it if it can become this node's newest."""
+        """Fetch a snapshot at ``index`` or later from the peer ``source``, store it and return it.
+
+        Return None if the transfer fails, or if the snapshot cannot become this node's newest.
+        """
         core = self.driver.core
         await self.run_blocking(self._incoming.clear)
         newest_index = core.snapshot.index if core.snapshot else 0
@@ -220,7 +226,7 @@ class Rebuilder:
         return snapshot
 
     async def _fetch(self, source: NodeId, index: int) -> Base | None:
-        """Receive a snapshot and return its last entry, or None if the transfer stalls."""
+        """Download a snapshot at ``index`` or later from ``source``. Return its log position, or None on failure."""
         request = _Fetch(index, 0)
         deadline = trio.current_time() + self.comparisons.peer_timeout_s
         while trio.current_time() < deadline:
@@ -241,6 +247,7 @@ class Rebuilder:
         return None
 
     async def _next_chunk(self, request: _Fetch) -> _Chunk | None:
+        """Return the chunk that answers ``request``, or None if none arrives within ``RESEND_S``."""
         with trio.move_on_after(RESEND_S):
             async for chunk in self._chunks:
                 if (chunk.base.index, chunk.offset) >= (request.index, request.offset):  # otherwise, it is a duplicate
@@ -270,6 +277,7 @@ class Rebuilder:
                     await self._serve(peer, self._fetches.pop(peer))
 
     async def _serve(self, peer: NodeId, request: _Fetch) -> None:
+        """Send ``peer`` the requested chunk of a confirmed snapshot, or the first chunk if there is a newer one."""
         snapshot = await self.snapshotter.confirmed(request.index)
         if snapshot is None:
             return

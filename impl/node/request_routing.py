@@ -141,8 +141,11 @@ class RequestRouter:
     def run_on_leader(
         self, kind: RequestKind[Q, A], request: Q, deadline: float, failed: Exception | None = None
     ) -> Coroutine[Any, Any, A]:
-        """Execute a request on the leader, with retries. Raises ``NotDone`` or ``OutcomeUnknown``. ``failed`` is the
-        error of a first attempt that the caller already made."""
+        """Execute a request on the leader, with retries, and return its response.
+
+        If the caller has already made a first attempt, ``failed`` is its error. Raises ``NotDone`` or
+        ``OutcomeUnknown``.
+        """
         attempt = partial(self.ask, kind, request, deadline)
         count = kind.count(request) if kind.count else 1
         hides = partial(kind.hides_outcome, request) if kind.hides_outcome else None
@@ -170,9 +173,14 @@ class RequestRouter:
     ) -> T:
         """Call ``attempt`` until it succeeds, fails permanently or times out, and return its result.
 
-        An attempt may raise ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``. With ``has_effect``, one that raised
-        ``LeaderChanged`` may have been applied, and is final unless ``may_repeat``. ``count`` is the number of client
-        requests that the attempt carries, and ``failed`` is the error of a first attempt that the caller already made.
+        Raises ``OutcomeUnknown`` if a failed request may have taken effect, and ``NotDone`` otherwise.
+
+        ``has_effect`` is false for a request that changes nothing, such as a query. ``may_repeat`` says whether the
+        request is safe to send again after ``LeaderChanged``. ``hides_outcome`` says whether the response to such a
+        retry leaves open what the interrupted attempt did.
+
+        ``count`` is the number of client requests that an attempt carries. If the caller has already made a first
+        attempt, ``failed`` is its error.
         """
         # A request that has failed once was admitted before. It may be in a log, and must not be refused as not done.
         if failed is None and self.open + count > self.max_open:
@@ -181,7 +189,7 @@ class RequestRouter:
 
         self.open += count
         maybe_done = False  # an interrupted attempt may have succeeded
-        join_deadline = deadline
+        join_deadline = deadline  # when to give up if this node is not a member; shortened at the first failure
         try:
             while True:
                 try:
@@ -223,7 +231,10 @@ class RequestRouter:
             self.open -= count
 
     def _final_error(self, problem: NotDone, deadline: float, join_deadline: float) -> NotDone | None:
-        """Return the error that ends a request, or None to retry. A non-member gives up at ``join_deadline``."""
+        """Return the error with which a request ends after ``problem``, or None if it should be retried.
+
+        A node that is not a member of the cluster gives up earlier, at ``join_deadline``.
+        """
         if problem.reason not in RETRIED:
             return problem
         if detail := self._non_member_detail():
@@ -245,7 +256,7 @@ class RequestRouter:
         return self._overloaded()
 
     def _non_member_detail(self) -> str:
-        """Return an error message if this node has no leader and is not a member: no election will give it one."""
+        """Return an error message if this node knows no leader because it is not a member, or else ""."""
         if self._driver.core.leader_id != NOBODY or self._is_member():
             return ""
         return f"node {self._node_id} is not a member of the cluster: use another node"
@@ -270,8 +281,9 @@ class RequestRouter:
         return self._attempt_remotely(kind, request, deadline)
 
     async def _attempt_remotely(self, kind: RequestKind[Q, A], request: Q, deadline: float) -> A:
+        """Forward a request to the leader once, and return its response. Waits for a leader if none is known."""
         leader = self._driver.core.leader_id or await self.leader(deadline)
-        if leader == self._node_id:
+        if leader == self._node_id:  # this node was elected in the meantime
             return await kind.execute(request, deadline)
 
         self._counters.forwarded += 1
@@ -308,7 +320,7 @@ class RequestRouter:
 
     def finish(self, message: ForwardReply) -> None:
         """Deliver the leader's reply to the task that forwarded the request, if that task is still waiting."""
-        if message.run_id != self._run_id:
+        if message.run_id != self._run_id:  # the request was sent before this node restarted
             return
         outcome: bytes | Exception
         match message.outcome:
@@ -336,9 +348,11 @@ class RequestRouter:
     # --- forwarded requests ------------------------------------------------------------------------------------------
 
     def take(self, message: Forward) -> Sequence[_ForwardedRequest] | None:
-        """Accept a request that another node forwarded, or reject it if this node is not the leader or is overloaded.
-        Return a batch of requests for the caller to pass to ``serve``; None if this one was rejected or added to a
-        pending batch."""
+        """Accept a request that another node forwarded, or reply with a rejection.
+
+        Return a new batch of requests, which the caller must pass to ``serve``. Return None if there is nothing new to
+        serve, because the request was rejected or has joined a batch that was returned earlier.
+        """
         try:
             if self._driver.core.role != "leader":
                 raise NotDone(reasons.NOT_LEADER, "the request was forwarded to a node that is not the leader")
@@ -362,7 +376,7 @@ class RequestRouter:
         if kind.execute_batch is None:
             return [forwarded]
 
-        # The first request starts a task. Those that arrive before it runs join its list.
+        # A batch stays open until ``serve`` starts on it, so that requests that arrive together share one task.
         if message.kind in self._pending_batches:
             self._pending_batches[message.kind].append(forwarded)
             return None
@@ -373,7 +387,7 @@ class RequestRouter:
     async def serve(self, requests: Sequence[_ForwardedRequest]) -> None:
         """Execute forwarded requests of one kind and send the replies."""
         kind = requests[0].kind
-        self._pending_batches.pop(kind.number, None)  # those that arrive from now on are served by the next task
+        self._pending_batches.pop(kind.number, None)  # later requests must start a new batch
         try:
             if kind.execute_batch is None:
                 outcomes = [await _outcome(kind.execute(requests[0].request, requests[0].deadline))]
@@ -394,6 +408,7 @@ class RequestRouter:
                     self._reply(forwarded.message, "ok", reply=kind.encode_response(outcome))
 
     def _reply(self, message: Forward, outcome: str, *, reply: bytes = b"", reason: str = "", detail: str = "") -> None:
+        """Send the outcome of the forwarded request ``message`` back to the node that forwarded it."""
         answer = ForwardReply(
             group=message.group,
             source=self._node_id,

@@ -174,7 +174,7 @@ def cluster_status(
     members: Sequence[tuple[str, str]], *, changing: bool
 ) -> Literal["healthy", "degraded", "unavailable"]:
     """Return the overall health of a cluster that has a leader, given the role and the state of each member."""
-    # The two differ only during a change, which needs a majority of each.
+    # During a membership change, both the old and the new voters need a majority. Otherwise the lists are equal.
     new_voters = [state for role, state in members if role in ("voter", "joining")]
     old_voters = [state for role, state in members if role in ("voter", "leaving")]
     if not _has_working_majority(new_voters) or not _has_working_majority(old_voters):

@@ -99,12 +99,12 @@ class SnapshotTransfers:
         self._send_wake.set()
 
     def note_request(self, peer: NodeId, index: int, offset: int) -> None:
-        """Count the transfer of the snapshot at ``index`` to a peer as active."""
+        """Record that ``peer`` needs the chunk at ``offset`` of snapshot ``index``, keeping its transfer active."""
         now = trio.current_time()
         reached = (index, offset)
         transfer = self._transfers.get(peer)
         if transfer is None or now >= transfer.requested_s + self._limits.transfer_active_s:
-            transfer = _Transfer(reached, now, now)  # the one before is over
+            transfer = _Transfer(reached, now, now)  # any earlier transfer to this peer has ended
             self._transfers[peer] = transfer
 
         transfer.requested_s = now
@@ -122,7 +122,11 @@ class SnapshotTransfers:
                 await self._serve(self._requests.pop(peer))
 
     async def _serve(self, request: SendChunk) -> None:
-        """Send one chunk, or make the core start over with another snapshot."""
+        """Read the requested snapshot chunk and send it to the peer.
+
+        If the snapshot is gone or a newer one has just been taken, report the peer as unreachable instead. That makes
+        the Raft core restart the transfer with the newest snapshot.
+        """
         peer = request.target
         if self._may_renew(request) and await self._renew():
             self._renewed_for.add(peer)
@@ -151,7 +155,10 @@ class SnapshotTransfers:
         self._send(self._message(request, data, total_bytes))
 
     def _may_renew(self, request: SendChunk) -> bool:
-        """Return whether a transfer begins, for which no snapshot has been taken yet, while no other is active."""
+        """Return whether a fresh snapshot may be taken before this chunk request is served.
+
+        That is allowed once, at the start of a transfer, and only if it would interrupt no transfer to another peer.
+        """
         now = trio.current_time()
         others = (transfer for peer, transfer in self._transfers.items() if peer != request.target)
         is_alone = all(other.ends_s(self._limits) <= now for other in others)

@@ -96,6 +96,7 @@ class _Draft:
         self._error: Exception | None = None
 
     def write(self, block: bytes) -> None:
+        """Append a block to the draft. If the disk is full or the draft is gone, keep the error for ``finish``."""
         if self._error is not None:
             return
         try:
@@ -185,7 +186,10 @@ class Snapshotter:
         return DIVERGED in self._comparisons.alarms or DISPUTED in self._comparisons.alarms
 
     def may_send(self, base: Base) -> bool:
-        """Return whether a snapshot may go to a peer. That of a diverged node may be the cause, unless confirmed."""
+        """Return whether the snapshot at ``base`` may be sent to a peer.
+
+        If this node's state has diverged, its snapshot may be the cause, so it is sent only if a majority confirmed it.
+        """
         return base == self._confirmed or DIVERGED not in self._comparisons.alarms
 
     # --- taking ------------------------------------------------------------------------------------------------------
@@ -199,7 +203,7 @@ class Snapshotter:
             self._due.set()
 
     def _is_due(self, share: float = 1.0) -> bool:
-        """Return whether the log has grown by this share of what requires a snapshot."""
+        """Return whether a snapshot is due. A ``share`` below 1 lowers all thresholds to that fraction."""
         config = self._config
         if self._entries_since < share * config.snapshot_entries and self._bytes_since < share * config.snapshot_bytes:
             return self._is_lost  # a lost snapshot is replaced however short the log is
@@ -210,11 +214,14 @@ class Snapshotter:
 
     @property
     def _log_bytes(self) -> int:
-        """The size of the entries since the newest snapshot. Their overhead counts, as small ones replay slower."""
+        """The size of the log since the newest snapshot, plus an overhead per entry for the cost of replaying it."""
         return self._bytes_since + self._entries_since * ENTRY_OVERHEAD_BYTES
 
     async def renew(self) -> bool:
-        """Take a snapshot for a member that needs one, if a long log follows the newest. Return True if taken."""
+        """Take a new snapshot if a long log follows the newest one, and return whether one was taken.
+
+        Called before a snapshot is sent, to save the receiving member from replaying that log.
+        """
         before = self.newest
         if before is None or self._driver.core.durability.disk_full:
             return False
@@ -261,8 +268,10 @@ class Snapshotter:
             await trio.sleep(pause_s)
 
     def _is_needed_for_quorum(self) -> bool:
-        """Return whether this leader has a quorum only with members that wait for a snapshot, and so cannot confirm
-        one."""
+        """Return whether this leader has a quorum only if it counts members that are waiting for a snapshot.
+
+        Those members cannot take part in a comparison, so no new snapshot can be confirmed.
+        """
         core = self._driver.core
         timeout_ticks = self._config.election_ticks
         responsive = {
@@ -300,7 +309,10 @@ class Snapshotter:
         return self.newest is not None and self.newest.base == self._confirmed and self._newest_index >= index
 
     async def _take_with_peers(self, index: int, attempts: int) -> Snapshot | None:
-        """Ask for comparisons until one writes a snapshot that includes ``index``. Return it, or None on failure."""
+        """Take a snapshot that includes log entry ``index``, while comparing the state with the peers' states.
+
+        Return the snapshot, or None if up to ``attempts`` comparison rounds did not produce one.
+        """
         taken_before = self._counters.taken
 
         def is_done() -> bool:
@@ -335,8 +347,11 @@ class Snapshotter:
         return self._is_due(share)
 
     async def export(self, part: Participation, on_outvoted: Callable[[Participation], None]) -> None:
-        """Read the state for a comparison. If a snapshot is wanted, write it meanwhile, and keep it if confirmed.
-        If a majority has the same digest but other bytes, ``on_outvoted`` must provide the snapshot."""
+        """Export the state for a comparison round, and also write it as a snapshot if one is wanted.
+
+        The snapshot is kept only if the round shows that the state can be trusted. If a majority has the same digest
+        but exported different bytes, ``on_outvoted`` is called to fetch the majority's snapshot instead.
+        """
         base = self._base_at(part.round.index) if self._wants_snapshot() else None
         if base is None or self._has_confirmed(base.index):
             await self._comparisons.read(part)
@@ -364,7 +379,11 @@ class Snapshotter:
                 await self._keep(snapshot, started_s, is_confirmed=part.result == "confirmed")
 
     async def _take_alone(self, store: SnapshotStore, attempts: int = 1) -> Snapshot | None:
-        """Take a snapshot without a comparison, unless the last one has cast doubt on the state."""
+        """Take a snapshot without asking the peers to confirm it, and return it.
+
+        Return None on failure, or if an earlier comparison has cast doubt on the state. Only an export that the state
+        machine abandoned is retried.
+        """
         if self._is_suspect:
             return None
         for _ in range(attempts):
@@ -407,6 +426,7 @@ class Snapshotter:
         return snapshot
 
     async def _keep(self, snapshot: Snapshot, started_s: float, *, is_confirmed: bool) -> None:
+        """Make a finished snapshot the newest one, compact the log, and remove the older snapshots."""
         self._counters.taken += 1
         seconds = trio.current_time() - started_s
         self._counters.last_seconds = seconds
@@ -417,8 +437,9 @@ class Snapshotter:
         log.info("snapshot taken", index=index, bytes=snapshot.size_bytes, seconds=seconds, confirmed=is_confirmed)
 
     async def copy_from(self, other: SnapshotStore, base: Base) -> Snapshot:
-        """Store a peer's snapshot. This node may be drafting one of the same name. Raises ``DiskFull``."""
+        """Copy the snapshot at ``base`` from ``other`` into this node's store, and return it. Raises ``DiskFull``."""
         async with self._taking:
+            # The lock keeps this node from writing a snapshot with the same file name at the same time.
             return await self._run_blocking(self._store.copy_from, other, base)
 
     def adopt(self, snapshot: Snapshot, *, is_confirmed: bool) -> None:
@@ -429,13 +450,13 @@ class Snapshotter:
         self._driver.post(Compact(base, self._compaction_limit(self._last_discardable(base.index))))
 
     def restored(self, base: Base) -> None:
-        """Note that a snapshot has replaced the state, which may have been further."""
+        """Record that the snapshot at ``base`` has replaced the state, which may move the applied index back."""
         self._counted_index = base.index
 
     async def cover(self, index: int) -> Snapshot | None:
         """Return a snapshot that includes ``index``, taking one if needed, or None if that is not possible now."""
         if trio.current_time() < self._transfers.sends_until_s():
-            return None  # only the newest can be sent
+            return None  # a new snapshot would interrupt the transfer that is in progress
         if self.newest is None or self.newest.base.index < index:
             await self.take()
         reached = self._applier.applied_index  # after a restart, the newest may be ahead of the state
@@ -526,6 +547,7 @@ class Snapshotter:
                 yield BackupReader(view, partial(self.read, snapshot))
 
     def _why_no_backup(self, timeout_s: float) -> str:
+        """Return the error message for a backup request that found no usable snapshot."""
         if self._is_suspect:
             return (
                 f"the state of node {self._config.node_id} differs from that of its peers: ask another node, or stop "
@@ -557,8 +579,11 @@ class Snapshotter:
 
     @contextmanager
     def _stopping_node_on_failure(self) -> Iterator[None]:
-        """Pass a storage failure to ``raise_backup_failure``, and raise ``NotDone`` instead. A backup runs in the task
-        of its request, where an exception would end only that request."""
+        """Stop the node if the block raises a storage failure, and raise ``NotDone`` to the caller.
+
+        A backup runs in the task of its request, where an exception would end only that request. The failure is
+        therefore handed to the background task ``raise_backup_failure``.
+        """
         fatal: tuple[type[Exception], ...] = (StorageFailed, *self._applier.storage_errors)
         try:
             yield
@@ -574,6 +599,7 @@ class Snapshotter:
         raise self._backup_failure
 
     async def _verify(self, snapshot: Snapshot) -> bool:
+        """Return whether a snapshot's file exists and has valid checksums."""
         with self.held(snapshot), suppress(NotDone):
             await self.read(snapshot, 0, 1, reverify=True)
             return True

@@ -63,6 +63,12 @@ class Tally:
         return []
 
     def result(self, member: NodeId) -> ComparisonResult:
+        """Return what the digests received so far show about the state of ``member``.
+
+        The state is "confirmed" if a quorum shares its digest, and "diverged" if it is damaged or a quorum agrees on
+        another digest. It is "disputed" if digests differ but no quorum decides, "alone" if the member is a quorum by
+        itself, and otherwise "unconfirmed".
+        """
         reading = self.readings.get(member, Reading())
         if reading.is_damaged:
             return "diverged"

@@ -66,6 +66,7 @@ class WorkerThread(Worker):
         self._work.put(partial(function, *arguments))
 
     async def result(self) -> Any:
+        """Wait for the call started by ``begin`` to finish, and return its result or raise its exception."""
         done = self._ensure_started()
         try:
             await done.wait()
@@ -99,6 +100,7 @@ class WorkerThread(Worker):
         return self._is_done
 
     def _run(self) -> None:
+        """Run queued calls on the thread until ``close``, writing one byte to the pipe as each call finishes."""
         while (work := self._work.get()) is not None:
             try:
                 self._result = work()
