@@ -106,7 +106,11 @@ def initial() -> State:
 
 
 def apply(state: State, command: Command, rules_version: int = RULES_V7) -> tuple[State, Reply]:
-    """Return the new state and the response for any command, without side effects. Queries leave the state as is."""
+    """Apply any command without side effects, and return the new state and the response.
+
+    Queries leave the state as it is. The response to a write is stored, and a retry of that write gets the stored
+    response instead of being executed again.
+    """
     if isinstance(command, Query):
         return state, query(state, command)
 
@@ -114,7 +118,7 @@ def apply(state: State, command: Command, rules_version: int = RULES_V7) -> tupl
     state = advance_time(state, command.proposed_id >> TIME_SHIFT)
     stored = next((response for response in state.responses if response.scope == scope), None)
     if stored is not None:
-        # Tuples of different types may be equal: a join and a leave with the same fields are.
+        # Compare the types too: named tuples such as ``Join`` and ``Leave`` are equal if their fields are.
         if type(stored.command) is not type(command) or stored.command != body_of(command):
             return state, Rejected("transaction-reused", as_of_subject(state, command))
         return state, stored.reply
@@ -138,11 +142,12 @@ def write(state: State, command: Write, new_id: int, rules_version: int = RULES_
 
 
 def write_on_chat(state: State, new_id: int, command: WriteOnChat, rules_version: int) -> tuple[State, Reply]:
-    """Make the checks that all commands on a chat share, then execute the command."""
+    """Check that the actor may write to the chat, then execute the command. Return the new state and the response."""
     rejection = reject_unknown(state, command.actor, command.chat_id)
     if rejection is not None:
         return state, rejection
 
+    # If the owner's account was closed, appoint the next owner before this command can change who that is.
     if rules_version >= RULES_V6:
         state = with_succession(state, command.chat_id)
     chat = chat_of(state, command.chat_id)
@@ -202,7 +207,10 @@ def create_user(state: State, new_id: int, command: CreateUser) -> tuple[State, 
 
 
 def create_chat(state: State, new_id: int, command: CreateChat) -> tuple[State, Reply]:
-    """Add a chat whose owner and only member is the actor. A private chat is an open one made private at once."""
+    """Add a chat whose owner and only member is the actor.
+
+    A private chat is created open and then made private, so it begins with two messages instead of one.
+    """
     if not user_exists(state, command.actor):
         return state, Rejected("unknown-user", len(state.users))
 
@@ -210,10 +218,10 @@ def create_chat(state: State, new_id: int, command: CreateChat) -> tuple[State, 
     chat = Chat(new_id, command.name, (creation,), frozenset({command.actor}), owner=command.actor)
     state = state._replace(chats=(*state.chats, chat), last_id=new_id)
     if not command.private:
-        return state, ChatCreated(new_id, 1)
+        return state, ChatCreated(new_id, as_of=1)
 
     state, _ = make_private(state, chat, new_id + 1, MakePrivate(command.actor, new_id, command.txn_id))
-    return state, ChatCreated(new_id, 2)
+    return state, ChatCreated(new_id, as_of=2)
 
 
 def open_direct(state: State, new_id: int, command: OpenDirect) -> tuple[State, Reply]:
@@ -229,20 +237,23 @@ def open_direct(state: State, new_id: int, command: OpenDirect) -> tuple[State, 
             return state, ChatFound(chat.chat_id, len(state.users))
 
     creation = Message(1, new_id, "direct", command.actor, command.txn_id, command.text)
-    chat = Chat(new_id, "", (creation,), pair, guests=frozenset())
-    return state._replace(chats=(*state.chats, chat), last_id=new_id), ChatCreated(new_id, 1)
+    chat = Chat(new_id, name="", messages=(creation,), members=pair, guests=frozenset())
+    return state._replace(chats=(*state.chats, chat), last_id=new_id), ChatCreated(new_id, as_of=1)
 
 
 # --- messages and settings -------------------------------------------------------------------------------------
 
 
 def send(state: State, chat: Chat, new_id: int, command: Send) -> tuple[State, Reply]:
-    """Append a text."""
+    """Append a text message to the chat."""
     return post(state, chat, new_id, "text", command, command.text)
 
 
 def send_about(state: State, chat: Chat, new_id: int, command: SendAbout, rules_version: int) -> tuple[State, Reply]:
-    """Reply to, react to, edit or delete a text or reply. A reaction can only be deleted."""
+    """Append a reply, reaction, edit or deletion that refers to the message numbered ``command.seq``.
+
+    That message must be a text or a reply. Since ``RULES_V6``, a deletion may also refer to a reaction.
+    """
     if not 1 <= command.seq <= chat.as_of:
         return state, Rejected("no-such-message", chat.as_of)
 
@@ -272,7 +283,10 @@ def edit_message(state: State, chat: Chat, new_id: int, command: SendAbout, targ
 def delete_message(
     state: State, chat: Chat, new_id: int, command: SendAbout, target: Message, rules_version: int
 ) -> tuple[State, Reply]:
-    """Erase a message. The owner and the moderators may erase those of users with a lower rank."""
+    """Erase the text of ``target``, and append a message that records the deletion.
+
+    The actor must be its author or outrank the author. Before ``RULES_V7``, the author's rank was ignored.
+    """
     author_rank = rank_of(chat, target.author) if rules_version >= RULES_V7 else NO_RANK
     if target.author != command.actor and rank_of(chat, command.actor) <= author_rank:
         return state, Rejected("not-allowed", chat.as_of)
@@ -320,7 +334,7 @@ def leave(state: State, chat: Chat, new_id: int, command: Leave) -> tuple[State,
 
 
 def make_private(state: State, chat: Chat, new_id: int, command: MakePrivate) -> tuple[State, Reply]:
-    """Admit only guests from now on, starting with the members and the owner."""
+    """Make the chat private. Its members and its owner become its first guests: the users who may join it."""
     if rank_of(chat, command.actor) == NO_RANK:
         return state, Rejected("not-allowed", chat.as_of)
     if chat.guests is not None:
@@ -331,16 +345,17 @@ def make_private(state: State, chat: Chat, new_id: int, command: MakePrivate) ->
 
 
 def invite(state: State, chat: Chat, new_id: int, command: Invite, rules_version: int) -> tuple[State, Reply]:
-    """Apply a member's invitation. It replaces an earlier one of the same user."""
+    """Invite a user to the chat. The invitation replaces any pending one that the user has for this chat."""
     user = command.user_id
     if is_direct(chat):
         return state, Rejected("not-allowed", chat.as_of)
     if user in chat.banned:
         return state, Rejected("banned", chat.as_of)
 
-    # The user need not exist. An id that is out of range gets the message, but no rights.
+    # The user need not exist. If the id is out of range, the message is still posted, but nobody is invited.
     if rules_version >= RULES_V6 and 0 < user <= ID_MAX and user not in chat.members:
         if rules_version >= RULES_V7:
+            # If the actor is banned later, the user keeps any right to join that predates this invitation.
             chat = remember_admission(chat, user)
         chat = with_invitation(chat, user, command.actor)
     if abs(user) <= ID_MAX:
@@ -365,10 +380,10 @@ def decline(state: State, chat: Chat, new_id: int, command: Decline) -> tuple[St
 def manage(
     state: State, chat: Chat, new_id: int, command: Manage, rules_version: int = RULES_V7
 ) -> tuple[State, Reply]:
-    """Apply a command about a user whose rank is lower than the actor's.
+    """Remove, uninvite, ban or unban a user, or assign the user a role. The actor must outrank that user.
 
-    Only ``remove`` messages end another user's membership, and they always do. So the ban of a member is preceded by
-    one, and the removal of a non-member is recorded as ``uninvite``.
+    In the chat's log, a ``remove`` message appears exactly when one user ends another's membership. Banning a member
+    therefore posts ``remove`` before ``ban``, and removing a non-member posts ``uninvite`` instead.
     """
     if rank_of(chat, command.actor) <= rank_of(chat, command.user_id):
         return state, Rejected("not-allowed", chat.as_of)
@@ -387,7 +402,10 @@ def manage(
 
 
 def remove(state: State, chat: Chat, new_id: int, command: Manage, rules_version: int) -> tuple[State, Reply]:
-    """End a user's membership, role and right to rejoin."""
+    """End a user's membership, role and right to rejoin.
+
+    Since ``RULES_V6``, removing a non-member revokes that user's invitation and right to rejoin.
+    """
     user = command.user_id
     if user in chat.members:
         chat = without_admission(chat, user)
@@ -410,7 +428,8 @@ def uninvite(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[St
 def ban(state: State, chat: Chat, new_id: int, command: Manage, rules_version: int) -> tuple[State, Reply]:
     """Remove a user, who then can neither join nor be invited, and withdraw the invitations that the user sent.
 
-    Repeating a ban has an effect if such invitations are left: by the earlier rules, or by an unfinished ban.
+    Banning a user again has an effect only if some of those invitations remain. That happens if the first ban predates
+    ``RULES_V7``, or was split into steps and has not finished.
     """
     user = command.user_id
     invitees = invitees_of(chat, user) if rules_version >= RULES_V7 else []
@@ -419,12 +438,15 @@ def ban(state: State, chat: Chat, new_id: int, command: Manage, rules_version: i
 
     state = exclude(state, new_id, command, invitees)
     chat = chat_of(state, chat.chat_id)
-    ban_id = next_id(state, new_id)  # the removal of a member has taken ``new_id``
+    ban_id = next_id(state, new_id)  # if the user was a member, the ``remove`` message has used ``new_id``
     return post(state, chat, ban_id, "ban", command, command.text)
 
 
 def exclude(state: State, new_id: int, command: Manage, invitees: Iterable[int]) -> State:
-    """Return the state in which a ban is in force, but has no message yet, and these invitations are withdrawn."""
+    """Return the state in which the user is removed and banned, and its invitations to ``invitees`` are withdrawn.
+
+    This does not post the ``ban`` message, so a ban that is split into steps can call it once per step.
+    """
     user = command.user_id
     chat = chat_of(state, command.chat_id)
     if user in chat.members:
@@ -471,11 +493,13 @@ def assign_role(state: State, chat: Chat, new_id: int, command: Manage) -> tuple
 
 
 def find_user(state: State, command: FindUser) -> Users:
+    """Return the user with the given name, or an empty result if there is none."""
     users = tuple(user for user in state.users if user.username == command.username)
     return Users(users, len(state.users))
 
 
 def look_up_users(state: State, command: LookUpUsers) -> Users | Rejected:
+    """Return the users with the given ids in ascending order. Unknown ids are omitted."""
     if not user_exists(state, command.actor):
         return Rejected("unknown-user", len(state.users))
 
@@ -484,6 +508,7 @@ def look_up_users(state: State, command: LookUpUsers) -> Users | Rejected:
 
 
 def list_chats(state: State, command: ListChats) -> Chats | Rejected:
+    """Return a page of the chats of which the actor is a member."""
     if not user_exists(state, command.actor):
         return Rejected("unknown-user", len(state.users))
 
@@ -498,6 +523,7 @@ def list_members(state: State, command: ListMembers) -> Members:
 
 
 def read_messages(state: State, command: ReadMessages) -> Messages:
+    """Return up to ``command.limit`` messages that follow message number ``command.after``."""
     chat = chat_of(state, command.chat_id)
     start = max(command.after, 0)
     end = start + max(command.limit, 0)
@@ -533,19 +559,21 @@ def with_guest(chat: Chat, user_id: int) -> Chat:
 
 
 def with_invitation(chat: Chat, user_id: int, inviter: int) -> Chat:
-    """Return the chat in which this is the user's pending invitation."""
+    """Return the chat in which the user's pending invitation is from ``inviter``."""
     invitation = (user_id, inviter)
     others = without_invitation(chat, user_id).invitations
     return chat._replace(invitations=others | {invitation}, replaced=chat.replaced - {invitation})
 
 
 def without_invitation(chat: Chat, user_id: int) -> Chat:
+    """Return the chat without the user's pending invitation and the earlier invitations that it replaced."""
     invitations = frozenset((user, inviter) for user, inviter in chat.invitations if user != user_id)
     replaced = frozenset((user, inviter) for user, inviter in chat.replaced if user != user_id)
     return chat._replace(invitations=invitations, replaced=replaced)
 
 
 def replaced_inviters(chat: Chat, user_id: int) -> set[int]:
+    """Return the senders of the user's replaced invitations, and ``OWN_RIGHT`` if the user could join before them."""
     return {inviter for user, inviter in chat.replaced if user == user_id}
 
 
@@ -563,14 +591,18 @@ def invitees_of(chat: Chat, user_id: int) -> list[int]:
 
 
 def withdraw_invitation(chat: Chat, user_id: int, inviter: int) -> Chat:
-    """Undo one inviter's invitation. Of those that it replaced, the oldest account's becomes the pending one."""
+    """Return the chat without the invitation that ``inviter`` sent to the user.
+
+    If that was the pending invitation, the user falls back on what it had replaced: another member's invitation, or the
+    user's own right to rejoin. A user who has neither can no longer join a private chat.
+    """
     if (user_id, inviter) in chat.replaced:
         return chat._replace(replaced=chat.replaced - {(user_id, inviter)})
 
     earlier = replaced_inviters(chat, user_id)
     other_inviters = earlier - {OWN_RIGHT}
     if other_inviters:
-        return with_invitation(chat, user_id, min(other_inviters))
+        return with_invitation(chat, user_id, min(other_inviters))  # the lowest id is the oldest account
     if OWN_RIGHT in earlier or user_id == chat.owner:
         return without_invitation(chat, user_id)
     return without_admission(chat, user_id)
@@ -591,13 +623,13 @@ def successor(chat: Chat) -> int:
 
 
 def with_succession(state: State, chat_id: int) -> State:
-    """Return the state in which the chat has passed to the successor, if its owner's account is closed.
+    """Return the state in which the chat has passed to the next owner, if its owner's account is closed.
 
-    Closing an account transfers only the chats that the user is still in and that have another member. For the others,
-    queries show this state, and the next command on the chat stores it before it can change who the successor is.
+    Closing an account does not transfer a chat that the owner had left, or that had no other member. Such a chat is
+    transferred lazily: queries call this function to show the new owner, and the next write stores the result.
     """
     chat = chat_of(state, chat_id)
-    if not chat.owner or user_exists(state, chat.owner):
+    if not chat.owner or user_exists(state, chat.owner):  # a direct chat has no owner
         return state
 
     owner = successor(chat)
@@ -682,9 +714,12 @@ def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
 
 
 def known_length(chat: Chat, user_id: int, length: int) -> int:
-    """Return the chat length that a user may learn: ``length`` for a member, the number of the message that ended the
-    membership for a former member, that of the ``decline`` for a user who declined, and 0 for anyone else."""
-    # The newest message that shows whether the user is a member decides.
+    """Return how much of a chat's ``length`` a user may learn, judging by the first ``length`` messages.
+
+    A member learns the full length. A user who left, was removed or declined an invitation learns the number of the
+    message that recorded this. Anyone else gets 0.
+    """
+    # Search backward, because a user may have joined and left several times.
     for message in reversed(chat.messages[:length]):
         has_declined = message.kind == "decline" and message.author == user_id
         if departing_user(message) == user_id or has_declined:
@@ -809,8 +844,11 @@ def as_of_subject(state: State, command: Write) -> int:
 
 
 def advance_time(state: State, stamp_ms: int) -> State:
-    """Advance the replicated clock by the time from the latest command timestamp to ``stamp_ms``, by at most
-    ``LOG_TIME_STEP_MS``, and drop the responses stored for retries that have expired."""
+    """Advance the replicated clock for a command stamped ``stamp_ms``, and drop the stored responses that expire.
+
+    The clock never moves back, and advances by at most ``LOG_TIME_STEP_MS``, so a leader whose clock is far ahead
+    cannot expire all responses at once.
+    """
     passed_ms = max(stamp_ms - state.stamp_ms, 0)
     now_ms = state.time_ms + min(passed_ms, LOG_TIME_STEP_MS)
     kept = tuple(response for response in state.responses if response.time_ms >= now_ms - RETENTION_MS)
@@ -818,11 +856,15 @@ def advance_time(state: State, stamp_ms: int) -> State:
 
 
 def correct_clock(state: State, ahead_ms: int, skip_to_ms: int) -> State:
-    """Record how far the time in all later ids is ahead. This replaces a correction that no id has followed."""
+    """Record that the timestamps in all future ids are ``ahead_ms`` ahead of the true time.
+
+    The latest stamp also moves forward to ``skip_to_ms``, without advancing log time.
+    """
     skip_to_ms = min(skip_to_ms, ID_MAX >> TIME_SHIFT)
     stamp_ms = max(state.stamp_ms, skip_to_ms)
     ahead_ms = min(max(ahead_ms, 0), stamp_ms)  # a corrected time is never negative
 
+    # If no id was assigned since the previous correction, that correction applies to nothing and is dropped.
     kept = tuple(correction for correction in state.corrections if correction.after_id < state.last_id)
     added = Correction(state.last_id, ahead_ms, stamp_ms)
     return state._replace(stamp_ms=stamp_ms, corrections=(*kept, added))

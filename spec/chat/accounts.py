@@ -182,6 +182,7 @@ def execute(state: State, command: Command, step_limit: int, rules_version: int)
         return dispatch(state, request, 0, step_limit, rules_version)
 
     session = open_session(state, command.session_id)
+    # A request that names an actor is valid only in that user's own session.
     if session is None or getattr(request, "actor", session.user_id) != session.user_id:
         return state, Rejected("session-ended", 0)
     if not scope_allows(session, request):
@@ -195,7 +196,10 @@ def execute(state: State, command: Command, step_limit: int, rules_version: int)
 def dispatch(
     state: State, request: Request, session_id: int, step_limit: int, rules_version: int
 ) -> tuple[State, Reply]:
-    """Pass a request that passed the session checks to the part of the specification that defines it."""
+    """Route an authenticated request to the module that specifies it, and return the new state and the response.
+
+    ``session_id`` is 0 outside a session.
+    """
     if isinstance(request, Register | chat.CreateUser):
         session = open_session(state, session_id)
         if not may_register(state, request, session.user_id if session else 0):
@@ -220,8 +224,12 @@ def dispatch(
 
 
 def write_chat(state: State, command: chat.Write, step_limit: int, rules_version: int) -> tuple[State, Reply]:
-    """Apply a write of ``spec.chat``. A deletion or ban with too much work for one step does only a part of it."""
-    # Apply the whole command first: a rejection, a retry or a no-op needs no steps.
+    """Apply a write that ``spec.chat`` defines, and return the new state and the response.
+
+    Deleting a message with many edits, or banning a user who sent many invitations, may exceed ``step_limit``. Then
+    only the first edits or invitations are handled, and ``DoneInPart`` tells the caller to repeat the command.
+    """
+    # Try the whole command first. A rejection, a retry or a no-op assigns no id, and is never split into steps.
     changed, reply = chat.apply(state.chat, command, rules_version)
     takes_effect = changed.last_id > state.chat.last_id
 
@@ -262,7 +270,10 @@ def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
 def write(
     state: State, command: AccountWrite, session_id: int, step_limit: int = 0, rules_version: int = chat.RULES_V7
 ) -> tuple[State, Reply]:
-    """Apply a write that passed the session checks. ``session_id`` is 0 outside a session."""
+    """Apply a write on accounts or sessions, and return the new state and the response.
+
+    The caller has already checked the session. ``session_id`` is 0 outside a session.
+    """
     if isinstance(command, NEED_ACTOR) and not chat.user_exists(state.chat, command.actor):
         return state, Rejected("unknown-user", 0)
 
@@ -310,7 +321,7 @@ def write(
 
 
 def query(state: State, command: AccountQuery) -> Reply:
-    """Answer a query that passed the session checks."""
+    """Answer a query about accounts or sessions. The caller has already checked the session."""
     match command:
         case FindAccount():
             return find_account(state, command)
@@ -349,6 +360,7 @@ def find_registration(state: State) -> Registration:
 
 
 def find_account(state: State, command: FindAccount) -> Account | Rejected:
+    """Return the id and password hash of the user with the given name, or a rejection if there is no such user."""
     for user in state.chat.users:
         if user.username == command.username:
             return Account(user.user_id, password_of(state, user.user_id))
@@ -357,6 +369,7 @@ def find_account(state: State, command: FindAccount) -> Account | Rejected:
 
 def may_register(state: State, command: Register | chat.CreateUser, user_id: int) -> bool:
     """Return whether a user may be created now. ``user_id`` is the session's user, or 0 without a session."""
+    # A retry must get its stored response even if registration has been closed since.
     scope = chat.scope_of(chat.CreateUser(command.txn_id, command.username))
     has_stored_response = any(stored.scope == scope for stored in state.chat.responses)
     return not state.is_registration_closed or user_id in state.administrators or has_stored_response
@@ -375,13 +388,17 @@ def ask_for_sessions(state: State, command: AskForSessions) -> tuple[State, Repl
 
 
 def offer_claim(state: State, command: OfferClaim) -> tuple[State, Reply]:
-    """Add a claim. It never changes whether login is required."""
+    """Add a claim: a secret with which a user can become an administrator.
+
+    A claim that an operator requested replaces all others. A cluster that does not require login accepts no claims,
+    because having one would make login mandatory.
+    """
     if not command.claim or not state.needs_sessions:
         return state, Rejected("wrong-claim", 0)
 
     if command.is_requested:
         state = without_claims(state)
-    elif not state.claim:  # a node offers one by itself only while the first claim is pending
+    elif not state.claim:  # an unrequested claim is accepted only while the cluster's initial claim is pending
         return state, Rejected("wrong-claim", 0)
     return state._replace(offered_claims=state.offered_claims | {command.claim}), Done()
 
@@ -406,7 +423,7 @@ def set_administrator(
     if not may_administer(state, command.actor):
         return state, Rejected("not-an-administrator", 0)
 
-    if command.is_one:
+    if command.is_one:  # the user is to become an administrator
         if not password_of(state, command.user_id):
             return state, Rejected("no-password", 0)
         return state._replace(administrators=state.administrators | {command.user_id}), Done()

@@ -49,7 +49,7 @@ class OpenChats(NamedTuple):
 def query(
     service: chat.State, administrators: frozenset[int], command: DirectoryQuery
 ) -> OpenChats | chat.Users | chat.Members | Rejected:
-    """Answer a query that passed the session checks."""
+    """Return a page of the open chats, the users or the administrators. The caller has already checked the session."""
     if not chat.user_exists(service, command.actor):
         return Rejected("unknown-user", len(service.users))
 
@@ -65,6 +65,7 @@ def query(
 
 
 def list_open_chats(service: chat.State, command: ListOpenChats) -> OpenChats:
+    """Return a page of the chats that anyone may join, which are those without a guest list."""
     open_chats = {subject.chat_id: subject for subject in service.chats if subject.guests is None}
     items = []
     for chat_id in chat.page_of(open_chats, command.page):

@@ -36,7 +36,7 @@ Item = TypeVar("Item")
 
 
 def split_step(items: list[Item], limit: int, units_per_item: int = 1) -> tuple[list[Item], list[Item]]:
-    """Return the items that one step handles, and those that remain."""
+    """Split ``items`` into those that fit in ``limit`` units of work and the rest. A limit of 0 means no limit."""
     if not limit:
         return items, []
     count = max(limit // units_per_item, 1)  # every step makes progress
@@ -44,7 +44,7 @@ def split_step(items: list[Item], limit: int, units_per_item: int = 1) -> tuple[
 
 
 def first_step(messages: Iterable[Message], limit: int) -> list[Message]:
-    """Return the messages that one step handles: the first ones, until their work reaches the limit."""
+    """Return the leading messages that one step erases, up to the one with which the work reaches ``limit`` units."""
     taken = []
     units = 0
     for message in messages:
@@ -55,6 +55,7 @@ def first_step(messages: Iterable[Message], limit: int) -> list[Message]:
 
 
 def units_to_erase(message: Message) -> int:
+    """Return the units of work needed to erase a message, which grow with its length and its possible mentions."""
     mentions = min(message.text.count("@"), user_views.MAX_MENTIONS)
     return 1 + len(message.text.encode()) // BYTES_PER_UNIT + mentions
 
@@ -62,7 +63,11 @@ def units_to_erase(message: Message) -> int:
 def close_account(
     state: State, command: CloseAccount, limit: int, rules_version: int = chat.RULES_V7
 ) -> tuple[State, Reply]:
-    """Remove a user from its chats and delete its data. The account stays open until the last step."""
+    """Remove a user from all chats, and delete the user's data.
+
+    If the work exceeds ``limit``, the response is ``DoneInPart`` and the caller repeats the command. The account stays
+    open until the last step.
+    """
     user_id = command.user_id
     if command.actor != user_id and not may_administer(state, command.actor):
         return state, Rejected("not-an-administrator", 0)
@@ -83,7 +88,10 @@ def close_account(
 
 
 def leave_chats(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
-    """Make the user leave its chats, the oldest first."""
+    """Make the user leave as many chats as ``limit`` allows, oldest first.
+
+    Return the new state and whether the user has left them all.
+    """
     service = state.chat
     to_leave = [subject for subject in service.chats if leave_commands(subject, command.user_id)]
     step, rest = split_step(to_leave, limit, LEAVE_UNITS)
@@ -91,19 +99,20 @@ def leave_chats(state: State, command: CloseAccount, limit: int) -> tuple[State,
     for subject in step:
         for write in leave_commands(subject, command.user_id):
             new_id = chat.next_id(service, command.proposed_id)
-            service, _ = chat.write(service, write, new_id, rules_version=0)  # no succession
+            # Under version 0, the write does not also replace an owner whose account was closed earlier.
+            service, _ = chat.write(service, write, new_id, rules_version=0)
     return state._replace(chat=service), not rest
 
 
 def delete_markers(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
-    """Delete the user's read markers."""
+    """Delete up to ``limit`` of the user's read markers. Return the new state and whether all are gone."""
     markers = sorted(marker for marker in state.personal.markers if marker.user_id == command.user_id)
     step, rest = split_step(markers, limit)
     return without_markers(state, step), not rest
 
 
 def delete_invitations(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
-    """Delete the user's pending invitations."""
+    """Delete up to ``limit`` of the user's pending invitations. Return the new state and whether all are gone."""
     inviting = [subject for subject in state.chat.chats if command.user_id in subject.invited]
     step, rest = split_step(inviting, limit)
     for subject in step:
@@ -112,7 +121,10 @@ def delete_invitations(state: State, command: CloseAccount, limit: int) -> tuple
 
 
 def delete_mutes(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
-    """Delete the user's mutes of direct chats. The others end with the membership."""
+    """Delete up to ``limit`` of the user's mutes of direct chats. Return the new state and whether all are gone.
+
+    The mutes of other chats end when the user leaves them, but nobody leaves a direct chat.
+    """
     direct = {(command.user_id, subject.chat_id) for subject in state.chat.chats if chat.is_direct(subject)}
     step, rest = split_step(sorted(state.personal.mutes & direct), limit)
     kept = state.personal.mutes.difference(step)
@@ -120,7 +132,10 @@ def delete_mutes(state: State, command: CloseAccount, limit: int) -> tuple[State
 
 
 def delete_registrations(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
-    """Delete the stored responses to all attempts to register the user's name."""
+    """Delete up to ``limit`` stored responses to attempts to register the user's name.
+
+    Return the new state and whether all are gone.
+    """
     name = user_views.username_of(state.chat, command.user_id)
     registrations = [stored for stored in state.chat.responses if stored.scope[:2] == ("user", name)]
     step, rest = split_step(sorted(registrations, key=deletion_order), limit)
@@ -142,32 +157,37 @@ def without_user(state: State, user_id: int) -> State:
         passwords=tuple(password for password in state.passwords if password.user_id != user_id),
         personal=user_views.remove_user(state.personal, user_id),
     )
-    return remove_other_sessions(state, user_id, 0)
+    return remove_other_sessions(state, user_id, session_id=0)  # no session has this id, so all of them end
 
 
 def leave_commands(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
-    """Return the commands by which a closing account leaves a chat. An owner first transfers the chat to the
-    successor. Nobody leaves a direct chat: the other user keeps it."""
+    """Return the commands that take a user whose account is being closed out of a chat.
+
+    An owner first transfers the chat to the successor, if there is one. A direct chat, which has no owner, needs no
+    commands: it stays as it is for the other user.
+    """
     if user_id not in subject.members or not subject.owner:
         return ()
 
-    leave = chat.Leave(user_id, subject.chat_id, "")
+    leave = chat.Leave(user_id, subject.chat_id, txn_id="")
     successor = chat.successor(subject)
     if subject.owner != user_id or not successor:
         return (leave,)
-    transfer = chat.Manage(user_id, subject.chat_id, "", "owner", successor)
+    transfer = chat.Manage(user_id, subject.chat_id, txn_id="", kind="owner", user_id=successor)
     return transfer, leave
 
 
 def delete_chat(
     state: State, command: DeleteChat, limit: int, rules_version: int = chat.RULES_V7
 ) -> tuple[State, Reply]:
-    """Remove a chat's members, guests, invitations and bans, then its read markers, then its messages from the newest,
-    then the chat."""
+    """Delete a chat with its members, read markers and messages. Only its owner or an administrator may do so.
+
+    If the work exceeds ``limit``, the response is ``DoneInPart`` and the caller repeats the command.
+    """
     if rules_version >= chat.RULES_V6:
         state = state._replace(chat=chat.with_succession(state.chat, command.chat_id))
     subject = chat.chat_of(state.chat, command.chat_id)
-    if not subject.as_of:
+    if not subject.as_of:  # the chat never existed, or is already deleted
         return state, Done()
     if command.actor != subject.owner and command.actor not in state.administrators:
         return state, Rejected("not-allowed", 0)
@@ -180,33 +200,40 @@ def delete_chat(
 
 
 def remove_people(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
-    """Make the chat private, and remove its members, guests, invitations and bans in the order of the user ids."""
+    """Remove up to ``limit`` members, guests, invitees and banned users from a chat that is being deleted.
+
+    The chat also becomes private, so that nobody new can join between steps. Return the new state and whether everyone
+    has been removed.
+    """
     guests = subject.members.union(subject.guests or ())
     people = sorted(guests | subject.invited | subject.banned)
     if chat.is_direct(subject):
-        limit = 0  # both users leave at once
-    _, rest = split_step(people, limit)
+        limit = 0  # no limit: both users are removed in the same step
+    _, remaining = split_step(people, limit)
 
     subject = subject._replace(
-        members=subject.members.intersection(rest),
-        guests=guests.intersection(rest),
-        moderators=subject.moderators.intersection(rest),
-        banned=subject.banned.intersection(rest),
-        invitations=frozenset((user, inviter) for user, inviter in subject.invitations if user in rest),
-        replaced=frozenset((user, inviter) for user, inviter in subject.replaced if user in rest),
+        members=subject.members.intersection(remaining),
+        guests=guests.intersection(remaining),
+        moderators=subject.moderators.intersection(remaining),
+        banned=subject.banned.intersection(remaining),
+        invitations=frozenset((user, inviter) for user, inviter in subject.invitations if user in remaining),
+        replaced=frozenset((user, inviter) for user, inviter in subject.replaced if user in remaining),
     )
-    return with_chat(state, subject), not rest
+    return with_chat(state, subject), not remaining
 
 
 def delete_chat_markers(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
-    """Delete the read markers in the chat."""
+    """Delete up to ``limit`` of the chat's read markers. Return the new state and whether all are gone."""
     markers = sorted(marker for marker in state.personal.markers if marker.chat_id == subject.chat_id)
     step, rest = split_step(markers, limit)
     return without_markers(state, step), not rest
 
 
 def delete_messages(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
-    """Delete the chat's messages, the newest first. The chat ends with its first message."""
+    """Delete as many of the chat's newest messages as ``limit`` allows, and the chat itself once it is empty.
+
+    Return the new state and whether the chat is gone.
+    """
     count = len(first_step(reversed(subject.messages), limit)) if limit else DELETE_LIMIT
     rest = subject.messages[:-count]
     return with_chat(state, subject._replace(messages=rest)), not rest
@@ -215,7 +242,11 @@ def delete_messages(state: State, subject: chat.Chat, limit: int) -> tuple[State
 def forget_texts(
     state: State, command: ForgetTexts, limit: int, rules_version: int = chat.RULES_V7
 ) -> tuple[State, Reply]:
-    """Erase the user's reactions, then the oldest texts after the id ``command.after``. They keep their positions."""
+    """Erase a user's reactions, and then the user's texts with ids above ``command.after``.
+
+    The emptied messages stay in their chats. If the work exceeds ``limit``, the response is ``DoneInPart`` with the id
+    after which to continue.
+    """
     if command.actor != command.user_id and command.actor not in state.administrators:
         return state, Rejected("not-an-administrator", 0)
 
@@ -227,20 +258,24 @@ def forget_texts(
 
 
 def erase_reactions(state: State, user_id: int, limit: int) -> tuple[State, bool]:
-    """Erase the user's reactions, the oldest first."""
+    """Erase the user's oldest reactions within ``limit``. Return the new state and whether all are erased."""
     reactions = written_by(user_id, ("react",), messages_after(state, 0))
     step = first_step(reactions, limit) if limit else reactions
     return without_texts(state, step), step == reactions
 
 
 def erase_texts(state: State, command: ForgetTexts, limit: int) -> tuple[State, Reply]:
-    """Erase the user's texts, replies and edits. Without a step limit, everyone's messages count toward a step."""
+    """Erase the next batch of the user's texts, replies and edits with ids above ``command.after``.
+
+    If more may remain, the response is ``DoneInPart`` with the id after which to continue.
+    """
     kinds = ("text", "reply", "edit")
     following = messages_after(state, command.after)
     if limit:
         following = written_by(command.user_id, kinds, following)
         step = first_step(following, limit)
     else:
+        # Log entries of earlier releases have no limit. They scan a fixed number of messages, whoever wrote them.
         step = following[:ERASE_SCAN_LIMIT]
 
     state = without_texts(state, written_by(command.user_id, kinds, step))
@@ -264,7 +299,7 @@ def written_by(user_id: int, kinds: tuple[str, ...], messages: Iterable[Message]
 
 
 def excess_edits(state: State, command: chat.SendAbout, limit: int) -> list[Message]:
-    """Return the edits that one step erases in place of deleting a message; none if the step can delete it."""
+    """Return the edits to erase in this step if a message has too many to be deleted at once, or else an empty list."""
     subject = chat.chat_of(state.chat, command.chat_id)
     edits = [edit for edit in user_views.edits_of(subject, command.seq) if not chat.is_deleted(edit)]
     step = first_step(edits, limit)

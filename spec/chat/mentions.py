@@ -31,8 +31,10 @@ TOKEN = re.compile("|".join((ESCAPE, CODE_SPAN, LINK_TARGET, URL, MENTION)))
 
 
 def names_in(text: str) -> tuple[str, ...]:
-    """Return the names that a text mentions. Trailing dots and dashes may be punctuation
-    or part of the username, so such a name counts both with and without them."""
+    """Return the distinct names that a text mentions, in lowercase and in order of appearance.
+
+    Trailing dots and dashes may be punctuation or part of the username, so "@ann." gives both "ann" and "ann.".
+    """
     tokens = TOKEN.finditer(without_code_blocks(text))
     written = [token["name"].lower() for token in tokens if token["name"]]
     distinct = list(dict.fromkeys(written))
@@ -46,27 +48,28 @@ def names_in(text: str) -> tuple[str, ...]:
 def without_code_blocks(text: str) -> str:
     """Return the text with empty lines in place of its fenced and indented code blocks."""
     kept: list[str] = []
-    opening = None  # the fence that began the current block
-    may_indent = True  # an indented line would be code
+    open_fence = None  # the fence that began the current block
+    indent_means_code = True  # only at the start of the text, or after a blank line outside a list
     is_in_list = False
 
     for line in text.replace("\r\n", "\n").split("\n"):
-        # A fenced block within a quote ends with the quote.
-        if opening and (not opening["quote"] or re.match(r"[ \t]*>", line)):
-            closing = rf"[ \t>]*{opening['fence']}[`~]*[ \t]*"
+        if open_fence and (not open_fence["quote"] or re.match(r"[ \t]*>", line)):
+            # Inside a fenced block. A block that began in a quote lasts only while lines begin with ">".
+            closing = rf"[ \t>]*{open_fence['fence']}[`~]*[ \t]*"
             if re.fullmatch(closing, line):
-                opening = None
+                open_fence = None
             line = ""
-        elif not line or (may_indent and line.startswith(("    ", "\t"))):
-            opening = None
-            may_indent = not is_in_list
+        elif not line or (indent_means_code and line.startswith(("    ", "\t"))):
+            # A blank line or indented code. In a list, indentation continues an item instead of marking code.
+            open_fence = None
+            indent_means_code = not is_in_list
             line = ""
-        elif opening := FENCE.match(line):
-            may_indent = False
-            is_in_list = True  # as far as is known
+        elif open_fence := FENCE.match(line):
+            indent_means_code = False
+            is_in_list = True  # the block may belong to a list item, so assume that it does
             line = ""
         else:
-            may_indent = False
+            indent_means_code = False
             is_in_list = bool(re.match(rf"[ \t]|{LIST_MARKER}", line))
         kept.append(line)
     return "\n".join(kept)

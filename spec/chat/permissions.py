@@ -89,8 +89,9 @@ def actions(c: Constants, state: State) -> Iterator[Action]:
     return iter(_enabled(c, state))
 
 
-@lru_cache(CACHED_STEPS)  # a search asks twice: for the next states, and for the properties of steps
+@lru_cache(CACHED_STEPS)  # called twice per state: to find the next states, and to check step properties
 def _enabled(c: Constants, state: State) -> Sequence[Action]:
+    """Return the actions that are allowed in this state and would change it."""
     enabled = []
     for action in _possible(c):
         try:
@@ -109,6 +110,7 @@ def clear_caches() -> None:
 
 @cache
 def _possible(c: Constants) -> Sequence[Action]:
+    """Return every action for every choice of users, whether or not it is enabled."""
     possible = [Action("Upgrade")]
     for actor in _users(c):
         possible += [Action(name, actor) for name in (*OWN_ACTIONS, "CloseAccount")]
@@ -118,6 +120,10 @@ def _possible(c: Constants) -> Sequence[Action]:
 
 
 def step(c: Constants, state: State, action: Action) -> State:
+    """Return the state after an action, or raise ``Disabled`` if the action is not possible.
+
+    The new state also records what the response told each user, which the properties compare with the user's rights.
+    """
     if action.name == "Upgrade":
         if not c.upgrade or state.rules_version:
             raise Disabled("the cluster is upgraded at most once")
@@ -132,10 +138,11 @@ def step(c: Constants, state: State, action: Action) -> State:
     if isinstance(reply, chat.Rejected):
         if after == state:
             raise Disabled(f"the command is rejected with {reply.reason}")
-        return after  # it has stored the successor
+        return after  # even a rejected command replaces an owner whose account is closed
     if not _is_checked(c, state):
         return after
 
+    # A user's status after a ban depends on the remaining inviters, so update those first.
     after = after._replace(told_by=_told_by(state, action))
     told = tuple(_told(state, action, reply, after, user) for user in _users(c))
     told_by = frozenset((user, inviter) for user, inviter in after.told_by if told[user - 1] == INVITED)
@@ -143,7 +150,10 @@ def step(c: Constants, state: State, action: Action) -> State:
 
 
 def _told_by(before: State, action: Action) -> frozenset[tuple[int, int]]:
-    """Return the (invitee, inviter) pairs that hold after an accepted command. A ban cancels an inviter's pairs."""
+    """Return who has been invited by whom after an accepted action, as (invitee, inviter) pairs.
+
+    An invitation adds a pair, and a ban drops the pairs in which the banned user is the inviter.
+    """
     name, actor, user = action
     if name == "Ban":
         return frozenset((invitee, inviter) for invitee, inviter in before.told_by if inviter != user)
@@ -153,17 +163,17 @@ def _told_by(before: State, action: Action) -> frozenset[tuple[int, int]]:
     was_invited = before.told[user - 1] == INVITED
     is_private = before.guests is not None
     if is_private and not was_invited and _can_read(before, user):
-        # The user could already join. As its own inviter, it keeps that right if the actor is banned.
+        # The user could already join. Record that right as a self-invitation, so that it survives a ban of the actor.
         return before.told_by | {(user, actor), (user, user)}
     return before.told_by | {(user, actor)}
 
 
 def _told_after_ban(after: State, invitee: int) -> str:
-    """Return what an invited user may rely on after the ban of another user."""
+    """Return the status of an invited user after the ban of another user, who may have been the inviter."""
     inviters = {inviter for user, inviter in after.told_by if user == invitee}
     if inviters - {invitee}:
         return INVITED
-    if inviters:
+    if inviters:  # only the self-invitation remains, which stands for the right to rejoin
         return LEFT
     return _told_without_invitation(after, invitee)
 
@@ -176,10 +186,10 @@ def _told_without_invitation(state: State, user: int) -> str:
 
 
 def _told(before: State, action: Action, reply: Reply, after: State, user: int) -> str:
-    """Return what a user was last told, once a command has been accepted."""
+    """Return the status that a user may rely on after an accepted action, such as ``INVITED``, or "" for none."""
     if user not in after.accounts:
         return ""
-    subject = action.user or action.actor
+    subject = action.user or action.actor  # an action that names no user, such as a join, is about its actor
     if user == subject:
         return _told_to_subject(before, action, reply, after, user)
 
@@ -190,7 +200,7 @@ def _told(before: State, action: Action, reply: Reply, after: State, user: int) 
 
 
 def _told_to_subject(before: State, action: Action, reply: Reply, after: State, user: int) -> str:
-    """Return what an accepted command tells the user whom it is about."""
+    """Return the new status, such as ``INVITED``, of the user whom an accepted action is about, or "" for none."""
     told = before.told[user - 1]
     if told == BANNED:
         return REMOVED if action.name == "Unban" else BANNED
@@ -215,7 +225,10 @@ def _told_to_subject(before: State, action: Action, reply: Reply, after: State, 
 
 @lru_cache(CACHED_STEPS)
 def _execute(state: State, action: Action) -> tuple[State, Reply]:
-    """Apply an action's command with the specification. The result keeps what users were told."""
+    """Run an action's command on the chat specification, and return the new model state and the response.
+
+    ``told`` and ``told_by`` are copied unchanged; ``step`` updates them.
+    """
     service = _service(state)
     command = command_of(action)
     reply: Reply
@@ -229,7 +242,7 @@ def _execute(state: State, action: Action) -> tuple[State, Reply]:
 
     (subject,) = after.chats
     users = frozenset(user.user_id for user in after.users)
-    # A closed account cannot join, so who invited it would only multiply the states.
+    # A closed account cannot join, so its inviters are irrelevant. Forgetting them keeps the state space small.
     invitations = frozenset((user, inviter if user in users else user) for user, inviter in subject.invitations)
     replaced = frozenset((user, inviter) for user, inviter in subject.replaced if user in users)
     changed = State(
@@ -263,7 +276,7 @@ def command_of(action: Action, chat_id: int = CHAT_ID, txn_id: str = "") -> chat
 
 @lru_cache(CACHED_STEPS)
 def _service(state: State) -> Service:
-    """Return a state of the whole service that has this chat, with only its first message."""
+    """Expand a model state into a state of the whole service: the open accounts, and one chat with one message."""
     subject = chat.Chat(
         chat_id=CHAT_ID,
         name="",
@@ -296,6 +309,7 @@ def _users(c: Constants) -> range:
 
 
 def _is_checked(c: Constants, state: State) -> bool:
+    """Return whether the properties apply to this state. In a model with an upgrade, they apply only after it."""
     return bool(state.rules_version) or not c.upgrade
 
 
@@ -363,6 +377,7 @@ def invitations_can_be_accepted(c: Constants, state: State) -> bool:
 
 
 def invitations_are_listed(c: Constants, state: State) -> bool:
+    # Holds if the users who see a pending invitation are exactly those who were told that they are invited.
     listed = []
     for user in sorted(state.accounts):
         reply = _ask(state, user_views.ListInvitations(user, chat.Page(0, 1)))
@@ -376,6 +391,7 @@ def former_members_can_return(c: Constants, state: State) -> bool:
 
 
 def chat_can_be_administered(c: Constants, state: State) -> bool:
+    # Holds if the owner can make the chat private, and can promote and remove every other member.
     if not state.members or not _is_checked(c, state):
         return True
 
@@ -396,7 +412,9 @@ def deletion_follows_roles(c: Constants, state: State) -> bool:
 
 
 def narrow_tokens_change_no_rights(c: Constants, state: State) -> bool:
-    if len(state.members) < c.users:  # these states have every role; a scope depends on nothing else
+    # Holds if every action leaves the service unchanged when it is sent with a "post" or "webhook" token.
+    # It is enough to check the states in which every user is a member, because they cover every role.
+    if len(state.members) < c.users:
         return True
 
     for scope, action in product(NARROW_SCOPES, _possible(c)):
@@ -410,6 +428,7 @@ def narrow_tokens_change_no_rights(c: Constants, state: State) -> bool:
 
 
 def only_the_owner_gives_up_the_chat(c: Constants, before: State, action: Action, after: State) -> bool:
+    # Holds if a step keeps the owner, unless the owner transfers the chat or the owner's account is closed.
     if not _is_checked(c, before):
         return True
 

@@ -51,7 +51,10 @@ class State(NamedTuple):
 
 
 def apply(state: State, command: Command, program: Program, users: int = 0) -> tuple[State, Reply | Error | Rejected]:
-    """Apply a command and return the new state and the response. ``users`` is the number of the chat's users."""
+    """Run a command through ``program``, unless it is a retry, and return the new state and the response.
+
+    ``users`` is the number of registered users, which a rejection reports as its ``as_of``.
+    """
     for stored, reply in state.responses:
         if stored == command:
             return state, reply

@@ -56,7 +56,10 @@ class ReactionEntry(NamedTuple):
 
 
 def reactions_in(changes: Iterable[chat.Message], reader: int) -> list[Reaction]:
-    """Return the reactions that result from the changes of one message, in the order of their oldest entries."""
+    """Return a message's current reactions as ``reader`` sees them, in the order in which they first appeared.
+
+    ``changes`` are the log entries that refer to the message. A reaction that everyone has taken back is omitted.
+    """
     reactions = []
     for entries in grouped(changes):
         active = given_in(entries)
@@ -82,7 +85,10 @@ def entries_in(changes: Iterable[chat.Message]) -> dict[int, ReactionEntry]:
 
 
 def grouped(changes: Iterable[chat.Message]) -> list[list[chat.Message]]:
-    """Return the undeleted entries of each reaction, with their spellings as their texts."""
+    """Group the undeleted reaction entries among ``changes`` by reaction, and normalize their texts.
+
+    Texts that differ only in Unicode variation selectors belong to the same group.
+    """
     groups: dict[str, list[chat.Message]] = {}
     for change in changes:
         if change.kind != "react":
@@ -95,13 +101,13 @@ def grouped(changes: Iterable[chat.Message]) -> list[list[chat.Message]]:
 
 
 def given_in(entries: list[chat.Message]) -> set[tuple[int, str]]:
-    """Return the pairs of a user and a spelling that the user gives."""
+    """Return the (user, spelling) pairs in effect. Repeating a reaction takes it back, so their counts are odd."""
     counts = Counter((entry.author, entry.text) for entry in entries)
     return {pair for pair, count in counts.items() if count % 2}
 
 
 def displayed_spelling(entries: list[chat.Message]) -> str:
-    """Return the oldest of the spellings that select the colored form for the most emoji."""
+    """Return the spelling with the most emoji presentation selectors (U+FE0F). The oldest wins a tie."""
     return max(entries, key=lambda entry: entry.text.count("\ufe0f")).text
 
 

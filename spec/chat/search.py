@@ -76,12 +76,13 @@ class Hit(NamedTuple):
 
 def words_in(text: str) -> frozenset[str]:
     """Return the normalized words of a text."""
-    # Characters that Unicode 14.0 lacks go first, because a newer interpreter might decompose them.
+    # Remove separators before normalizing. They include all characters that Unicode 14.0 lacks, which only a newer
+    # interpreter might decompose.
     text = IGNORED.sub("", text)
     text = SIGN.sub(r" \g<0> ", text)
     text = re.sub(SEPARATOR, " ", text)
 
-    # Decomposition can produce capitals, and case folding can produce accents.
+    # Two passes are needed: decomposition can produce capitals, and case folding can produce accents.
     text = ACCENTS.sub("", unicodedata.normalize("NFKD", text))
     text = ACCENTS.sub("", unicodedata.normalize("NFKD", text.casefold()))
     text = "".join(PLAIN_LETTERS.get(character, character) for character in text)
@@ -94,13 +95,17 @@ def words_in(text: str) -> frozenset[str]:
 
 
 def terms_in(text: str) -> frozenset[str]:
-    """Return the query words that find a text. They may omit the half spaces of Persian."""
+    """Return all query words that match a text: its words and their stems, with or without Persian half spaces."""
     words = words_in(text) | words_in(text.replace("\u200c", ""))
     return frozenset(term for word in words for term in (word, *stems_of(word)))
 
 
 def stems_of(word: str) -> list[str]:
-    """Return what may remain of a word without its particles. Of a Hebrew or Arabic word, two letters must."""
+    """Return the forms of a word, without its grammatical particles, by which a search also finds it.
+
+    Korean attaches particles at the end, so the stems are prefixes. Hebrew and Arabic attach them at the beginning, so
+    the stems are suffixes, of at least two letters.
+    """
     is_korean = "\uac00" <= word[0] <= "\ud7a3"
     if is_korean:
         return [word[:end] for end in range(1, MAX_KOREAN_STEM + 1)]
@@ -111,7 +116,7 @@ def stems_of(word: str) -> list[str]:
 
 
 def search(service: chat.State, actor: int, query: str) -> tuple[Hit, ...]:
-    """Return all matching messages, newest first."""
+    """Return the messages in the actor's chats that contain every word of ``query``, newest first."""
     words = words_in(query)
     if not words:
         return ()
@@ -127,13 +132,14 @@ def texts_of(subject: chat.Chat) -> Iterator[Hit]:
     """Return a ``Hit`` with the latest text for each undeleted text message and reply in a chat."""
     texts: dict[int, str] = {}
     for message in subject.messages:
-        number, _, remark = message.text.partition(" ")
+        # The text of a reply, edit or deletion begins with the number of the message to which it refers.
+        target_seq, _, content = message.text.partition(" ")
         if message.kind == "text" and not chat.is_deleted(message):
             texts[message.seq] = message.text
         elif message.kind == "reply" and not chat.is_deleted(message):
-            texts[message.seq] = remark
-        elif message.kind == "edit" and int(number) in texts:
-            texts[int(number)] = remark
+            texts[message.seq] = content
+        elif message.kind == "edit" and int(target_seq) in texts:
+            texts[int(target_seq)] = content
         elif message.kind == "delete":
-            texts.pop(int(number), None)
+            texts.pop(int(target_seq), None)
     return (Hit(subject.chat_id, subject.messages[seq - 1].message_id, text) for seq, text in texts.items())

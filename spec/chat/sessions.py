@@ -53,7 +53,7 @@ RESET_CODE_MS = 24 * 60 * 60 * 1000
 def is_open(state: State, session: Session) -> bool:
     """Return whether the session has not expired."""
     now_ms = state.chat.time_ms
-    if session.scope:
+    if session.scope:  # an API token, which has no idle timeout
         return not session.ends_ms or now_ms < session.ends_ms
     return now_ms - session.used_ms <= IDLE_MS and now_ms - session.opened_ms <= LIFETIME_MS
 
@@ -78,7 +78,7 @@ def may_administer(state: State, user_id: int) -> bool:
 
 def scope_allows(session: Session, request: Request) -> bool:
     """Return whether the session has the rights for this request. Only API tokens have restricted rights."""
-    if not session.scope:
+    if not session.scope:  # a login session
         return True
     if session.scope == "webhook":
         return isinstance(request, chat.Send) and request.chat_id == session.only_chat
@@ -90,12 +90,15 @@ def scope_allows(session: Session, request: Request) -> bool:
 
     if isinstance(request, chat.LookUpUsers | chat.FindUser):  # needed to identify the authors in a chat
         return True
+
+    # A token that is limited to one chat allows only requests that name that chat.
     all_chats = 0
-    return session.only_chat in (all_chats, getattr(request, "chat_id", all_chats))
+    requested_chat = getattr(request, "chat_id", all_chats)
+    return session.only_chat in (all_chats, requested_chat)
 
 
 def allows_write(scope: str, request: chat.Write | PersonalWrite) -> bool:
-    """Return whether a scope includes a write. "post" only adds messages, and records how far it has read."""
+    """Return whether a scope permits a write. "post" permits only texts, replies, reactions and read markers."""
     if scope != "post":
         return scope == "write"
     if isinstance(request, chat.SendAbout):
@@ -114,7 +117,11 @@ def record_use(state: State, session: Session) -> State:
 
 
 def log_in(state: State, command: LogIn) -> tuple[State, Reply]:
-    """Open a session, ending the least recently used ones if the user would have too many."""
+    """Open a session, ending the least recently used ones if the user would have too many.
+
+    ``command.password`` is the hash against which a node verified the password, and must still be the user's hash. A
+    retry, recognized by its secret, gets the session that it opened before.
+    """
     if password_of(state, command.user_id) != command.password or not command.password:
         return state, Rejected("password-changed", 0)
     existing = session_with_secret(state, command.secret)
@@ -133,7 +140,7 @@ def log_in(state: State, command: LogIn) -> tuple[State, Reply]:
 
 
 def make_token(state: State, command: MakeToken) -> tuple[State, Reply]:
-    """Create an API token."""
+    """Create an API token for the actor. A retry, recognized by its secret, gets the token that it created before."""
     existing = session_with_secret(state, command.secret)
     if existing is not None:
         return state, SessionOpened(existing.session_id)
@@ -146,7 +153,7 @@ def make_token(state: State, command: MakeToken) -> tuple[State, Reply]:
     now_ms = state.chat.time_ms
     default_scope = "write" if command.may_write else "read"
     token = Session(
-        session_id=0,
+        session_id=0,  # assigned by ``add_session``
         user_id=command.actor,
         secret=command.secret,
         label=command.label,
@@ -283,13 +290,13 @@ def with_reset_code(state: State, user_id: int, secret: str, issuer: int = UNKNO
 
 
 def demote(state: State, user_id: int, rules_version: int) -> State:
-    """End a user's administrator role, and the reset codes that the user issued or may have issued."""
+    """Revoke a user's administrator role, and expire the password reset codes that the user issued."""
     if user_id not in state.administrators:
         return state
 
     issuers = {user_id}
     if rules_version >= chat.RULES_V7:
-        issuers.add(UNKNOWN_ISSUER)
+        issuers.add(UNKNOWN_ISSUER)  # a code without a recorded issuer may be this user's
     codes = tuple(code._replace(ends_ms=0) if code.issuer in issuers else code for code in state.reset_codes)
     return state._replace(administrators=state.administrators - {user_id}, reset_codes=codes)
 
@@ -299,10 +306,13 @@ def without_claims(state: State) -> State:
 
 
 def redeem_reset_code(state: State, command: RedeemResetCode) -> tuple[State, Reply]:
-    """Set a password with a code. The rejection does not reveal whether the user exists or has a code."""
+    """Set a user's password with a reset code, and end all of that user's sessions.
+
+    Every failure gets the same rejection, so it does not reveal whether the user exists or has a code.
+    """
     user_id = next((user.user_id for user in state.chat.users if user.username == command.username), 0)
     if command.secret in state.offered_claims and user_id in state.administrators:
-        # A claim serves as the code of an administrator who cannot log in.
+        # An administrator who is locked out may use a claim, a secret from a node's disk, as a reset code.
         state = with_reset_code(without_claims(state), user_id, command.secret)
 
     code = find_reset_code(state, user_id, command.secret)

@@ -35,8 +35,11 @@ def events_after(state: State, user_id: int, position: int, only_chat: int | Non
 
 
 def visible(chat: Chat, user_id: int) -> tuple[Message, ...]:
-    """Return the messages of a chat that a subscriber receives: all since joining or, for a former member, only the
-    last message that ended a membership. The deletion of a chat removes members without a message."""
+    """Return the messages of a chat that the user's subscription delivers.
+
+    A member receives everything since last joining. Anyone else receives only the last message that recorded their
+    departure, if there is one: deleting a chat removes its members without such a message.
+    """
     membership_changes = [message for message in chat.messages if user_id in affected_members(message)]
     if user_id in chat.members:
         last_join = membership_changes[-1]

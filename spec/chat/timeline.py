@@ -126,6 +126,7 @@ class Activity(NamedTuple):
 
 
 def read_timeline(subject: chat.Chat, command: ReadTimeline) -> Timeline:
+    """Return the requested page of a chat's timeline, with cursors to the older and newer items if there are any."""
     seqs = item_seqs(subject)
     page = select_page(seqs, command)
     timeline = timeline_of(subject, command.actor, page)
@@ -140,26 +141,31 @@ def read_timeline(subject: chat.Chat, command: ReadTimeline) -> Timeline:
 
 
 def select_page(seqs: list[int], command: ReadTimeline) -> list[int]:
+    """Return up to ``command.limit`` of the ascending ``seqs`` that lie before, after or around ``command.seq``."""
     limit = max(command.limit, 0)
-    older = len([seq for seq in seqs if seq < command.seq])
+    older_count = len([seq for seq in seqs if seq < command.seq])
     match command.direction:
         case "before":
-            return seqs[max(older - limit, 0) : older]
+            return seqs[max(older_count - limit, 0) : older_count]
         case "after":
             return [seq for seq in seqs if seq > command.seq][:limit]
-        case _:
-            centered = older - limit // 2
+        case _:  # "around"
+            centered = older_count - limit // 2
             begin = max(min(centered, len(seqs) - limit), 0)  # shifted to stay within the chat
             return seqs[begin : begin + limit]
 
 
 def find_items(subject: chat.Chat, command: FindTimelineItems) -> Timeline:
+    """Return the timeline items that the log entries numbered ``command.seqs`` created or changed."""
     seqs = {affected_item(subject, seq) for seq in command.seqs if 1 <= seq <= subject.as_of}
     return timeline_of(subject, command.actor, sorted(seqs))
 
 
 def affected_item(subject: chat.Chat, seq: int) -> int:
-    """Return the number of the item that an entry is or changes. The deletion of a reaction is two steps from it."""
+    """Return the number of the timeline item that log entry ``seq`` created or changed.
+
+    This is recursive because a deletion may refer to a reaction, which in turn refers to the item.
+    """
     entry = subject.messages[seq - 1]
     if entry.kind in CHANGES:
         return affected_item(subject, target_of(entry))
@@ -167,6 +173,7 @@ def affected_item(subject: chat.Chat, seq: int) -> int:
 
 
 def list_reactions(subject: chat.Chat, command: ListReactions) -> ReactionEntries | Rejected:
+    """Return a page of the reaction entries of a message, or a rejection if it is not a text or reply."""
     if not any(message.seq == command.seq and message.kind in TEXTS for message in subject.messages):
         return Rejected("no-such-message", subject.as_of)
 
@@ -187,6 +194,7 @@ def timeline_of(subject: chat.Chat, reader: int, seqs: Iterable[int]) -> Timelin
 
 
 def item_of(subject: chat.Chat, changes: Changes, reader: int, seq: int) -> TimelineItem:
+    """Return message ``seq`` as ``reader`` sees it in the timeline, with its edits, deletion and reactions applied."""
     message = subject.messages[seq - 1]
     item = TimelineItem(*message)
     if message.kind not in TEXTS:
@@ -212,7 +220,8 @@ def quote_of(message: Message, changes: Changes) -> Quote:
 
 
 def current_text(message: Message, changes: Changes) -> str:
-    """Return the text of a message's last version. An erasure in steps reaches the message before its edits."""
+    """Return a message's text as last edited, or an empty string if it is deleted."""
+    # A user's texts are erased in steps, oldest first, so an erased message may still have edits with text.
     if chat.is_deleted(message):
         return ""
     edits = [change for change in changes[message.seq] if change.kind == "edit"]
@@ -225,6 +234,7 @@ def item_seqs(subject: chat.Chat) -> list[int]:
 
 
 def changes_in(subject: chat.Chat) -> Changes:
+    """Return a chat's edits, deletions and reactions, grouped by the number of the message to which they refer."""
     changes: Changes = defaultdict(list)
     for message in subject.messages:
         if message.kind in CHANGES:

@@ -24,6 +24,7 @@ def unread_messages(subject: chat.Chat, user_id: int, read: int) -> list[chat.Me
     texts = [message for message in subject.messages[read:] if message.kind in ("text", "reply")]
     texts = [message for message in texts if not chat.is_deleted(message)]
 
+    # To bound the work of a query, only the newest segments of the log that contain a text are searched.
     segments = sorted({message.seq // SEGMENT_LENGTH for message in texts})
     searched = set(segments[-MAX_SEGMENTS:])
     return [message for message in texts if message.author != user_id and message.seq // SEGMENT_LENGTH in searched]

@@ -289,7 +289,10 @@ PersonalReply: TypeAlias = (
 
 
 def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[State, PersonalReply | Rejected]:
-    """Apply a write that passed the session checks. ``service`` holds the chats and their members."""
+    """Set the actor's profile, mute setting or read marker, and return the new state and the response.
+
+    ``service`` holds the users and chats. The caller has already checked the session.
+    """
     if isinstance(command, SetProfile):
         return set_profile(state, service, command)
 
@@ -328,9 +331,9 @@ def move_marker(state: State, subject: chat.Chat, command: MoveMarker) -> tuple[
     """Move the actor's read marker forward, never back."""
     if command.seq > subject.as_of:
         return state, Rejected("no-such-message", subject.as_of)
-    before = marker_of(state, command.actor, command.chat_id)
-    if command.seq <= before:
-        return state, MarkerMoved(before, subject.as_of)
+    current_seq = marker_of(state, command.actor, command.chat_id)
+    if command.seq <= current_seq:
+        return state, MarkerMoved(current_seq, subject.as_of)
 
     others = tuple(
         marker for marker in state.markers if (marker.user_id, marker.chat_id) != (command.actor, command.chat_id)
@@ -350,7 +353,7 @@ def reject_non_member(service: chat.State, actor: int, subject: chat.Chat, chat_
 def query(
     state: State, service: chat.State, command: PersonalQuery
 ) -> PersonalReply | chat.Messages | chat.Members | Rejected:
-    """Answer a query that passed the session checks."""
+    """Answer a query whose result is specific to its actor. The caller has already checked the session."""
     if isinstance(command, QueryOnChat):
         return query_on_chat(state, service, command)
     if not chat.user_exists(service, command.actor):
@@ -416,6 +419,7 @@ def invited_to(subject: chat.Chat, command: ListInvited) -> chat.Members:
 
 
 def chats_of(state: State, service: chat.State, command: ListOwnChats) -> OwnChats:
+    """Return a page of the actor's chats, each with its unread and mention counts."""
     joined = {subject.chat_id: subject for subject in service.chats if command.actor in subject.members}
     username = username_of(service, command.actor)
     page = chat.page_of(joined, command.page)
@@ -424,6 +428,7 @@ def chats_of(state: State, service: chat.State, command: ListOwnChats) -> OwnCha
 
 
 def invitations_of(service: chat.State, command: ListInvitations) -> Invitations:
+    """Return a page of the actor's pending invitations, ordered by chat id."""
     pending = {}
     for subject in service.chats:
         is_private = subject.guests is not None
@@ -465,6 +470,7 @@ def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> O
 
 
 def texts_of(service: chat.State, command: ListOwnTexts) -> OwnTexts:
+    """Return a page of the undeleted messages that the actor wrote in any chat, oldest first."""
     kinds = ("text", "reply", "edit", "react")
     texts = {}
     for subject in service.chats:
@@ -484,8 +490,11 @@ def messages_around(subject: chat.Chat, command: ReadAround) -> chat.Messages:
 
 
 def as_edited(subject: chat.Chat, message: Message) -> Message:
-    """Return the message with the text of its last edit. Earlier edits get that text too, so a client that applies them
-    without having read the last one ends up with the right text. A deleted message has no text."""
+    """Return the message with the text of its latest edit. A deleted message is returned unchanged.
+
+    If the message is itself an edit, it also gets the latest text. A client that applies it then shows the right text
+    even if the latest edit is not on the page.
+    """
     if message.kind not in ("text", "reply", "edit") or chat.is_deleted(message):
         return message
 
@@ -494,7 +503,7 @@ def as_edited(subject: chat.Chat, message: Message) -> Message:
     if not edits:
         return message
 
-    reference = chat.without_text(message.kind, message.text)
+    reference = chat.without_text(message.kind, message.text)  # the message number that begins a reply or edit
     return message._replace(text=reference + chat.content_of(edits[-1]))
 
 
@@ -504,7 +513,11 @@ def edits_of(subject: chat.Chat, seq: int) -> list[Message]:
 
 
 def mentions_of(service: chat.State, command: ListMentions) -> FoundMessages:
-    """Return a page of messages that mention the actor, newest first. It may be short or empty although more follow."""
+    """Return a page of the messages that mention the actor, newest first.
+
+    Mentions in chats that the actor is not in are hidden but count toward ``MENTION_SCAN_LIMIT``, so a page may be
+    short or empty although more follow.
+    """
     scanned = mentions_before(service, command.actor, command.before)[:MENTION_SCAN_LIMIT]
     readable = [mention for mention in scanned if command.actor in chat.chat_of(service, mention.chat_id).members]
     limit = max(command.limit, 0)

@@ -99,7 +99,7 @@ class Question:
     def __init__(
         self, request: httpx2.Request, operation: Operation, path: dict[str, str], sessions: dict[int, account.Session]
     ) -> None:
-        """``sessions`` has every session that was ever opened."""
+        """``path`` holds the parameters in the URL path. ``sessions`` has every session that was ever opened, by id."""
         self.operation = operation
         self.path = path
         self.query = dict(request.url.params)
@@ -117,6 +117,7 @@ class Question:
 
     @cached_property
     def session_id(self) -> int:
+        """The id of the session that authenticates the request, or 0 if there is none."""
         if self.operation.is_webhook:
             return self.webhook.session_id
         authorization = self.request.headers.get("Authorization")
@@ -211,7 +212,7 @@ def _send_many(q: Question) -> object:
 
 
 def _post_to_webhook(q: Question) -> object:
-    """The workloads send only texts without markup, some of them in attachments."""
+    """Return the command for a webhook request. Markup is not modeled, because the workloads send only plain text."""
     paragraphs = [part["text"] for part in (q.body, *q.body.get("attachments", ()))]
     return chat.Send(q.actor, q.webhook.only_chat, q.txn, "\n\n".join(paragraphs))
 
@@ -221,6 +222,7 @@ def _is_private(q: Question) -> bool:
 
 
 def _make_token(q: Question) -> object:
+    """Return the command for a request to create an API token. The server chooses the secret."""
     scope = q.body.get("scope")
     lasts_s = q.body.get("lasts_s") or 0
     return account.MakeToken(
@@ -291,17 +293,18 @@ NEW_PASSWORDS = {
 
 
 def commands_of(q: Question) -> list[tuple[Any, ...]]:
-    """Return the commands that a write asks for, with one tuple for each outcome in its response."""
+    """Return the commands that a write request may commit: one tuple per message of a batch, or else a single tuple."""
     command = WRITES[q.operation.endpoint](q)
     if isinstance(command, list):  # a batch
         return [(send,) for send in command]
-    if isinstance(command, chat.CreateChat) and command.private:  # it takes two commands if the chat was created open
+    if isinstance(command, chat.CreateChat) and command.private:
+        # A private chat is either created by one command, or created open and then made private.
         return [(command, command._replace(private=False), chat.MakePrivate(q.actor, ANY, q.txn))]
     return [(command,)]
 
 
 def response_to_write(q: Question, write: CommittedWrite) -> Json:
-    """Return the keys that the response must have if it reports this committed write."""
+    """Return the fields that the HTTP response to a request must have if ``write`` is the command that it committed."""
     command = write.command
     reply = write.reply
     expected: Json = {} if isinstance(reply, views.Granted) else to_json(reply)
@@ -320,11 +323,11 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
         case "create_chat":
             expected["name"] = command.name
             if _is_private(q):
-                expected["as_of"] = 2
+                expected["as_of"] = 2  # one message creates the chat, and a second makes it private
         case "issue_reset_code":
             expected["code"] = command.secret
         case "post_to_webhook":
-            expected = {}  # its body is not JSON
+            expected = {}  # the response body is not JSON
         case "open_direct":
             expected["created"] = isinstance(reply, chat.ChatCreated)
         case _ if len(q.operation.responses) > 1:  # the write may change nothing
@@ -345,9 +348,9 @@ def problem(name: str) -> Json:
 
 
 def to_json(value: Any, state: chat.State = _EMPTY) -> Any:
-    """Encode a reply of the specification, or a part of one, as the API does. Ids are strings.
+    """Encode a reply of the specification, or a part of one, as the API does. Ids become strings.
 
-    ``state`` gives the times of messages.
+    ``state`` supplies the clock corrections that are needed to compute when a message was sent.
     """
     match value:
         case chat.Message():
@@ -367,9 +370,9 @@ def to_json(value: Any, state: chat.State = _EMPTY) -> Any:
             return {"items": to_json(value.user_ids), "as_of": value.as_of}
         case chat.ChatSummary() | views.OwnChat() | views.User():
             return _fields_json(_without_unset(value._asdict(), _ONLY_IF_SET), state)
-        case tuple() if type(value) is tuple:  # a list, in which all numbers are ids
+        case tuple() if type(value) is tuple:  # a plain tuple becomes an array; any integers in it are ids
             return [str(item) if type(item) is int else to_json(item, state) for item in value]
-        case tuple():
+        case tuple():  # any other named tuple
             return _fields_json(value._asdict(), state)  # type: ignore[attr-defined]
     return value
 
@@ -388,6 +391,7 @@ def _id_json(value: int) -> str | None:
 
 @lru_cache(4096)
 def _message_json(message: chat.Message, id_ahead_ms: int) -> Json:
+    """Encode a message as the API does. The number of the message that it refers to, if any, becomes ``about``."""
     encoded = message._asdict() | {"message_id": str(message.message_id), "author": str(message.author)}
     if message.kind in chat.ABOUT:
         about, _, text = message.text.partition(" ")
@@ -396,12 +400,14 @@ def _message_json(message: chat.Message, id_ahead_ms: int) -> Json:
 
 
 def _time_json(message_id: int, id_ahead_ms: int) -> Json:
+    """Return a message's time fields. It was sent ``id_ahead_ms`` before the timestamp in its id."""
     sent_at = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=unix_ms(message_id) - id_ahead_ms)
     encoded: Json = {"id_ahead_ms": id_ahead_ms} if id_ahead_ms else {}
     return encoded | {"sent_at": sent_at.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
 
 
 def _evaluate(q: Question, state: State, query: Any) -> Any:
+    """Return the specification's reply to a query, and record the query's type for the coverage report."""
     q.evaluated.add(type(query))
     _, reply = execute(state, q.session_id, query)
     return reply
@@ -438,7 +444,7 @@ def _is_problem(answer: Json) -> bool:
 
 
 def _permission(q: Question, state: State, query: Any) -> Json:
-    """Return the rejection of a query that only authorizes the request, or no keys if there is none."""
+    """Run a query as a permission check. Return its error response, or an empty dictionary if it is allowed."""
     answer = ask(q, state, query)
     if _is_problem(answer):
         return answer
@@ -515,7 +521,8 @@ def _reactions(q: Question, state: State) -> Json:
 
 
 def _mentions(q: Question, state: State) -> Json:
-    """The specification parses the text of every message, so it gets only those that can have a mention."""
+    """Return the expected response to a request for the actor's mentions."""
+    # The specification parses every message. To save time, give it only those that can contain a mention.
     chats = []
     for subject in state.chat.chats:
         candidates = [message for message in subject.messages if "@" in message.text]
@@ -534,6 +541,7 @@ def _sessions(q: Question, state: State) -> Json:
 
 
 def _session_json(q: Question, session: account.Session, now_ms: int) -> Json:
+    """Encode a session as an item of the API's session list, at log time ``now_ms``."""
     return {
         "session_id": str(session.session_id),
         "label": session.label,
@@ -546,10 +554,15 @@ def _session_json(q: Question, session: account.Session, now_ms: int) -> Json:
 
 
 def _read(q: Question, state: State, earlier: Sequence[State], _response: Json) -> Iterator[Json]:
+    """Yield the responses allowed for a request to read a chat's messages from ``state``.
+
+    ``earlier`` holds all states that the node may have seen during the request, including ``state``.
+    """
     queries: list[Any] = [chat.ReadMessages(q.actor, q.chat, q.after, q.limit)]
     if "around" in q.query:
         queries = [views.ReadAround(q.actor, q.chat, int(q.query["around"]), q.limit)]
-    elif "before" in q.query:  # a first read may find where the chat ends
+    elif "before" in q.query:
+        # The node may first look up the chat's length in an earlier state, so each length gives a possible page.
         lengths = {chat.chat_of(past.chat, q.chat).as_of for past in earlier}
         ends = sorted({min(q.before - 1, length) for length in lengths})
         queries = [chat.ReadMessages(q.actor, q.chat, max(end - q.limit, 0), min(end, q.limit)) for end in ends]
@@ -564,7 +577,11 @@ def _read(q: Question, state: State, earlier: Sequence[State], _response: Json) 
 
 
 def _search(q: Question, state: State, earlier: Sequence[State], response: Json) -> Iterator[Json]:
-    """A node first checks that the caller may search, and then searches a state that may be newer."""
+    """Yield the responses allowed for a search of ``state``, given the actual ``response``.
+
+    A node checks the caller's permission before it searches, so results are allowed if any of the ``earlier`` states
+    grants that permission.
+    """
     refusal = _permission(q, state, views.MaySearch(q.actor))
     if refusal:
         yield refusal
@@ -592,8 +609,13 @@ def _records(kind: str, answer: Json) -> list[Json]:
 
 
 def _chat_records(q: Question, state: State, exported: list[Json]) -> list[Json]:
+    """Return the records that an export of a chat has in ``state``: the chat, its authors and its messages.
+
+    ``exported`` holds the records of the actual response.
+    """
     summary = ask(q, state, views.FindOwnChat(q.actor, q.chat))
-    header = exported[0] if exported else summary  # an export ends where the chat did when it began
+    # An export omits messages sent after it began. Its first record has the chat's length at that time.
+    header = exported[0] if exported else summary
     messages = ask(q, state, chat.ReadMessages(q.actor, q.chat, after=0, limit=header["as_of"]))
     author_ids = tuple(int(message["author"]) for message in messages["items"])
     authors = ask(q, state, chat.LookUpUsers(q.actor, author_ids))
@@ -603,6 +625,7 @@ def _chat_records(q: Question, state: State, exported: list[Json]) -> list[Json]
 
 
 def _account_records(q: Question, state: State, _exported: list[Json]) -> list[Json]:
+    """Return the records that an export of the actor's account has in ``state``."""
     everything = Page(0, chat.ID_MAX)
     return [
         *_records("user", ask(q, state, chat.LookUpUsers(q.actor, (q.actor,)))),
@@ -618,29 +641,37 @@ EXPORTS = {"export_chat": _chat_records, "export_account": _account_records}
 
 
 def _export(q: Question, state: State, earlier: Sequence[State], response: Json) -> Iterator[Json]:
-    """A complete export has only records of states that the caller may read, and one for all that those share."""
-    checks: list[Any] = [account.ListSessions(q.actor), chat.LookUpUsers(q.actor, ())]
+    """Yield the responses allowed for an export of a chat or an account, given the actual ``response``.
+
+    An export is not a snapshot: each record may come from any of the ``earlier`` states in which the caller had access.
+    The expected response is therefore the actual one, corrected where those states do not support it.
+    """
+    access_queries: list[Any] = [account.ListSessions(q.actor), chat.LookUpUsers(q.actor, ())]
     if "chat" in q.path:
-        checks = [views.FindOwnChat(q.actor, q.chat)]
-    for check in checks:
-        refusal = _permission(q, state, check)
+        access_queries = [views.FindOwnChat(q.actor, q.chat)]
+    for query in access_queries:
+        refusal = _permission(q, state, query)
         if refusal:
             yield refusal
 
     records = response.get("records", [])[:-1]  # without the end record
-    versions = []
+    exports_by_state = []
     for past in earlier:
-        is_refused = any(_permission(q, past, check) for check in checks)
+        is_refused = any(_permission(q, past, query) for query in access_queries)
         if not is_refused:
-            versions.append(EXPORTS[q.operation.endpoint](q, past, records))
+            exports_by_state.append(EXPORTS[q.operation.endpoint](q, past, records))
 
-    if versions:
-        kept = _corrected(records, versions)
+    if exports_by_state:
+        kept = _corrected(records, exports_by_state)
         yield {"records": [*kept, {"type": "end", "records": len(kept)}]}
 
 
 def _corrected(records: list[Json], versions: Sequence[list[Json]]) -> list[Json]:
-    """Return an export's records without wrong or repeated ones, with missing ones, and with the messages in order."""
+    """Return an export's ``records`` as they should have been. A correct export is returned unchanged.
+
+    ``versions`` holds the expected records for each state that the export may have read. Wrong and repeated records are
+    dropped, missing ones are added, and messages are sorted by id.
+    """
     by_subject = [{_subject_of(record): record for record in version} for version in versions]
 
     # An export reads several states, so a record is right if any of them has it.
@@ -650,7 +681,7 @@ def _corrected(records: list[Json], versions: Sequence[list[Json]]) -> list[Json
         if any(version.get(subject) == record for version in by_subject):
             kept[subject] = record
 
-    # A record is required only if all of them have its subject.
+    # A record is required only if the thing that it describes exists in every state.
     for subject, record in by_subject[0].items():
         if all(subject in version for version in by_subject):
             kept.setdefault(subject, record)
@@ -704,10 +735,11 @@ def responses_to_query(q: Question, states: Sequence[State], response: Json) -> 
 
 
 def responses_at_last(q: Question, states: Sequence[State], response: Json) -> Iterator[Json]:
-    """Yield the responses that a query may get if it ends in the last of these successive states."""
+    """Yield the responses allowed for a query that ran during these successive states and finished in the last one."""
     name = q.operation.endpoint
     state = states[-1]
     if q.operation.admin_only:
+        # The specification covers only who may use an operator's endpoint, not what it returns.
         operator = q.actor if q.session_id else 0
         yield _NO_PROBLEM | _permission(q, state, account.MayOperate(operator))
     elif name in QUERIES:

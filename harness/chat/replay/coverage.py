@@ -12,7 +12,7 @@ REQUEST_TYPES: Final[dict[str, Any]] = {kind.__name__: kind for kind in get_args
 
 
 def required_names(*, is_secured: bool) -> list[str]:
-    """Return what a run must check."""
+    """Return the names of the commands and queries that a run must check."""
     exempt: list[type] = [account_types.CorrectClock]  # only after most clocks were set back
     if not is_secured:  # only a cluster that requires login from its start has claims
         exempt += [account_types.AskForSessions, account_types.OfferClaim]
@@ -26,6 +26,7 @@ class Coverage:
         self.counts = {name: {"checked": 0, "rejected": 0, "under_faults": 0} for name in sorted(REQUEST_TYPES)}
 
     def add(self, kinds: Iterable[type], *, is_rejected: bool, is_under_fault: bool) -> None:
+        """Count one checked response for each of these types of command or query."""
         for kind in kinds:
             row = self.counts[kind.__name__]
             row["checked"] += 1

@@ -60,6 +60,7 @@ def _path_to_difference(actual: Any, expected: Any) -> tuple[Any, ...]:
 
 
 def _value_at(path: tuple[Any, ...], value: Any) -> str:
+    """Follow the keys in ``path`` into a nested value, and return that part as short text for a report."""
     for key in path:
         value = _parts(value).get(key, ABSENT)
     if isinstance(value, frozenset):
@@ -82,7 +83,10 @@ def outcome_of(answer: Any) -> str:
 
 
 def contrast(actual: Any, expected: Any) -> tuple[str, Callable[[Any], str]]:
-    """Describe the first difference of two unequal values. Also return a function that shows that part of a value."""
+    """Return a description of the first difference between two unequal responses, and a formatting function.
+
+    The function takes any response and returns, as text, the part in which these two differ.
+    """
     show: Callable[[Any], str] = outcome_of
     label = ""
     if outcome_of(actual) == outcome_of(expected):

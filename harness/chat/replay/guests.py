@@ -31,7 +31,7 @@ def erases_an_actor(writes: Sequence[CommittedWrite], operations: Sequence[Opera
 
 
 def without_chats(operations: Sequence[Operation], chats: Collection[str]) -> list[Operation]:
-    """Return the operations as if these chats had never existed."""
+    """Return the operations that do not concern these chats, with the chats also removed from every chat list."""
     kept = []
     for op in operations:
         _, request = op.input

@@ -48,13 +48,14 @@ class Part:
         return bool(self.commands) and getattr(self.commands[0], "txn_id", ANY) is not ANY
 
     def allows(self, write: CommittedWrite) -> bool:
-        """Return whether what the client was told, if anything, leaves room for this committed write."""
+        """Return whether the request's outcome is consistent with its having committed ``write``."""
         if self.outcome in ("done", "unknown"):
             return True
         if self.outcome == "not done":
             return False
 
-        # A refused request may have committed its rejection, or an earlier step or command.
+        # The request was refused. It may still have committed a command that was rejected, a partial step before the
+        # refusal, or the first of several commands.
         return isinstance(write.reply, chat.Rejected | account.DoneInPart) or len(self.commands) > 1
 
     def response_with_digests(self) -> Json:
@@ -72,6 +73,7 @@ class Part:
         return f"{self._describe_request(batch)} -> {self._describe_response(has_ended)}"
 
     def _describe_request(self, batch: Sequence[Part]) -> str:
+        """Return the request's method, path and user, with its transaction id and position in ``batch``, if any."""
         request = self.question.request
         text = f"{request.method} {request.url.raw_path.decode()}"
 
@@ -89,6 +91,7 @@ class Part:
         return shortened(text)
 
     def _describe_response(self, has_ended: bool) -> str:
+        """Return the response's status and main fields as text, or say that there is no response."""
         body = self.response
         if "status" not in body:
             return "no response" if has_ended else "pending"
@@ -104,7 +107,10 @@ P = TypeVar("P", bound=Part)
 
 
 def parts_asked_by(q: Question) -> list[tuple[Any, ...]]:
-    """Return the commands of each part of a request. A query or an invalid write has one part without any."""
+    """Return the commands that a request may commit: one tuple per message of a batch, or else a single tuple.
+
+    The tuple is empty for a query or an invalid write.
+    """
     if q.operation.endpoint not in api_model.WRITES:
         return [()]
     try:
@@ -115,7 +121,7 @@ def parts_asked_by(q: Question) -> list[tuple[Any, ...]]:
 
 
 def set_responses(parts: Sequence[Part], response: Json) -> None:
-    """Give each part of a request its share of the response, which is the body and "status"."""
+    """Store the response and outcome in each part of a request. ``response`` is the JSON body plus a "status" key."""
     shares = response.get("outcomes") or [response] * len(parts)
     for part, share in zip(parts, shares, strict=False):
         part.response = share
@@ -123,10 +129,11 @@ def set_responses(parts: Sequence[Part], response: Json) -> None:
 
 
 def _outcome_of(response: Json) -> Outcome:
+    """Classify a response by what it tells the client about the effect of its request."""
     status = response["status"]
     if status < 400:
         return "done"
-    if status in (500, 504):
+    if status in (500, 504):  # after an internal error or a timeout, the write may or may not be committed
         return "unknown"
     if status in _REFUSALS and response.get("type") not in _GUARDS:
         return "refused"
@@ -134,7 +141,7 @@ def _outcome_of(response: Json) -> Outcome:
 
 
 def _key(command: Any) -> Hashable:
-    """Return fields that a request shares with its writes, and with few others."""
+    """Return the key under which matching requests and writes are indexed. Unrelated commands may share a key."""
     if hasattr(command, "txn_id"):
         return type(command), command.txn_id
     subject = [getattr(command, name, None) for name in ("actor", "chat_id", "seq", "session_id")]
@@ -142,7 +149,7 @@ def _key(command: Any) -> Hashable:
 
 
 def _keys_of_requests(write: CommittedWrite) -> tuple[Hashable, Hashable]:
-    """The second key is that of requests which leave the transaction id to the server."""
+    """Return the index keys of the requests that may have caused a write: with its transaction id, and without one."""
     return _key(write.command), (type(write.command), ANY)
 
 
@@ -162,6 +169,7 @@ class Ledger(Generic[P]):
             self._asked[_key(command)].append(part)
 
     def add_write(self, write: CommittedWrite) -> None:
+        """Index a committed write, and remember the session or user that it created."""
         for key in _keys_of_requests(write):
             self._committed[key].append(write)
 
@@ -206,18 +214,22 @@ class Ledger(Generic[P]):
         return [other for other in same if other.begin_s < part.begin_s]
 
     def _asks_for(self, part: P, write: CommittedWrite) -> bool:
-        """Return whether a request has the fields, session and password of a write, and began before its proposal."""
-        q = part.question
+        """Return whether a request may have caused a write.
+
+        It must have begun before the write was proposed, and have the same session, command fields and password.
+        """
+        question = part.question
         command = write.command
-        if part.begin_s > write.proposed_s or q.session_id != write.session_id:
+        if part.begin_s > write.proposed_s or question.session_id != write.session_id:
             return False
-        if isinstance(command, account.LogIn) and self._usernames.get(command.user_id) != q.body.get("username"):
+        if isinstance(command, account.LogIn) and self._usernames.get(command.user_id) != question.body.get("username"):
             return False
 
+        # Only the leader sets ``proposed_id``. Types are compared because named tuples are equal if their fields are.
         unstamped = command._replace(proposed_id=0)
         if not any(type(requested) is type(command) and requested == unstamped for requested in part.commands):
             return False
-        return self._has_password_for(q, command)
+        return self._has_password_for(question, command)
 
     def _has_password_for(self, q: Question, command: Any) -> bool:
         """Return whether a request has the password of the hash that a command was checked against, if any."""
@@ -232,6 +244,7 @@ class Ledger(Generic[P]):
         return any(matches(part.response, refusal) for refusal in self._early_refusals(part.question, state))
 
     def _early_refusals(self, q: Question, state: account.State) -> Iterator[Json]:
+        """Yield the authentication errors with which a node in this state may refuse a write before proposing it."""
         if q.operation.endpoint in api_model.CHECKED_PASSWORDS:
             yield from self._password_refusals(q, state)
         elif q.session_id:
@@ -244,7 +257,7 @@ class Ledger(Generic[P]):
         is_login = q.operation.endpoint == "log_in"
         lookups: list[Any] = []
         if q.session_id:
-            lookups.append(account.FindSession(0))
+            lookups.append(account.FindSession(0))  # any query shows whether the session has ended
         if is_login:
             user_id = next((user.user_id for user in state.chat.users if user.username == q.body["username"]), 0)
         else:
@@ -260,17 +273,21 @@ class Ledger(Generic[P]):
 
         for lookup in lookups:
             answer = ask(q, state, lookup)
-            if "type" in answer:
+            if "type" in answer:  # only an error response has a problem type
                 yield answer
 
     def explain_query(self, part: P, low: int, high: int) -> tuple[str, str, list[CommittedWrite]]:
-        """Return the class, description and causes of a response that fits no index from ``low`` to ``high``."""
+        """Explain a query response that matches no state from log index ``low`` to ``high``.
+
+        Return the name of the anomaly, a description, and the writes that the response fails to reflect.
+        """
         response = part.response
         states = self._log.states
         chat_id = part.question.path.get("chat")
         allowed_in = partial(api_model.responses_to_query, part.question, response=response)
         expected = response | next(allowed_in(states.between(low, high)))
 
+        # A response that matches an older state is a stale read. Any other is simply wrong.
         for index in indices_before(low):
             if any(matches(response, allowed) for allowed in allowed_in([states[index]])):
                 causes = self._log.writes_at(index + 1, chat_id)[:1]
@@ -281,7 +298,10 @@ class Ledger(Generic[P]):
         return "query-response", text, causes
 
     def explain_unwanted(self, write: CommittedWrite, askers: Sequence[P]) -> tuple[str, str, Sequence[P]]:
-        """Return the class, description and evidence of a write that none of its ``askers`` allows."""
+        """Explain a committed write that nobody requested, or whose requests (``askers``) were all reported as failed.
+
+        Return the name of the anomaly, a description, and the requests to show as evidence.
+        """
         if askers:
             return "false-not-done", f"{write} is committed, but its client was told that it had failed", askers[-2:]
 

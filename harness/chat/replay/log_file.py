@@ -49,6 +49,7 @@ def merge_copies(copies: Iterable[Path], target: Path, run_id: str) -> None:
 
 
 def _distinct_entries(copies: Iterable[Path]) -> Iterator[Entry]:
+    """Yield the log entries in the nodes' files, skipping duplicates and incomplete lines."""
     seen: set[bytes] = set()
     for path in copies:
         with path.open("rb") as lines:
@@ -64,6 +65,7 @@ def _distinct_entries(copies: Iterable[Path]) -> Iterator[Entry]:
 
 
 def record_of(entry: Entry) -> EntryRecord:
+    """Convert a Raft log entry into a record of the log file, with its secrets concealed."""
     commands = []
     for session_id, command, step_limit, rules_version in commands_in(entry):
         fields = {name: _stored_value(name, value) for name, value in command._asdict().items()}
@@ -72,6 +74,7 @@ def record_of(entry: Entry) -> EntryRecord:
 
 
 def _stored_value(field: str, value: Any) -> Any:
+    """Return the value to store for a command's field. Secrets and very long texts are replaced by digests."""
     if field in ("secret", "claim"):
         return concealed_digest(value)
     if field in ("password", "before") or (field == "text" and len(value.encode()) > MAX_TEXT_BYTES):

@@ -94,8 +94,11 @@ class OrderCheck:
         faults: Sequence[tuple[int, float]] = (),
         guests_since_ns: float = math.inf,
     ) -> None:
-        """``tick`` raises at the deadline, and ``faults`` are intervals. From ``guests_since_ns`` on, users whom no
-        recorded request created may write without a recorded request."""
+        """Prepare a check. ``tick`` is called regularly, and may raise an exception to enforce a deadline.
+
+        ``faults`` holds the start and end of each injected fault, in nanoseconds. From ``guests_since_ns`` on, the log
+        may contain writes by guests: users whose requests were not recorded.
+        """
         self.coverage = Coverage()
         self.responses = 0
         self.guest_writes: list[CommittedWrite] = []
@@ -116,7 +119,11 @@ class OrderCheck:
     def run(
         self, entries: Sequence[EntryRecord], requests: Sequence[RequestRecord], *, has_last_activity: bool = True
     ) -> None:
-        """Raise ``Violation`` unless the entries explain the requests, or ``UnusableFile`` if either is malformed."""
+        """Check that the order of the log ``entries`` is a linearization of the recorded ``requests``.
+
+        Raises ``Violation`` if it is not, or ``UnusableFile`` if either input is malformed. ``has_last_activity`` is
+        False for recordings made before responses had that field.
+        """
         self._has_last_activity = has_last_activity
         self._replay(entries)
 
@@ -125,12 +132,14 @@ class OrderCheck:
         writes = {line: self._decode(line, record) for line, record in by_line.items() if record.method != "GET"}
         self._pair(part for parts in writes.values() for part in parts)
 
+        # Each request is constrained by those that ended before it began, so place them in the order of their ends.
         for line in sorted(by_line, key=lambda line: by_line[line].end_ns):
             record = by_line[line]
             for part in writes.get(line) or self._decode(line, record):
                 if part.outcome in ANSWERED and record.status != 304:  # "not modified" has no body to check
                     self._place(part)
 
+        # The writes that no response reported must have a cause too.
         for write in self._log.writes:
             self._tick()
             if write.position not in self._taken:
@@ -139,19 +148,24 @@ class OrderCheck:
     # --- preparation -------------------------------------------------------------------------------------------------
 
     def _replay(self, entries: Sequence[EntryRecord]) -> None:
+        """Apply the log entries to the specification, checking that there is exactly one entry for each index."""
         previous: EntryRecord | None = None
-        for expected, entry in enumerate(entries, 1):
+        for expected_index, entry in enumerate(entries, 1):
             self._tick()
             if previous is not None and entry.index == previous.index and entry != previous:
                 raise Violation("diverged", f"nodes applied different entries at index {entry.index}")
-            if entry.index != expected:
-                raise UnusableFile(f"{LOG_FILE} has entry {entry.index} in place of entry {expected}")
+            if entry.index != expected_index:
+                raise UnusableFile(f"{LOG_FILE} has entry {entry.index} in place of entry {expected_index}")
 
             for write in self._log.append(commands_of(entry)):
                 self._ledger.add_write(write)
             previous = entry
 
     def _decode(self, line: int, record: RequestRecord) -> list[_Part]:
+        """Parse a recorded request and its response into one part per message of a batch, or else a single part.
+
+        Raises ``UnusableFile``, naming ``line``, if the record is malformed.
+        """
         self._tick()
         try:
             request = record.request()
@@ -175,7 +189,11 @@ class OrderCheck:
         return parts
 
     def _pair(self, parts: Iterable[_Part]) -> None:
-        """Find the requests that ask for each write, and from them the earliest time at which each index can exist."""
+        """Match each committed write with the requests that may have caused it.
+
+        Also compute the earliest time at which each log index can have been committed, which is when every write up to
+        that index had been requested.
+        """
         for part in parts:
             self._ledger.add_request(part)
 
@@ -202,9 +220,14 @@ class OrderCheck:
         return self._floors[rises - 1].floor
 
     def _place(self, part: _Part) -> None:
-        """Give an answered request its index."""
+        """Find the lowest log index at which an answered request can have taken effect, or raise ``Violation``.
+
+        Requests that began after this one ended cannot be placed below that index.
+        """
         _check_status(part)
         record = part.record
+
+        # The request follows all that ended before it began, and cannot see writes requested after it ended.
         low = self._floor_at(record.begin_ns)
         last_requested = bisect_right(self._possible_from_ns, record.end_ns) - 1
         high = max(last_requested, low)
@@ -212,7 +235,8 @@ class OrderCheck:
         try:
             index = self._place_write(part, low, high) if part.commands else self._place_query(part, low, high)
         except Violation:
-            self._reject_unwanted_writes(high)  # one of those would be the cause
+            # A write that should not be in the log may be the root cause, so report that instead if there is one.
+            self._reject_unwanted_writes(high)
             raise
         except Question.INVALID as error:
             if part.outcome == "done":
@@ -220,41 +244,56 @@ class OrderCheck:
                 raise Violation("invalid-request", reason, [part]) from None
             return
 
-        if index > self._floor_at(math.inf):
+        highest_placed = self._floor_at(math.inf)
+        if index > highest_placed:
             self._floors.append(_Rise(record.end_ns, index, part))
         self._count(part)
 
     def _place_query(self, part: _Part, low: int, high: int) -> int:
-        """Return the lowest index whose state gives the response, or 0 for a stale read, which raises no floor."""
-        q = part.question
+        """Return the lowest log index from ``low`` to ``high`` whose state gives the response, or raise ``Violation``.
+
+        A query that permits stale results may also match an older state. It gets index 0, so that it does not constrain
+        later requests.
+        """
+        question = part.question
         states = []
         for index in range(low, high + 1):
             states.append(self._log.states[index])
             if self._fits(part, states):
-                return 0 if q.may_be_stale else index
-        if q.may_be_stale and any(self._fits(part, [self._log.states[index]]) for index in reversed(range(low))):
-            return 0
+                return 0 if question.may_be_stale else index
+
+        if question.may_be_stale:
+            for index in reversed(range(low)):
+                if self._fits(part, [self._log.states[index]]):
+                    return 0
 
         anomaly, text, causes = self._ledger.explain_query(part, low, high)
-        route = f"{q.operation.method} {q.operation.path}"
+        route = f"{question.operation.method} {question.operation.path}"
         raise Violation(anomaly, f"node {part.record.node} answers {route} with {text}", [*self._causers(causes), part])
 
     def _fits(self, part: _Part, states: Sequence[account.State]) -> bool:
+        """Return whether a query's response is allowed if the query finished in the last of these successive states."""
         self._tick()
         allowed = api_model.responses_at_last(part.question, states, part.response)
         return any(matches(part.response, expected) for expected in allowed)
 
     def _place_write(self, part: _Part, low: int, high: int) -> int:
-        """Return the lowest index with a command, or a refusal before the log, that gives the response."""
+        """Return the lowest log index from ``low`` to ``high`` that explains the response to a write request.
+
+        If a committed write explains it, that write is assigned to the request. Raises ``Violation`` if nothing does.
+        """
         response = part.response_with_digests()
         requested = sorted(self._ledger.writes_of(part), key=lambda write: write.position)
 
-        # A response reports a command's last step. Without a transaction id, each needs a write of its own.
+        # A response never reports a partial step. Only retries with a transaction id may share a committed write.
         final = [write for write in requested if not isinstance(write.reply, account.DoneInPart)]
-        free = [write for write in final if part.has_txn_id or write.position not in self._taken]
+        available = [write for write in final if part.has_txn_id or write.position not in self._taken]
 
-        matching = [write for write in free if matches(response, api_model.response_to_write(part.question, write))]
-        in_time = [write for write in free if low < write.log_index <= high]
+        # Take the first write that gives the response, lies in the range, and keeps the request's batch in order.
+        matching = [
+            write for write in available if matches(response, api_model.response_to_write(part.question, write))
+        ]
+        in_time = [write for write in available if low < write.log_index <= high]
         predecessor = _position_of_predecessor(part)
         write = next((write for write in in_time if write in matching and write.position > predecessor), None)
 
@@ -273,12 +312,13 @@ class OrderCheck:
         return write.log_index
 
     def _count(self, part: _Part) -> None:
-        q = part.question
-        kinds = {type(part.commands[0])} if part.commands else set(q.evaluated)
-        if part.write is not None and q.operation.endpoint in api_model.CHECKED_PASSWORDS:
+        """Add a checked response to the coverage counts, including the lookups that authenticated its request."""
+        question = part.question
+        kinds = {type(part.commands[0])} if part.commands else set(question.evaluated)
+        if part.write is not None and question.operation.endpoint in api_model.CHECKED_PASSWORDS:
             kinds.add(account.FindAccount)  # the command names the hash that this query returned
-        if q.session_id and (q.session_id, part.record.node) not in self._looked_up:
-            self._looked_up.add((q.session_id, part.record.node))
+        if question.session_id and (question.session_id, part.record.node) not in self._looked_up:
+            self._looked_up.add((question.session_id, part.record.node))
             kinds.add(account.FindSession)  # a node looks a token up once, and then caches it
 
         self.responses += 1
@@ -290,7 +330,10 @@ class OrderCheck:
     # --- writes that no response reports -----------------------------------------------------------------------------
 
     def _attribute(self, write: CommittedWrite) -> None:
-        """Attribute a write that no response reports to a guest, a node or a request. Otherwise raise ``Violation``."""
+        """Find the cause of a committed write that no response reports, or raise ``Violation``.
+
+        The cause may be an unrecorded user (a guest), a node acting by itself, or a recorded request.
+        """
         if self._is_by_guest(write):
             self.guest_writes.append(write)
             return
@@ -318,7 +361,8 @@ class OrderCheck:
         cause.has_effect = True
 
     def _count_write_of_node(self, write: CommittedWrite) -> None:
-        # It has no interval of its own, so that of the first request to see it counts.
+        """Add a write that a node proposed by itself to the coverage counts."""
+        # The write's time is not recorded, so use the time of the first request that saw it.
         first = bisect_left(self._floors, write.log_index, key=lambda rise: rise.floor)
         is_under_fault = first < len(self._floors) and self._meets_fault(self._floors[first].part.record)
         is_rejected = isinstance(write.reply, chat.Rejected)
@@ -333,7 +377,7 @@ class OrderCheck:
         command = write.command
         if isinstance(command, account.CorrectClock):  # the nodes' clocks are not recorded
             return True
-        if isinstance(command, account.AskForSessions):
+        if isinstance(command, account.AskForSessions):  # only a new cluster, which has assigned no id, proposes this
             return not self._log.states[write.log_index - 1].chat.last_id
         if isinstance(command, account.OfferClaim):  # an operator's request is a file, which is not recorded
             return self._log.states[write.log_index - 1].needs_sessions
@@ -342,7 +386,8 @@ class OrderCheck:
 
         if command.session_id == NEVER_AN_ID:  # it only advances log time
             return True
-        # A subscription may have presented the token, and those are not recorded.
+
+        # Subscriptions use sessions too, but are not recorded. So accept any session old enough to need refreshing.
         session = self._ledger.sessions.get(command.session_id)
         now_ms = self._log.states[write.log_index].chat.time_ms
         return session is not None and now_ms - session.opened_ms > USE_STEP_MS
@@ -367,7 +412,10 @@ class OrderCheck:
                 raise Violation(*self._ledger.explain_unwanted(write, askers))
 
     def _causers(self, writes: Iterable[CommittedWrite]) -> list[_Part]:
-        """Return for each write the request that reports it, or else one that asks for it."""
+        """Return the requests to show as evidence for these writes.
+
+        For each write, those are the requests whose responses report it, or else the first request that asks for it.
+        """
         causers = []
         for write in writes:
             askers = self._askers[write.position]
@@ -378,29 +426,38 @@ class OrderCheck:
     def _wrong_write(
         self, part: _Part, in_time: Sequence[CommittedWrite], matching: Sequence[CommittedWrite], low: int, high: int
     ) -> Violation:
-        """Explain a response to a write, given its commands between ``low`` and ``high`` and those with its reply."""
+        """Return the violation for a write request whose response no committed write explains.
+
+        Of the writes that the request asks for, ``in_time`` holds those with a log index above ``low`` and up to
+        ``high``, and ``matching`` holds those that would give its response.
+        """
         response = part.response_with_digests()
-        answers = f"node {part.record.node} answers {name_of(part.commands[0])} with"
+        prefix = f"node {part.record.node} answers {name_of(part.commands[0])} with"
+
+        # A write with the right index and response can only have been ruled out by the order of its batch.
         if in_time and in_time[0] in matching:
             return Violation("batch-order", f"{in_time[0]} is committed before an earlier message of its batch", [part])
+
+        # The write was committed at the right time, but the specification gives another response.
         if in_time:
             write = in_time[0]
 
-            def answer(state: account.State) -> Json:
+            def response_in(state: account.State) -> Json:
                 _, reply = execute(state, write.session_id, write.command, write.step_limit, write.rules_version)
                 return api_model.response_to_write(part.question, write._replace(reply=reply))
 
             expected = response | api_model.response_to_write(part.question, write)
-            text, causes = self._log.explain(response, expected, write.log_index - 1, answer)
-            return Violation("write-response", f"{answers} {text}", [*self._causers(causes), part])
+            text, causes = self._log.explain(response, expected, write.log_index - 1, response_in)
+            return Violation("write-response", f"{prefix} {text}", [*self._causers(causes), part])
 
+        # A write outside the range proves a wrong order only if no other request can have caused it.
         exclusive = [write for write in matching if self._askers[write.position] == [part]]
         if exclusive:
             return self._misplaced_write(part, exclusive[0], low, high)
-        return Violation("uncommitted-write", f"{answers} {outcome_of(response)}, but the log lacks that write", [part])
+        return Violation("uncommitted-write", f"{prefix} {outcome_of(response)}, but the log lacks that write", [part])
 
     def _misplaced_write(self, part: _Part, write: CommittedWrite, low: int, high: int) -> Violation:
-        """Explain a request whose command is in the log, but not between ``low`` and ``high``."""
+        """Return the violation for a request whose write is at or before index ``low``, or after ``high``."""
         if write.log_index <= low:
             earlier = next(rise.part for rise in self._floors if rise.floor == low)
             reason = f"{write} was requested after another request had seen entry {low}"
@@ -412,13 +469,17 @@ class OrderCheck:
 
 
 def _respond(parts: Sequence[_Part], response: Json) -> None:
+    """Store a response in the parts of its request. Raise ``Violation`` unless a batch has one outcome per message."""
     set_responses(parts, response)
     if parts[0].commands and len(response.get("outcomes", parts)) != len(parts):
         raise Violation("write-response", f"{len(parts)} messages get {len(response['outcomes'])} outcomes", parts[:1])
 
 
 def _check_status(part: _Part) -> None:
-    """Clients tell a rejection from a success by the status, but the specification is compared with the body."""
+    """Raise ``Violation`` if a response's status and body disagree on whether the request was rejected.
+
+    Clients rely on the status, but the other checks compare only the body with the specification.
+    """
     is_problem = bool(part.response.get("type"))
     if is_problem != (part.outcome == "refused"):
         anomaly = "write-response" if part.commands else "query-response"
@@ -435,10 +496,10 @@ def _position_of_predecessor(part: _Part) -> int:
 
 
 def _may_have_caused(part: _Part, write: CommittedWrite) -> bool:
-    """Return whether an effective write can be the one effect of a request that reports another write, or none."""
+    """Return whether a request may have caused a state-changing write that its response, if any, does not report."""
     if len(part.commands) > 1:  # a private chat may be created in two steps, which a transaction id keeps unique
         return True
-    if part.has_effect:
+    if part.has_effect:  # a request takes effect at most once
         return False
     # After a change of leader, a node proposes a write again and reports the second result.
     return part.write is None or write.position < part.write.position

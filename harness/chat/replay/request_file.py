@@ -54,6 +54,7 @@ class RecordingTransport(httpx2.AsyncBaseTransport):
         self._nodes = {httpx2.URL(url).netloc: node for node, url in urls.items()}
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        """Send a request and return its response. Requests that the specification covers are always recorded."""
         request.headers["User-Agent"] = USER_AGENT
         operation, path = find_operation(request.method, request.url.path)
         if operation is None or not (is_specified(operation.endpoint) or operation.admin_only):
@@ -79,6 +80,7 @@ class RecordingTransport(httpx2.AsyncBaseTransport):
         return response
 
     def _begin(self, request: httpx2.Request) -> RequestRecord:
+        """Return the record of a request that is about to be sent, with its secrets concealed and no response yet."""
         headers = {name: request.headers[name] for name in (USER_HEADER, TXN_HEADER) if name in request.headers}
         if authorization := request.headers.get("Authorization"):
             headers["Authorization"] = f"Bearer {_stand_in(authorization.split()[-1])}"

@@ -32,11 +32,16 @@ ALONE = (
 def check_run(
     model: Model[Any], history: History, run_id: object, searched: Result, deadline_s: float | None
 ) -> Result:
-    """Return the verdict on a run, given the result of the search for an order of its history."""
+    """Return the verdict on a run, combining the check of its history with a replay of its committed log.
+
+    ``searched`` is the linearizability checker's result for ``history``. If the run's other files are not beside the
+    history, that result is returned with a warning.
+    """
     folder = Path(history.source).resolve().parent
     if not any((folder / name).exists() for name in (REQUESTS_FILE, LOG_FILE, "params.json")):
         return replace(searched, warnings=(*searched.warnings, ALONE))
 
+    # Guests are clients whose requests are not recorded. They cannot explain a violation from before they arrived.
     guests_since_ns = next((mark.time for mark in history.observations if mark.f == GUESTS_MARK), math.inf)
     if searched.verdict is Verdict.INVALID and _precedes(searched, guests_since_ns):
         return searched
@@ -67,7 +72,10 @@ def _precedes(violation: Result, time_ns: float) -> bool:
 def _search_without_guests(
     model: Model[Any], history: History, searched: Result, writes: Sequence[CommittedWrite], deadline_s: float | None
 ) -> Result:
-    """Search the part of the history that these writes of guests left alone. ``searched`` is for the whole."""
+    """Check the history again without the chats that were changed by ``writes``, which came from unrecorded clients.
+
+    ``searched`` is the result for the whole history, and is returned if there is nothing to leave out.
+    """
     if erases_an_actor(writes, history.operations):
         reason = f"{NO_VERDICT}a guest closed or erased a user of the history. Repeat the run"
         return Result(Verdict.UNKNOWN, searched.model, searched.operations, 0.0, reason=reason)
@@ -82,7 +90,10 @@ def _search_without_guests(
 
 
 def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) -> Result:
-    """Return ``unknown`` with the verdict on the folder's requests and log filled in."""
+    """Run ``check`` on the request and log files in ``folder``, and return the result.
+
+    ``unknown`` is a result without a verdict, which supplies the remaining fields.
+    """
     try:
         entries = read_records(folder / LOG_FILE, run_id, EntryRecord)
         requests = read_records(folder / REQUESTS_FILE, run_id, RequestRecord)
@@ -107,13 +118,16 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
     if entries.is_unchanged and requests.is_unchanged:
         return result
 
-    changed = f"{REQUESTS_FILE if entries.is_unchanged else LOG_FILE} was changed after the run"
+    # A file that was edited never gives the verdict valid, but a violation in it is still reported.
+    changed_file = REQUESTS_FILE if entries.is_unchanged else LOG_FILE
+    changed = f"{changed_file} was changed after the run"
     if result.verdict is Verdict.INVALID:
         return replace(result, reason=f"{result.reason} ({changed})")
     return replace(unknown, reason=f"{NO_VERDICT}{changed}. Restore the file, or repeat the run")
 
 
 def _summary(check: OrderCheck) -> str:
+    """Return a sentence that says how much a successful check covered."""
     counts = check.coverage.counts
     covered = len([row for row in counts.values() if row["checked"]])
     text = (

@@ -86,7 +86,10 @@ class RecordWriter:
 
 
 def read_records(path: Path, run_id: object, kind: type[R]) -> Contents[R]:
-    """Read a complete file of the given run. Raises ``UnusableFile``."""
+    """Return the records of a request or log file, decoded as ``kind``, and whether they still match its digest.
+
+    Raises ``UnusableFile`` if the file is unreadable, malformed or truncated, or belongs to another run.
+    """
     try:
         content = path.read_bytes()
     except OSError as error:

@@ -92,12 +92,12 @@ class States:
     def __getitem__(self, index: int) -> State:
         """Return the state after the entry at ``index``, replaying its block up to there if that was evicted."""
         index = range(self._count)[index]  # resolves a negative index, and checks the bounds
-        number, offset = divmod(index, BLOCK_ENTRIES)
+        block_number, offset = divmod(index, BLOCK_ENTRIES)
 
-        block = self._block(number)
+        block = self._block(block_number)
         while len(block) <= offset:
             state = block[-1]
-            next_index = number * BLOCK_ENTRIES + len(block)
+            next_index = block_number * BLOCK_ENTRIES + len(block)
             for write in self._writes_by_index[next_index]:
                 state, _, _ = _apply(state, write, write.stored)
             block.append(state)
@@ -111,13 +111,14 @@ class States:
         return self.between(first, self._count)
 
     def append(self, state: State) -> None:
-        number, offset = divmod(self._count, BLOCK_ENTRIES)
+        """Add the state after the next log entry. Only the first state of each block is kept permanently."""
+        block_number, offset = divmod(self._count, BLOCK_ENTRIES)
         self._count += 1
         if offset == 0:
             self._firsts.append(state)
             return
 
-        block = self._block(number)
+        block = self._block(block_number)
         if len(block) == offset:  # otherwise the block was evicted, and is replayed on demand
             block.append(state)
 
@@ -149,6 +150,7 @@ class SpecifiedLog:
         state = self.states[-1]
         writes: list[CommittedWrite] = []
         for logged in commands:
+            # Responses to writes on chats are kept outside the state, so that a retry's can be found without a scan.
             scope = chat.scope_of(logged.command) if isinstance(logged.command, chat.WriteOnChat) else None
             stored = self._responses.get(scope, ())
             after, reply, stored_after = _apply(state, logged, stored)
@@ -176,7 +178,7 @@ class SpecifiedLog:
         return _with_responses(state, tuple(chain(state.chat.responses, *self._responses.values())))
 
     def writes_at(self, index: int, chat_id: object = 0) -> list[CommittedWrite]:
-        """Return the commands of an entry; only those to the given chat if it has any."""
+        """Return the writes of the entry at ``index`` that are to ``chat_id``, or all its writes if none is."""
         if index > self.last_index:
             return []
         writes = self._writes_by_index[index]
@@ -186,14 +188,16 @@ class SpecifiedLog:
     def explain(
         self, actual: Any, expected: Any, index: int, answer: Callable[[State], Any], chat_id: object = 0
     ) -> tuple[str, list[CommittedWrite]]:
-        """Describe how ``actual`` differs from the specification's ``answer`` at an index, which is ``expected``.
+        """Return a description of how ``actual`` differs from ``expected``, and a list with the write responsible.
 
-        Also return the write, if any, that last changed that part of the answer; in a batch, one to ``chat_id``.
+        ``answer`` computes the specification's response in a state, and ``expected`` is that response at ``index``. The
+        write responsible is the last one that changed the differing part; within a batch, a write to ``chat_id`` is
+        preferred. The list is empty if no such write is found.
         """
-        text, show = contrast(actual, expected)
-        shown = show(answer(self.states[index]))
+        text, differing_part = contrast(actual, expected)
+        expected_part = differing_part(answer(self.states[index]))
         for earlier in indices_before(index):
-            if show(answer(self.states[earlier])) != shown:
+            if differing_part(answer(self.states[earlier])) != expected_part:
                 causes = self.writes_at(earlier + 1, chat_id)[:1]
                 return f"{text} after {causes[0]}", causes
         return text, []
@@ -208,9 +212,10 @@ def indices_before(index: int) -> range:
 def _apply(
     state: State, write: LoggedCommand | CommittedWrite, stored: tuple[chat.StoredResponse, ...]
 ) -> tuple[State, Any, tuple[chat.StoredResponse, ...]]:
-    """Run a write, and return the state, the reply and the response that is now stored for a transaction on a chat.
+    """Run a write on the specification. Return the new state, the reply, and the new value of ``stored``.
 
-    The specification scans all stored responses, so it gets only the one that can concern the write.
+    The specification scans all stored responses on every write, which is slow. Responses to writes on chats are
+    therefore kept outside the state, and ``stored`` holds only the one for this write's transaction, if any.
     """
     arguments = write.session_id, write.command, write.step_limit, write.rules_version
     if not isinstance(write.command, chat.WriteOnChat | PersonalWrite):
@@ -226,6 +231,7 @@ def _with_responses(state: State, responses: tuple[chat.StoredResponse, ...]) ->
 
 
 def _is_effective(before: State, after: State, reply: Any) -> bool:
+    """Return whether a write completed a change, as opposed to being a rejection, retry, no-op or partial step."""
     if isinstance(reply, chat.Rejected | DoneInPart):
         return False
     if after.chat.last_id > before.chat.last_id or after.personal.markers != before.personal.markers:  # most writes
