@@ -95,7 +95,7 @@ _Node = _File | _Directory
 def _apply_to_content(
     content: bytearray, operation: _Write | _Truncate | _Allocate, fill: Callable[[int], bytes]
 ) -> None:
-    """Change ``content`` in place. ``fill`` gives the bytes of the hole that a write past the end leaves."""
+    """Apply an operation to ``content`` in place. If a write leaves a hole of n bytes, ``fill(n)`` fills it."""
     if isinstance(operation, _Truncate):
         del content[operation.size_bytes :]
     elif isinstance(operation, _Allocate):
@@ -127,20 +127,20 @@ def _pieces(write: _Write, random: Random) -> Iterator[_Write]:
 
 def _surviving_content(file: _File, random: Random) -> bytearray:
     """Return the durable content with a random subset of the pending operations applied."""
-    rate = random.choice(SURVIVAL_RATES)
+    survival_rate = random.choice(SURVIVAL_RATES)
     fill: Callable[[int], bytes] = random.choice((bytes, random.randbytes))  # zeros or garbage
 
     content = bytearray(file.durable)
     for operation in file.pending:
         if isinstance(operation, _Write):
             for piece in _pieces(operation, random):
-                if random.random() < rate:
+                if random.random() < survival_rate:
                     _apply_to_content(content, piece, fill)
-        elif random.random() < rate:
+        elif random.random() < survival_rate:
             _apply_to_content(content, operation, fill)
 
     # The new size may persist without the data.
-    if len(content) < len(file.current) and random.random() < rate / 2:
+    if len(content) < len(file.current) and random.random() < survival_rate / 2:
         content.extend(fill(len(file.current) - len(content)))
     return content
 
@@ -156,10 +156,10 @@ def _tear_pending_writes(file: _File, random: Random) -> None:
 
 def _after_power_loss(directory: _Directory, random: Random) -> _Directory:
     """Return a copy of a directory tree that has all durable changes, and a random part of the pending ones."""
-    rate = random.choice(SURVIVAL_RATES)
+    survival_rate = random.choice(SURVIVAL_RATES)
     names = dict(directory.durable)
     for operation in directory.pending:
-        if random.random() < rate:
+        if random.random() < survival_rate:
             _apply_to_names(names, operation)
 
     survivors: dict[str, _Node] = {}
@@ -187,8 +187,8 @@ class SimulatedDisk:
         self._locks: dict[tuple[str, ...], SimulatedLock] = {}
         self._process = 0  # incremented by kill() to invalidate handles
         self._powered = True
-        self._writes_to_failure = 0  # like the next, counts down and fails on reaching 0
-        self._syncs_to_failure = 0
+        self._writes_to_failure = 0  # a countdown: the write that takes it to 0 fails
+        self._syncs_to_failure = 0  # the same for syncs
         self._operations_to_power_off: int | None = None
 
     @property
@@ -212,8 +212,10 @@ class SimulatedDisk:
         self._locks.clear()
 
     def hand_over(self) -> SimulatedDisk:
-        """End the process that uses this disk, and return a disk with the same content for its successor. Every further
-        call of this one raises ``PowerLost``, including a call that is in its ``observe`` callback."""
+        """Return a disk with the same content for the next process, and disable this disk.
+
+        Every further call on this disk raises ``PowerLost``, including a call that is now in its ``observe`` callback.
+        """
         disk = SimulatedDisk(
             self._random.getrandbits(64), capacity_bytes=self.capacity_bytes, copies_on_write=self.copies_on_write
         )
@@ -301,6 +303,7 @@ class SimulatedDisk:
             names.pop(old.name, None)
         for names in (target.current, target.durable):
             names[new.name] = node
+        # Replaying a pending change at a crash could otherwise bring the old name back.
         source.pending = [change for change in source.pending if old.name not in change]
 
     def remove(self, path: Path) -> None:
@@ -309,6 +312,7 @@ class SimulatedDisk:
         self._directory(path.parent).change({path.name: None})
 
     def sync_directory(self, path: Path) -> None:
+        """Make a directory's entries durable. A failed sync persists only a random part of the pending changes."""
         directory = self._directory(path)
         self._begin("sync_directory", path)
         if self._sync_fails():
@@ -321,6 +325,7 @@ class SimulatedDisk:
         directory.pending.clear()
 
     def lock(self, path: Path) -> SimulatedLock:
+        """Lock a file, creating it if necessary. Raises ``AlreadyLocked`` if the lock is held."""
         self._check_power()
         key = _parts(path)
         if key in self._locks:
@@ -359,6 +364,7 @@ class SimulatedDisk:
     # The tree
 
     def _node(self, path: Path) -> _Node:
+        """Return the file or directory at ``path``, or raise the ``OSError`` that a real file system would."""
         self._check_power()
         if self.hides_paths is not None and self.hides_paths():
             raise _error(errno.ENOENT, path)
@@ -396,32 +402,34 @@ class SimulatedFile:
         self._open = True
 
     def write(self, offset: int, data: bytes) -> None:
+        """Write ``data`` at ``offset``. Raises EIO if a failure is armed, and ENOSPC if the data does not fit."""
         self._begin("write")
         disk = self._disk
         file = self._file
 
         # A failed write still stores a prefix of its data, so the error is raised last.
-        error = 0
+        error_number = 0
         disk._writes_to_failure -= 1
         if disk._writes_to_failure == 0:
-            error = errno.EIO
+            error_number = errno.EIO
             data = data[: disk._random.randrange(len(data) + 1)]
 
-        in_place = len(file.current) - offset  # negative if the write leaves a hole
+        bytes_to_end = len(file.current) - offset  # negative if the write leaves a hole
         if disk.capacity_bytes is not None:
             free_bytes = max(disk.capacity_bytes - disk.used_bytes, 0)
-            reusable_bytes = min(in_place, 0) if disk.copies_on_write else in_place
+            # Overwriting takes no new space, except with copy-on-write. A hole always takes space.
+            reusable_bytes = min(bytes_to_end, 0) if disk.copies_on_write else bytes_to_end
             room = max(free_bytes + reusable_bytes, 0)
             if len(data) > room:
-                error = errno.ENOSPC
+                error_number = errno.ENOSPC
                 data = data[:room]
 
         if data:
             if disk.copies_on_write:
-                file.copied_bytes += max(min(in_place, len(data)), 0)
+                file.copied_bytes += max(min(bytes_to_end, len(data)), 0)
             file.change(_Write(offset, bytes(data)))
-        if error:
-            raise disk._failure(error, self._path)
+        if error_number:
+            raise disk._failure(error_number, self._path)
 
     def truncate(self, size_bytes: int) -> None:
         self._begin("truncate")
@@ -430,14 +438,15 @@ class SimulatedFile:
         self._file.change(_Truncate(size_bytes))
 
     def allocate(self, size_bytes: int) -> None:
+        """Extend the file with zeros to at least ``size_bytes``. Raises ENOSPC if that exceeds the disk's capacity."""
         self._begin("allocate")
         disk = self._disk
         file = self._file
         if disk.capacity_bytes is not None:
-            room = disk.capacity_bytes - disk.used_bytes + len(file.current)
-            if size_bytes > max(room, len(file.current)):
+            max_size_bytes = disk.capacity_bytes - disk.used_bytes + len(file.current)
+            if size_bytes > max(max_size_bytes, len(file.current)):
                 # A failed allocation may still have grown the file.
-                file.change(_Allocate(disk._random.randrange(max(room, 0) + 1)))
+                file.change(_Allocate(disk._random.randrange(max(max_size_bytes, 0) + 1)))
                 raise disk._failure(errno.ENOSPC, self._path)
         file.change(_Allocate(size_bytes))
 
@@ -445,6 +454,7 @@ class SimulatedFile:
         """Do nothing: any unsynced write may survive a crash anyway."""
 
     def sync(self) -> None:
+        """Make the pending changes durable. If a failure is armed, lose a random part of the writes and raise EIO."""
         self._begin("sync")
         disk = self._disk
         file = self._file

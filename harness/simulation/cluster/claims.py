@@ -20,27 +20,28 @@ def _has_file(machine: Machine, name: str) -> bool:
 
 
 def _secret_on(machine: Machine) -> str:
+    """Return the claim secret on a machine's disk, or "" if there is none."""
     if not _has_file(machine, CLAIM_FILE):
         return ""
     return machine.disk.read_file(DATA_DIR / CLAIM_FILE).decode().strip()
 
 
 async def first_claim(machines: list[Machine], log: CommittedLog, journal: Journal) -> str:
-    """Return a secret for claiming a new cluster.
+    """Wait until every node has a secret with which the first administrator can be created, and return one.
 
-    It is not the first leader's if there is another, because a cluster must stay claimable after losing that disk.
+    The first leader's secret is the last choice, to test that a cluster can be claimed without that node's disk.
     """
 
-    def without_secret() -> list[int]:
+    def nodes_without_secret() -> list[int]:
         claims = log.states[-1].claims
         return [machine.node_id for machine in machines if digest_of(_secret_on(machine)) not in claims]
 
-    if node_ids := await wait_out(without_secret, TIMEOUT_S):
+    if node_ids := await wait_out(nodes_without_secret, TIMEOUT_S):
         journal.fail(LOST_ADMINISTRATION, f"the cluster is unclaimed, but the nodes {node_ids} have no claim secret")
 
     for secret in map(_secret_on, machines):
-        is_of_first_leader = digest_of(secret) == log.states[-1].claim
-        if not is_of_first_leader:
+        is_from_first_leader = digest_of(secret) == log.states[-1].claim
+        if not is_from_first_leader:
             return secret
     return _secret_on(machines[0])
 
@@ -53,13 +54,14 @@ def request_claim(machine: Machine) -> None:
 async def recover_administrator(members: list[Machine], client: Client, log: CommittedLog, journal: Journal) -> None:
     """On a healthy cluster, check that a new claim secret resets an administrator's password."""
 
-    def with_request() -> list[int]:
+    def nodes_with_request() -> list[int]:
         return [machine.node_id for machine in members if _has_file(machine, CLAIM_REQUEST_FILE)]
 
-    # An earlier request would revoke the new secret.
-    if not await wait_out(with_request, TIMEOUT_S):
+    # Let the nodes handle earlier requests first, because those would revoke the new secret.
+    still_pending = await wait_out(nodes_with_request, TIMEOUT_S)
+    if not still_pending:
         request_claim(members[-1])
-    if node_ids := await wait_out(with_request, TIMEOUT_S):
+    if node_ids := await wait_out(nodes_with_request, TIMEOUT_S):
         journal.fail(LOST_ADMINISTRATION, f"the nodes {node_ids} ignore a request for a claim secret")
         return
 

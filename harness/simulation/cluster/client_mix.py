@@ -26,7 +26,10 @@ CALL_SHARE: Final = 0.4
 
 
 def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
-    """Return a coverage event for each route that the chat's clients, or those of a user's state machine, must use."""
+    """Return the name of a coverage event for each HTTP route that a campaign must use.
+
+    These are the operators' routes, plus either the routes of a user's state machine or those of the chat.
+    """
     events = []
     for operation in OPERATIONS:
         is_for_operators = operation.path.startswith("/v1/cluster")
@@ -37,7 +40,7 @@ def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
 
 
 def _draw_mix(random: Random) -> dict[str, int]:
-    """Return the weights of some of the recorded clients' actions. Sending is always among them."""
+    """Choose a random subset of the clients' actions, and return their weights by name. Sends are always included."""
     mix = {}
     for name, weight in MIX.items():
         if random.random() < 0.6:
@@ -50,8 +53,9 @@ def _draw_mix(random: Random) -> dict[str, int]:
 
 
 def _draw_calls(random: Random) -> dict[str, int]:
-    """Choose a random subset of the visitors' calls, and return their weights by name."""
-    # The checked history ends at the first unrecordable call. One draw for all of them leaves most histories complete.
+    """Choose the API calls of the visitors (users outside the recorded history), and return their weights by name."""
+    # The history can be checked only up to the first unrecordable call, such as a registration. Enabling those calls
+    # together, instead of independently, leaves most runs without any.
     has_unrecordable = random.random() < CALL_SHARE
 
     weights = {}
@@ -66,15 +70,18 @@ def _draw_calls(random: Random) -> dict[str, int]:
 
 
 def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False, is_light: bool = False) -> dict[str, Any]:
-    """Return the fields of a plan that describe its clients. In a calm plan, no timeout is short enough to expire.
-    A light load is for a cluster in which each request is expensive."""
+    """Return random values for the fields of ``Plan`` that describe the clients.
+
+    ``is_calm`` selects the longest timeouts, for a run in which no request may fail. ``is_light`` reduces the load, for
+    a cluster in which each request costs much CPU time.
+    """
     if is_light:
         header_weight = 7
-        actions = ACTIONS[2:]
+        action_counts = ACTIONS[2:]
         visitor_share = 0.1
     else:
         header_weight = 3
-        actions = ACTIONS
+        action_counts = ACTIONS
         visitor_share = 0.6
 
     clients = random.choice((2, 2, 3, 3, 4))
@@ -85,7 +92,7 @@ def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False, is
     return {
         "auth": random.choice(["header"] * header_weight + ["sessions", "required", "required"]),
         "clients": clients,
-        "rate_per_client": round(random.choice(actions) / clients / duration_s, 2),
+        "rate_per_client": round(random.choice(action_counts) / clients / duration_s, 2),
         "mix": mix,
         "visits": calls if random.random() < visitor_share else {},
         "visit_rate": round(visits / duration_s, 2),
@@ -97,7 +104,7 @@ def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False, is
 
 
 def draw_key_value_clients(random: Random, duration_s: float) -> dict[str, Any]:
-    """Return the fields of a plan that differ for a user's state machine, whose clients use nothing of the chat."""
+    """Return the fields of ``Plan`` that replace the chat's clients with those of a user's key-value state machine."""
     clients = random.choice((3, 4, 5))  # up to half of them only read, so at least two write
     rate = round(random.choice(KEY_VALUE_ACTIONS) / clients / duration_s, 2)
     unused = {"auth": "header", "mix": {}, "visits": {}, "subscribers": (), "probes": 0, "audit_rate": 0.0}

@@ -81,6 +81,7 @@ class Clients:
         self._history_bytes: int | None = None
 
     def _new_service(self, credentials: Credentials = user_header) -> Service:
+        """Return the clients' connection to the initial members. Each client runs on its own simulated host."""
         plan = self._plan
         cluster = self._cluster
         clock = self._cluster.clock
@@ -134,23 +135,23 @@ class Clients:
         self.workload.stop()
 
     async def burst(self, fault: Fault, node_id: int) -> None:
-        """Make the calls of the ``load`` of a fault that is about to hit a node. Only the chat's visitors have any."""
+        """Make ``fault.load`` extra calls around the time at which ``fault`` hits a node. By default, do nothing."""
 
     def check_history(self, file: Path) -> None:
-        """Write the history to ``file`` and check it for linearizability."""
+        """Write the history to ``file``, and fail the run unless the checker finds it linearizable."""
         file.write_bytes(self.history.getvalue()[: self._history_bytes])
         result = check_history(file, 60.0, self.model)
         if result.verdict == "valid":
             return
 
         view = HistoryView(jsonl.read(file))
-        core = [operation for operation in view.operations if operation.index in result.core]
-        remark, shown = self._with_context(core, view.operations)
+        conflicting = [operation for operation in view.operations if operation.index in result.core]
+        remark, shown = self._with_context(conflicting, view.operations)
         evidence = tuple(_event_of(operation, view) for operation in shown)
         self._journal.fail("linearizability", result.reason + remark, evidence)
 
     def _with_context(self, core: list[Operation], _all: list[Operation]) -> tuple[str, list[Operation]]:
-        """Return a remark on the operations that contradict each other, and the operations to show."""
+        """Return a remark for the verdict and the operations to show, given the conflicting operations in ``core``."""
         return "", core
 
 
@@ -182,7 +183,8 @@ class ChatClients(Clients):
         await self._wait_for_leader()
         initial = [self._cluster.machines[node_id] for node_id in self._cluster.initial_members]
         claims: list[str] = []
-        if self._plan.options.get("proxies"):  # such a cluster requires a login from its start
+        if self._plan.options.get("proxies"):
+            # Behind a proxy, creating the first user takes a claim secret from a node's disk.
             claims.append(await first_claim(initial, self._log, self._journal))
         await self.users.set_up(self.service, claims=lambda: claims)
 
@@ -195,7 +197,8 @@ class ChatClients(Clients):
         self._follow_nodes()
         self.users.subscribe(self._cluster.nursery, self._plan.subscribers, self._subscriptions.observe)
         if self._plan.auth == "required":
-            request_claim(initial[0])  # the node answers while the faults last
+            # Do not wait for the new claim secret, so that the node creates it under faults.
+            request_claim(initial[0])
 
     async def run(self) -> None:
         """Make requests until ``stop`` is called."""
@@ -214,23 +217,27 @@ class ChatClients(Clients):
             await self.users.visitors.burst(fault.load, BURST_MARGIN_S, fault.duration_s, node_id, random)
 
     async def check_recovery(self) -> None:
-        """After all faults have healed, check that every member serves, and report what the side checks found."""
+        """After all faults have healed, check that every member serves requests and that no client saw a violation.
+
+        Also run the checks that need a healthy cluster: account deletion, request validation and administrator
+        recovery.
+        """
         self._report_violations()
         self._connect(self._members(), HEALTHY_TIMEOUTS_S)
-        missing = await self.users.check_recovery(self.service.urls)
-        if self._plan.auth != "header" and not missing:
+        liveness_problem = await self.users.check_recovery(self.service.urls)
+        if self._plan.auth != "header" and not liveness_problem:
             await self.users.close_accounts(1, self._dispensable_followers())
 
         # Only the first failure is kept, and a wrong result says more than a lack of progress.
         self._report_violations()
-        if missing:
-            self._journal.fail("liveness", missing)
+        if liveness_problem:
+            self._journal.fail("liveness", liveness_problem)
         if self._plan.mode == "calm" and self.users.visitors and self.users.visitors.not_done:
             self._journal.fail("calm-request-failed", self.users.visitors.not_done)
 
         await self._subscriptions.check_recovery(self.users)
         await send_probes(self._plan, self.service, self._log.states[-1], self._journal)
-        if self._plan.auth == "required" and not missing:
+        if self._plan.auth == "required" and not liveness_problem:
             members = [self._cluster.machines[node_id] for node_id in self.service.urls]
             await recover_administrator(members, self.service.client(0), self._log, self._journal)
 

@@ -12,10 +12,10 @@ if TYPE_CHECKING:
 _damaged: WeakKeyDictionary[SimulatedCluster, int] = WeakKeyDictionary()
 
 
-def aim_at_damaged_node(it: Injection) -> None:
-    """Redirect a fault to the run's damaged node. The target of the first such fault becomes that node."""
-    node_id = _damaged.setdefault(it.cluster, it.target.node_id)
-    it.target = it.cluster.machines[node_id]
+def aim_at_damaged_node(injection: Injection) -> None:
+    """Redirect a fault to the only node whose files may be damaged in this run. The first call chooses that node."""
+    node_id = _damaged.setdefault(injection.cluster, injection.target.node_id)
+    injection.target = injection.cluster.machines[node_id]
 
 
 def damaged_node(cluster: SimulatedCluster) -> int:

@@ -29,17 +29,18 @@ def _synced_bytes(wal: bytes, database: bytes) -> int:
 
     SQLite syncs a transaction before it copies any of its pages into the database.
     """
-    page_bytes = int.from_bytes(wal[8:12])
+    page_bytes = int.from_bytes(wal[8:12])  # the page size field of the file's header
     frame_bytes = FRAME_HEADER_BYTES + page_bytes
 
     synced = 0
-    is_copied = False
-    for end in range(WAL_HEADER_BYTES + frame_bytes, len(wal) + 1, frame_bytes):
-        page, is_commit = struct.unpack_from(">II", wal, end - frame_bytes)
-        content = wal[end - page_bytes : end]
-        if database.startswith(content, (page - 1) * page_bytes):
-            is_copied = True
-        if is_copied and is_commit:
-            synced = end
-            is_copied = False
+    has_copied_page = False
+    for frame_end in range(WAL_HEADER_BYTES + frame_bytes, len(wal) + 1, frame_bytes):
+        page_number, is_commit = struct.unpack_from(">II", wal, frame_end - frame_bytes)
+        content = wal[frame_end - page_bytes : frame_end]
+        page_offset = (page_number - 1) * page_bytes
+        if database.startswith(content, page_offset):
+            has_copied_page = True
+        if has_copied_page and is_commit:
+            synced = frame_end
+            has_copied_page = False
     return synced

@@ -174,10 +174,11 @@ BEHIND_PROXY = {"proxies": ["127.0.3.1"]}
 
 
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
-    """Return the plan of a seed."""
+    """Return the plan for a seed. Consecutive seeds cycle through the kinds of plan in ``THEMES``."""
     remainder = seed % len(THEMES)
     theme = THEMES[remainder]
-    if state_machine:  # the other themes and the features need the chat
+    if state_machine:
+        # Only mixed and calm plans work without the chat's clients.
         return replace(_draw_general(seed, state_machine, is_calm=theme == "calm"), bug=bug)
 
     if theme == "tour":
@@ -192,9 +193,9 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
 
 
 def _draw_cluster(seed: int, random: Random, *, is_calm: bool) -> Plan:
-    """Return a plan with only a cluster and a duration. Expensive clusters get short runs."""
+    """Return a plan that sets only the cluster's shape and the duration. Large and TLS clusters get short runs."""
     if is_calm:
-        voters = random.choice((3,))  # even this draw advances the generator
+        voters = random.choice((3,))  # removing this draw would shift all later draws
         return Plan(seed=seed, duration_s=CALM_S, voters=voters)
     if random.random() < 1 / 6:
         return Plan(seed=seed, duration_s=2.0, voters=random.choice((2, 3)), tls=True)
@@ -206,7 +207,10 @@ def _draw_cluster(seed: int, random: Random, *, is_calm: bool) -> Plan:
 
 
 def _draw_general(seed: int, state_machine: str = "", *, is_calm: bool) -> Plan:
-    """Return a mixed or a calm plan, whose cluster, load and faults are drawn independently of each other."""
+    """Return a plan whose cluster, load and faults are drawn independently of each other.
+
+    If ``is_calm``, the plan has operator actions instead of faults, and no request may fail.
+    """
     random = substream(seed, "plan")
     plan = _draw_cluster(seed, random, is_calm=is_calm)
     plan = _with_conditions(plan, random, is_calm=is_calm)
@@ -223,12 +227,12 @@ def _draw_general(seed: int, state_machine: str = "", *, is_calm: bool) -> Plan:
     if not is_calm:
         return _with_faults(plan, random)
     actions = _draw_calm_actions(substream(seed, "faults"), nodes)
-    options = plan.options | {"user_writes_per_s": 0}
+    options = plan.options | {"user_writes_per_s": 0}  # disable the rate limit, which would refuse requests
     return replace(plan, mode="calm", faults=actions, options=options, operation_timeout_s=10.0)
 
 
 def _with_conditions(plan: Plan, random: Random, *, is_calm: bool) -> Plan:
-    """Add the mode, the nodes' options and limits, and the properties of networks and disks."""
+    """Return a copy of the plan with a random mode, node options, limits, and network and disk behavior."""
     mode = "majority" if random.random() < 0.55 else "faults"
     options = _draw_options(random)
 
@@ -250,11 +254,12 @@ def _with_conditions(plan: Plan, random: Random, *, is_calm: bool) -> Plan:
 
 
 def _with_faults(plan: Plan, random: Random) -> Plan:
-    """Add random faults, and the settings that let them show."""
+    """Return a copy of the plan with random faults, and with settings that make their effects visible."""
     faults = _draw_faults(substream(plan.seed, "faults"), plan.voters + plan.learners, plan.duration_s)
     plan = replace(plan, faults=faults)
     if any(fault.trigger == "snapshot-install" for fault in faults):
-        plan = replace(plan, options=plan.options | FREQUENT_SNAPSHOTS)  # or no node would fall far enough behind
+        # Without frequent snapshots, no follower would fall far enough behind to need one.
+        plan = replace(plan, options=plan.options | FREQUENT_SNAPSHOTS)
 
     if random.random() < 0.25:
         plan = replace(plan, limits=plan.limits | NO_RETRIES)
@@ -264,10 +269,10 @@ def _with_faults(plan: Plan, random: Random) -> Plan:
 
 
 def _draw_tour(seed: int) -> Plan:
-    """Return a plan with a small cluster, a few short faults, hundreds of visitors' calls and many probes."""
+    """Return a plan that tours the whole API: hundreds of calls and validation probes, under a few short faults."""
     random = substream(seed, "tour")
     voters = random.choice((1, 1, 1, 3))
-    needs_login = seed % len(THEMES) == THEMES.index("tour")  # the first of the two tours in a cycle
+    needs_login = seed % len(THEMES) == THEMES.index("tour")  # true for every second tour
     plan = Plan(
         seed=seed,
         duration_s=1.0,
@@ -290,6 +295,7 @@ def _draw_tour(seed: int) -> Plan:
 
 
 def _draw_tour_faults(random: Random, voters: int) -> Iterator[Fault]:
+    """Yield five short faults, each of which strikes while a node has an uncommitted write."""
     for step in range(1, 6):
         fault = _draw_fault(random, random.choice(TOUR_FAULTS), 0.1 * step, voters)
         yield replace(fault, duration_s=min(fault.duration_s, 0.2), trigger="write")
@@ -304,8 +310,10 @@ def _half_for_storm(seed: int, names: list[str]) -> list[str]:
 
 
 def _draw_storm(seed: int) -> Plan:
-    """Return a plan with little load, a long run of faults, and then operator actions with a fault aimed at each.
-    Two consecutive storms have all kinds of faults and actions between them."""
+    """Return a plan with little load and a dense series of faults, followed by operator actions.
+
+    Each storm uses half of the kinds of faults and actions, and the other storm of its pair uses the rest.
+    """
     random = substream(seed, "storm")
     kinds = _half_for_storm(seed, list(FAULT_KINDS))
     actions = _half_for_storm(seed, list(OPERATOR_ACTIONS))
@@ -318,6 +326,7 @@ def _draw_storm(seed: int) -> Plan:
             fault = replace(fault, trigger=random.choice(STORM_MOMENTS), node=0, hits_peer=random.random() < 0.3)
         faults.append(fault)
 
+    # Actions seldom succeed amid so many faults, so they come afterwards, with a single fault aimed at each.
     for number, action in enumerate(actions, 1):
         at_s = STORM_S + number * ACTION_S
         moment = "transfer" if action == "transfer" else "membership-change"
@@ -338,7 +347,11 @@ def _draw_storm(seed: int) -> Plan:
 
 
 def _with_late_writes(plan: Plan, random: Random) -> Plan:
-    """In some plans, first make all disks hang for longer than the request timeout, with clients that wait for it."""
+    """Return the plan, in 30% of cases with a new first phase in which writes commit after they have timed out.
+
+    All voters' disks hang for longer than the nodes' request timeout. The clients get longer timeouts than the nodes,
+    so that they receive the nodes' responses.
+    """
     if random.random() >= 0.3:
         return plan
     stalls = (Fault("hung-disk", 0.0, STALL_S, node + 1) for node in range(plan.voters))
@@ -351,19 +364,22 @@ def _with_late_writes(plan: Plan, random: Random) -> Plan:
 
 
 def _draw_episodes(seed: int) -> Plan:
-    """Return a plan that begins with episodes: single faults under a burst of calls, with a subscriber on each node.
-    Faults and load that are drawn independently seldom meet, and amid many faults no subscription lasts."""
+    """Return a plan that begins with episodes: scripted faults, one at a time, each under a burst of calls.
+
+    Random plans seldom test this, because their faults rarely coincide with load, and are so frequent that no
+    subscription lasts.
+    """
     random = substream(seed, "episodes")
-    turn = seed // EPISODE_PERIOD
+    turn = seed // EPISODE_PERIOD  # counts the seeds with episodes, which cycle through limits and episodes
     duration_s = 1.5
 
-    drawn = draw_limits(random, is_calm=random.random() < 0.5)
-    limits = {name: value for name, value in drawn.items() if name not in NOT_IN_EPISODES}
+    drawn_limits = draw_limits(random, is_calm=random.random() < 0.5)
+    limits = {name: value for name, value in drawn_limits.items() if name not in NOT_IN_EPISODES}
     limits |= EPISODE_LIMITS[turn % len(EPISODE_LIMITS)]
     limits |= SLOW_RETRIES if turn % 2 else NO_RETRIES
 
     options = _draw_options(random) | FREQUENT_SNAPSHOTS | TIMING_OPTIONS[-1] | {"user_writes_per_s": 0}
-    options.pop("lease_ms", None)  # it was drawn for the timing that has just been replaced
+    options.pop("lease_ms", None)  # the drawn lease may not fit the timing options that override the drawn ones
 
     plan = Plan(
         seed=seed,
@@ -371,8 +387,8 @@ def _draw_episodes(seed: int) -> Plan:
         options=options,
         limits=limits,
         auth=random.choice(("header", "header", "header", "required")),
-        disk_latency_s=0.02,  # so that the writes of a volley are in progress together
-        subscribers=tuple(_draw_residents(random)),
+        disk_latency_s=0.02,  # slow enough that the writes of a burst overlap
+        subscribers=tuple(_draw_pinned_subscribers(random)),
         rate_per_client=0.7,
         visits={"read": 1, "send": 1},
         visit_rate=0.3,
@@ -388,7 +404,10 @@ def _draw_episodes(seed: int) -> Plan:
 
 
 def _vary_episode(random: Random, faults: Iterable[Fault]) -> list[Fault]:
-    """Give an episode's faults a delay, room for their bursts, and one seed, with which they choose the same peer."""
+    """Return copies of an episode's faults with a random delay, shifted so that a burst of calls can start first.
+
+    The copies share one seed, so that they all choose the same peer as their target.
+    """
     seed = random.getrandbits(16)
     delay_s = random.choice((0.004, 0.008, 0.012))
     return [
@@ -397,16 +416,17 @@ def _vary_episode(random: Random, faults: Iterable[Fault]) -> list[Fault]:
     ]
 
 
-def _draw_residents(random: Random) -> Iterator[Behavior]:
-    """Yield three subscribers that each stay on one node: a slow one, one of a single chat, and a random one."""
-    kinds: tuple[dict[str, Any], ...] = (  # the first visitor never leaves the chat of the bursts
+def _draw_pinned_subscribers(random: Random) -> Iterator[Behavior]:
+    """Yield a subscriber for each of three nodes: one is slow, one follows a single chat, one uses the library."""
+    kinds: tuple[dict[str, Any], ...] = (
         {"lane": 2, "transport": "socket", "stall_s": 0.5, "start": "last", "one_chat": False},
+        # The user of lane 0 never leaves the chat in which the bursts of calls take place.
         {"lane": 0, "transport": "events", "stall_s": 0.0, "start": "earlier", "one_chat": True},
         {"lane": 1, "transport": random.choice(TRANSPORTS), "stall_s": 0.0, "uses_library": True},
     )
     for node, kind in enumerate(random.sample(kinds, len(kinds)), 1):
-        resident = replace(draw_behavior(random), node=node, visitor=True, connection_s=30.0, uses_library=False)
-        yield replace(resident, **kind)
+        subscriber = replace(draw_behavior(random), node=node, visitor=True, connection_s=30.0, uses_library=False)
+        yield replace(subscriber, **kind)
 
 
 def _preceded_by(plan: Plan, faults: Iterable[Fault], duration_s: float) -> Plan:
@@ -430,9 +450,10 @@ def _draw_subset(random: Random, names: Iterable[str], share: float) -> list[str
 def _draw_faults(
     random: Random, nodes: int, duration_s: float, rates: Sequence[tuple[int, float]] = FAULT_RATES
 ) -> tuple[Fault, ...]:
-    """Return faults and operator actions of a random subset of the kinds.
+    """Return random faults and operator actions, sorted by time, that use a random subset of the kinds.
 
-    About half of them wait for a moment, such as a vote. Those often get a second fault that causes the moment.
+    About half of them are triggered by a moment in a node's work, such as a vote. Those are often paired with a second
+    fault that brings the moment about. ``rates`` has the format of ``FAULT_RATES``.
     """
     kinds = _draw_subset(random, FAULT_KINDS, 0.3) or ["kill"]
     actions = _draw_subset(random, OPERATOR_ACTIONS, 0.55)
@@ -444,14 +465,14 @@ def _draw_faults(
         if actions and random.random() < action_share:
             at_s = random.uniform(0, duration_s * 0.6)  # early, because the plan's end interrupts an action
             kind = random.choice(actions)
-            aimed_share = 0.2
+            trigger_share = 0.2
         else:
             at_s = random.uniform(0, duration_s * 0.85)
             kind = random.choice(kinds)
-            aimed_share = 0.65
+            trigger_share = 0.65
         fault = _draw_fault(random, kind, at_s, nodes)
 
-        if random.random() < aimed_share:
+        if random.random() < trigger_share:
             moment = random.choice(moments)
             delay_s = random.choice((0.0, 0.0, 0.001, 0.003, 0.01))
             fault = replace(fault, trigger=moment, node=0, hits_peer=random.random() < 0.3, delay_s=delay_s)
@@ -468,12 +489,13 @@ def _draw_faults(
 
 
 def _draw_calm_actions(random: Random, nodes: int) -> tuple[Fault, ...]:
-    """Return every planned action once. Each begins when the cluster has absorbed the previous one."""
+    """Return each of ``CALM_ACTIONS`` once, in random order. They need no times, because they run one at a time."""
     actions = (_draw_fault(random, kind, 0.0, nodes) for kind in random.sample(CALM_ACTIONS, len(CALM_ACTIONS)))
     return tuple(replace(action, duration_s=min(action.duration_s, 0.2)) for action in actions)
 
 
 def _draw_fault(random: Random, kind: str, at_s: float, nodes: int) -> Fault:
+    """Return a fault or operator action with a random duration and target. Node 0 stands for the leader."""
     durations_s = LONG_FAULTS_S if kind in SLOW_ACTING else SHORT_FAULTS_S
     node = random.choice((0, random.randint(1, nodes), random.randint(1, nodes)))
     return Fault(kind, round(at_s, 3), random.choice(durations_s), node, seed=random.getrandbits(16))

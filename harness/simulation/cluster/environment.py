@@ -52,6 +52,7 @@ class SimulatedWorker(Worker):
         self._begun.unpark()
 
     async def result(self) -> Any:
+        """Wait until a call has been started and has finished, and return its result."""
         if self._call is None:
             await self._begun.park()
         assert self._call is not None
@@ -74,6 +75,7 @@ class SimulatedSignals:
 
     @contextmanager
     def receiver(self, *numbers: int) -> Iterator[AsyncIterator[int]]:
+        """Handle the given signals during the block, as ``trio.open_signal_receiver`` does."""
         send, receive = trio.open_memory_channel[int](math.inf)
         self._receivers |= dict.fromkeys(numbers, send)
         try:

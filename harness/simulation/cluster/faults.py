@@ -53,8 +53,10 @@ class Injection:
     """The end of the event's text if the fault is aimed, such as " as node 2 takes a snapshot"."""
 
     @property
-    def name(self) -> str:
+    def target_name(self) -> str:
         return f"node {self.target.node_id}"
+
+    name = target_name  # an alias, for compatibility
 
     def others(self) -> list[Machine]:
         """Return the machines other than the target, in random order."""
@@ -62,7 +64,7 @@ class Injection:
         return self.random.sample(others, len(others))
 
     def count(self) -> None:
-        """Count the fault or action as having taken effect."""
+        """Record in the journal's counters that this fault or operator action has taken effect."""
         kind = self.fault.kind
         if kind in FAULT_KINDS:
             self.journal.faults[kind] += 1
@@ -73,9 +75,10 @@ class Injection:
             self.journal.coverage[f"aimed: {self.fault.trigger}"] += 1
 
     async def sustain(self, begins: str, ends: str = "", has_effect: Callable[[], object] = lambda: True) -> None:
-        """Wait for the fault's duration, and count the fault if it ``has_effect``.
+        """Wait for the fault's duration, and then count the fault if ``has_effect()`` is true.
 
-        ``begins`` and ``ends`` go into the journal. A stopped node needs no ``ends``, because its restart is recorded.
+        ``begins`` and ``ends`` are the journal's texts for the start and the end of the fault. A fault that stops a
+        node needs no ``ends``, because the supervisor records the restart.
         """
         self.journal.note("fault", begins + self.occasion, self.target.node_id)
         try:
@@ -87,7 +90,11 @@ class Injection:
                 self.journal.note("heal", ends, self.target.node_id)
 
     async def at_disk_operation(self, names: Iterable[str], action: Callable[[NodeProcess, str], None]) -> str:
-        """Call ``action`` inside one of the target's next few disk operations of these names, and describe that."""
+        """Call ``action(process, operation)`` inside one of the target's next few disk operations.
+
+        Only the operations listed in ``names`` count. Wait for that call, and return a description of the operation,
+        such as "sync (snapshot)".
+        """
         remaining = self.random.choice((1, 1, 2, 3, 5))
         struck = trio.Event()
         description = ""
@@ -122,175 +129,196 @@ def _ids(machines: Iterable[Machine]) -> str:
     return "+".join(str(node_id) for node_id in sorted(machine.node_id for machine in machines))
 
 
-async def _cut(it: Injection, near: list[str], far: list[str], text: str, *, out: bool, back: bool) -> None:
-    """Cut the routes from the ``near`` hosts to the ``far`` ones if ``out``, and the opposite ones if ``back``."""
+async def _cut(
+    injection: Injection, near: list[str], far: list[str], text: str, *, outbound: bool, inbound: bool
+) -> None:
+    """Cut the network between two sets of hosts for the fault's duration, and record ``text`` in the journal.
+
+    ``outbound`` blocks the traffic from ``near`` to ``far``, and ``inbound`` the traffic from ``far`` to ``near``.
+    """
     routes: list[Route] = []
-    if out:
+    if outbound:
         routes += product(near, far)
-    if back:
+    if inbound:
         routes += product(far, near)
     if not routes:
         return
 
-    it.cluster.network.cut(routes)
+    injection.cluster.network.cut(routes)
     try:
-        await it.sustain(text, f"the cut at {it.name} heals")
+        await injection.sustain(text, f"the cut at {injection.target_name} heals")
     finally:
-        it.cluster.network.heal(routes)
+        injection.cluster.network.heal(routes)
 
 
-async def _isolate(it: Injection) -> None:
-    text = f"{it.name} is cut off from the other nodes"
-    await _cut(it, [it.target.host], _hosts(it.others()), text, out=True, back=True)
+async def _isolate(injection: Injection) -> None:
+    text = f"{injection.target_name} is cut off from the other nodes"
+    await _cut(injection, [injection.target.host], _hosts(injection.others()), text, outbound=True, inbound=True)
 
 
-async def _sever(it: Injection) -> None:
+async def _sever(injection: Injection) -> None:
     """Isolate a node and reset its connections to the others, so that what they send meanwhile never arrives."""
-    for sock in it.cluster.network.connections_of(it.target.host):
-        if sock.route[1] in _hosts(it.cluster.machines.values()):
+    for sock in injection.cluster.network.connections_of(injection.target.host):
+        _, remote_host = sock.route
+        if remote_host in _hosts(injection.cluster.machines.values()):
             sock.reset()
-    await _isolate(it)
+    await _isolate(injection)
 
 
-async def _split(it: Injection, *, bridges: int) -> None:
-    """Cut the cluster in halves, apart from ``bridges`` nodes that still reach both."""
-    others = it.others()
-    machines = [it.target, *others[bridges:]]
+async def _split(injection: Injection, *, bridges: int) -> None:
+    """Partition the cluster into two halves. ``bridges`` is the number of nodes that can still reach both."""
+    others = injection.others()
+    machines = [injection.target, *others[bridges:]]
     near = machines[: len(machines) // 2]
     far = machines[len(machines) // 2 :]
 
     text = f"the network splits between nodes {_ids(near)} and {_ids(far)}"
     if bridges:
         text += f", and only node {_ids(others[:bridges])} reaches both"
-    await _cut(it, _hosts(near), _hosts(far), text, out=True, back=True)
+    await _cut(injection, _hosts(near), _hosts(far), text, outbound=True, inbound=True)
 
 
-async def _cut_one_way(it: Injection, *, peers: int | None, outward_share: float = 0.5) -> None:
-    far = it.others()[:peers]
-    out = it.random.random() < outward_share
-    text = f"{it.name} cannot {'send to' if out else 'hear'} node {_ids(far)}"
-    await _cut(it, [it.target.host], _hosts(far), text, out=out, back=not out)
+async def _cut_one_way(injection: Injection, *, peers: int | None, outward_share: float = 0.5) -> None:
+    """Block one direction of the traffic between the target and ``peers`` other nodes (all of them if None)."""
+    far = injection.others()[:peers]
+    outbound = injection.random.random() < outward_share
+    text = f"{injection.target_name} cannot {'send to' if outbound else 'hear'} node {_ids(far)}"
+    await _cut(injection, [injection.target.host], _hosts(far), text, outbound=outbound, inbound=not outbound)
 
 
-async def _cut_clients(it: Injection) -> None:
-    connected = {sock.route[1] for sock in it.cluster.network.connections_of(it.target.host)}
-    far = sorted(connected - {*_hosts(it.cluster.machines.values())})
-    out = it.random.random() < 0.6
-    text = f"{it.name} cannot {'send to' if out else 'hear'} its clients"
-    await _cut(it, [it.target.host], far, text, out=out, back=not out)
+async def _cut_clients(injection: Injection) -> None:
+    """Block one direction of the traffic between the target and the clients that are connected to it."""
+    connected = {sock.route[1] for sock in injection.cluster.network.connections_of(injection.target.host)}
+    client_hosts = sorted(connected - {*_hosts(injection.cluster.machines.values())})
+    outbound = injection.random.random() < 0.6
+    text = f"{injection.target_name} cannot {'send to' if outbound else 'hear'} its clients"
+    await _cut(injection, [injection.target.host], client_hosts, text, outbound=outbound, inbound=not outbound)
 
 
-async def _reset(it: Injection) -> None:
-    share = it.random.choice((0.4, 1.0))
-    connections = it.cluster.network.connections_of(it.target.host)
-    chosen = [sock for sock in connections if it.random.random() < share]
+async def _reset(injection: Injection) -> None:
+    """Reset some or all of the target's TCP connections."""
+    share = injection.random.choice((0.4, 1.0))
+    connections = injection.cluster.network.connections_of(injection.target.host)
+    chosen = [sock for sock in connections if injection.random.random() < share]
     if not chosen:
         return
 
     for sock in chosen:
         sock.reset()
-    await it.sustain(f"{len(chosen)} connections of {it.name} are reset")
+    await injection.sustain(f"{len(chosen)} connections of {injection.target_name} are reset")
 
 
-async def _slow_link(it: Injection) -> None:
-    latencies_s = it.cluster.network.extra_latency_s
-    host = it.target.host
+async def _slow_link(injection: Injection) -> None:
+    """Add latency to all of the target's connections, unless another fault already does."""
+    latencies_s = injection.cluster.network.extra_latency_s
+    host = injection.target.host
     if host in latencies_s:
         return
 
-    extra_s = it.random.choice((0.02, 0.1, 0.25))
+    extra_s = injection.random.choice((0.02, 0.1, 0.25))
     latencies_s[host] = extra_s
     try:
-        await it.sustain(f"the links of {it.name} take {extra_s:g} s longer", f"the links of {it.name} are fast again")
+        links = f"the links of {injection.target_name}"
+        await injection.sustain(f"{links} take {extra_s:g} s longer", f"{links} are fast again")
     finally:
         del latencies_s[host]
-        it.supervisor.allow_delay(it.target, 2 * extra_s)  # slow segments are still in transit
+        injection.supervisor.allow_delay(injection.target, 2 * extra_s)  # slow segments are still in transit
 
 
 # --- processes -------------------------------------------------------------------------------------------------------
 
 
-async def _stop(it: Injection, stop: Callable[[Machine], None], text: str) -> None:
-    if it.target.process is not None:
-        with it.supervisor.holding(it.target):
-            stop(it.target)
-            await it.sustain(f"{it.name} {text}")
+async def _stop(injection: Injection, stop: Callable[[Machine], None], text: str) -> None:
+    """Stop a running target by calling ``stop``, and keep it down for the fault's duration."""
+    if injection.target.process is not None:
+        with injection.supervisor.holding(injection.target):
+            stop(injection.target)
+            await injection.sustain(f"{injection.target_name} {text}")
 
 
-async def _power_loss_everywhere(it: Injection) -> None:
+async def _power_loss_everywhere(injection: Injection) -> None:
     with ExitStack() as held:
-        for machine in it.cluster.machines.values():
-            held.enter_context(it.supervisor.holding(machine))
+        for machine in injection.cluster.machines.values():
+            held.enter_context(injection.supervisor.holding(machine))
             machine.power_off()
-        await it.sustain("all nodes lose power")
+        await injection.sustain("all nodes lose power")
 
 
-async def _crash_in_operation(it: Injection, names: tuple[str, ...] = (*WRITES, *SYNCS, *RARE_OPERATIONS)) -> None:
-    """Cut the power inside a disk operation, or only kill the process there, which leaves its unsynced writes."""
+async def _crash_in_operation(
+    injection: Injection, names: tuple[str, ...] = (*WRITES, *SYNCS, *RARE_OPERATIONS)
+) -> None:
+    """Crash the target inside one of the disk operations listed in ``names``.
+
+    The crash is usually a power loss. Otherwise only the process is killed, so its unsynced writes survive.
+    """
     power_loss = (Machine.power_off, "loses power")
     kill = (Machine.kill, "is killed")
-    crash, text = it.random.choice((power_loss, power_loss, power_loss, kill))
+    crash, text = injection.random.choice((power_loss, power_loss, power_loss, kill))
 
     # The node is held down only from the crash on: until then, it must be free to restart and use its disk.
     with ExitStack() as held:
 
         def strike(*_: object) -> None:
-            held.enter_context(it.supervisor.holding(it.target))
-            crash(it.target)
+            held.enter_context(injection.supervisor.holding(injection.target))
+            crash(injection.target)
 
-        operation = await it.at_disk_operation(names, strike)
-        await it.sustain(f"{it.name} {text} in its {operation}")
-
-
-async def _crash_twice(it: Injection) -> None:
-    """Crash a node, and again in one of the first disk operations of its recovery. Only that counts as this kind."""
-    first_crash = msgspec.structs.replace(it.fault, kind="crash-in-write")
-    await _crash_in_operation(replace(it, fault=first_crash))
-
-    it.occasion = " as it recovers"
-    await _crash_in_operation(it)
+        operation = await injection.at_disk_operation(names, strike)
+        await injection.sustain(f"{injection.target_name} {text} in its {operation}")
 
 
-async def _terminate(it: Injection) -> None:
-    process = it.target.process
+async def _crash_twice(injection: Injection) -> None:
+    """Crash the target, and crash it again in one of the first disk operations of its recovery."""
+    # The first crash is counted under another kind, because the run may end before the second.
+    first_crash = msgspec.structs.replace(injection.fault, kind="crash-in-write")
+    await _crash_in_operation(replace(injection, fault=first_crash))
+
+    injection.occasion = " as it recovers"
+    await _crash_in_operation(injection)
+
+
+async def _terminate(injection: Injection) -> None:
+    """Send SIGTERM to the target, keep it down for the fault's duration, and wait until its process has exited."""
+    process = injection.target.process
     if process is not None:
-        with it.supervisor.holding(it.target):
-            it.supervisor.terminate(process)
-            await it.sustain(f"{it.name} gets SIGTERM")
+        with injection.supervisor.holding(injection.target):
+            injection.supervisor.terminate(process)
+            await injection.sustain(f"{injection.target_name} gets SIGTERM")
         await process.ended.wait()
 
 
-async def _pause(it: Injection) -> None:
-    process = it.target.process
+async def _pause(injection: Injection) -> None:
+    """Freeze the target's process for the fault's duration, as SIGSTOP does."""
+    process = injection.target.process
     if process is None or process.is_paused:
         return
 
     process.pause()
-    it.supervisor.allow_delay(it.target, it.fault.duration_s)
+    injection.supervisor.allow_delay(injection.target, injection.fault.duration_s)
     try:
-        await it.sustain(f"{it.name} is paused", f"{it.name} resumes")
+        await injection.sustain(f"{injection.target_name} is paused", f"{injection.target_name} resumes")
     finally:
         process.resume()
 
 
-async def _wrong_clock(it: Injection) -> None:
+async def _wrong_clock(injection: Injection) -> None:
     """Restart a node with a wrong wall clock, and correct the clock while the node runs."""
-    error_ms = it.random.choice(CLOCK_ERRORS_MS)
-    it.target.set_clock(error_ms)
-    await _stop(it, Machine.kill, f"is killed and its clock set off by {error_ms // 1000:+} s")
-    await trio.sleep(it.fault.duration_s)
-    it.target.set_clock(0)
+    error_ms = injection.random.choice(CLOCK_ERRORS_MS)
+    injection.target.set_clock(error_ms)
+    await _stop(injection, Machine.kill, f"is killed and its clock set off by {error_ms // 1000:+} s")
+    await trio.sleep(injection.fault.duration_s)
+    injection.target.set_clock(0)
 
 
-async def _clock_step(it: Injection) -> None:
-    """Step the wall clock of a running node, or at times of all nodes, and step it back."""
-    error_ms = it.random.choice(CLOCK_STEPS_MS)
-    machines = it.random.choice(([it.target], [it.target], [it.target, *it.others()]))
+async def _clock_step(injection: Injection) -> None:
+    """Make the wall clock of the target, or sometimes of all nodes, jump. Correct it when the fault ends."""
+    target = injection.target
+    error_ms = injection.random.choice(CLOCK_STEPS_MS)
+    machines = injection.random.choice(([target], [target], [target, *injection.others()]))
     clocks = f"the clock of node {_ids(machines)}"
     for machine in machines:
         machine.set_clock(error_ms)
     try:
-        await it.sustain(f"{clocks} is set off by {error_ms // 1000:+} s", f"{clocks} is corrected")
+        await injection.sustain(f"{clocks} is set off by {error_ms // 1000:+} s", f"{clocks} is corrected")
     finally:
         for machine in machines:
             machine.set_clock(0)
@@ -299,34 +327,38 @@ async def _clock_step(it: Injection) -> None:
 # --- disks -----------------------------------------------------------------------------------------------------------
 
 
-async def _slow_disk(it: Injection) -> None:
-    machine = it.target
+async def _slow_disk(injection: Injection) -> None:
+    """Add latency to the disk of a running target, unless another fault already does."""
+    machine = injection.target
     if machine.process is None or machine.extra_disk_latency_s:
         return
 
-    extra_s = it.random.choice((0.03, 0.15, 0.4))
+    extra_s = injection.random.choice((0.03, 0.15, 0.4))
     machine.extra_disk_latency_s = extra_s
-    it.supervisor.allow_delay(machine, it.fault.duration_s + extra_s)
+    injection.supervisor.allow_delay(machine, injection.fault.duration_s + extra_s)
     try:
-        await it.sustain(f"the disk of {it.name} takes up to {extra_s:g} s", f"the disk of {it.name} is fast again")
+        disk_name = f"the disk of {injection.target_name}"
+        await injection.sustain(f"{disk_name} takes up to {extra_s:g} s", f"{disk_name} is fast again")
     finally:
         machine.extra_disk_latency_s = 0.0
 
 
-async def _hung_disk(it: Injection) -> None:
+async def _hung_disk(injection: Injection) -> None:
     """Make the disk hang for the whole duration, even if the fault is canceled."""
-    machine = it.target
+    machine = injection.target
     now_s = trio.current_time()
     if machine.process is not None and machine.disk_hangs_until_s <= now_s:
-        machine.disk_hangs_until_s = now_s + it.fault.duration_s
-        it.supervisor.allow_delay(machine, it.fault.duration_s)
-        await it.sustain(f"the disk of {it.name} hangs for {it.fault.duration_s:g} s")
+        machine.disk_hangs_until_s = now_s + injection.fault.duration_s
+        injection.supervisor.allow_delay(machine, injection.fault.duration_s)
+        await injection.sustain(f"the disk of {injection.target_name} hangs for {injection.fault.duration_s:g} s")
 
 
-async def _full_disk(it: Injection, choices: tuple[str, ...] = ("log", "database", "log and database")) -> None:
-    machine = it.target
-    disk = it.target.disk
-    process = it.target.process
+async def _full_disk(injection: Injection, choices: tuple[str, ...] = ("log", "database", "log and database")) -> None:
+    """Leave the target without disk space for its log, its database or both, as drawn from ``choices``."""
+    target_name = injection.target_name
+    machine = injection.target
+    disk = injection.target.disk
+    process = injection.target.process
     is_full_already = disk.capacity_bytes is not None or machine.is_database_full
     if process is None or process.server is None or is_full_already:
         return
@@ -334,14 +366,17 @@ async def _full_disk(it: Injection, choices: tuple[str, ...] = ("log", "database
     def has_effect() -> bool:
         return disk.failures > 0 or process.node.raft.applier.is_blocked_by_full_disk
 
-    files = it.random.choice(choices)
+    files = injection.random.choice(choices)
     machine.is_database_full = "database" in files
-    if "log" in files:  # without copy-on-write, the log first fills its preallocated segment
-        disk.capacity_bytes = disk.used_bytes + it.random.choice((0, 300))
-        disk.copies_on_write = it.random.random() < 0.8
+    if "log" in files:
+        disk.capacity_bytes = disk.used_bytes + injection.random.choice((0, 300))
+        # Without copy-on-write, log writes keep succeeding until the preallocated segment is full.
+        disk.copies_on_write = injection.random.random() < 0.8
 
     try:
-        await it.sustain(f"{it.name} has no space for its {files}", f"{it.name} has space again", has_effect)
+        await injection.sustain(
+            f"{target_name} has no space for its {files}", f"{target_name} has space again", has_effect
+        )
     finally:
         # A crash may have replaced ``disk`` meanwhile, so this goes through the machine.
         machine.is_database_full = False
@@ -349,27 +384,27 @@ async def _full_disk(it: Injection, choices: tuple[str, ...] = ("log", "database
         machine.disk.copies_on_write = False
 
 
-async def _disk_error(it: Injection, names: tuple[str, ...]) -> None:
-    """Make one of the target's next disk operations of these names fail, after which its node must exit."""
+async def _disk_error(injection: Injection, names: tuple[str, ...]) -> None:
+    """Make one of the target's next few disk operations listed in ``names`` fail, and require that the node exits."""
 
     def fail(process: NodeProcess, operation: str) -> None:
-        disk = it.target.disk
-        disk.capacity_bytes = None  # a write to a full disk would report only that
-        it.supervisor.expect_disk_error(process, operation)
-        if operation == "sync_directory" and it.random.random() < 0.5:
+        disk = injection.target.disk
+        disk.capacity_bytes = None  # on a full disk, ENOSPC would hide the injected error
+        injection.supervisor.expect_disk_error(process, operation)
+        if operation == "sync_directory" and injection.random.random() < 0.5:
             raise OSError(errno.ENOSPC, "No space left on device")
         if operation in WRITES:
             disk.fail_nth_write(1)
         else:
             disk.fail_nth_sync(1)
 
-    failed_operation = await it.at_disk_operation(names, fail)
-    await it.sustain(f"{it.name} fails its {failed_operation}")
+    failed_operation = await injection.at_disk_operation(names, fail)
+    await injection.sustain(f"{injection.target_name} fails its {failed_operation}")
 
 
-async def _lose_database(it: Injection) -> None:
+async def _lose_database(injection: Injection) -> None:
     """Kill the target, and leave its database missing, empty or filled with random bytes."""
-    content = it.random.choice((None, b"", it.random.randbytes(4096)))
+    content = injection.random.choice((None, b"", injection.random.randbytes(4096)))
 
     def stop(machine: Machine) -> None:
         machine.kill()
@@ -377,7 +412,7 @@ async def _lose_database(it: Injection) -> None:
         if content is not None:
             (machine.database_dir / DATABASE).write_bytes(content)
 
-    await _stop(it, stop, f"is killed and its {DATABASE} is {'lost' if content is None else 'damaged'}")
+    await _stop(injection, stop, f"is killed and its {DATABASE} is {'lost' if content is None else 'damaged'}")
 
 
 FAULT_KINDS: dict[str, Callable[[Injection], Awaitable[None]]] = {

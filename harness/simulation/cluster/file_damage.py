@@ -43,8 +43,9 @@ def snapshots_of(disk: SimulatedDisk) -> list[Path]:
 
 
 def damage_file(disk: SimulatedDisk, path: Path, random: Random, *, may_remove: bool) -> str:
-    """Durably flip a bit of a file, truncate it or remove it, and describe that."""
-    size_bytes = max(len(disk.read_file(path).rstrip(b"\0")), 1)
+    """Durably flip a bit in a file, truncate the file or remove it. Return a description of the damage."""
+    content = disk.read_file(path).rstrip(b"\0")  # trailing zeros are preallocated space
+    size_bytes = max(len(content), 1)
     header_bytes = min(size_bytes, 32)  # a uniform offset would seldom hit the header
     offset = random.randrange(random.choice((size_bytes, size_bytes, header_bytes)))
 
@@ -63,7 +64,7 @@ def damage_file(disk: SimulatedDisk, path: Path, random: Random, *, may_remove: 
 
 
 def flip_last_write(disk: SimulatedDisk, random: Random) -> str:
-    """Flip a bit in the last frame of the newest segment, and describe that."""
+    """Flip a bit in the last frame of the newest log segment. Return a description of the damage."""
     path = segments_of(disk)[-1]
     data = disk.read_file(path).rstrip(b"\0")
     offset = random.randrange(max(data.rfind(FRAME_MAGIC), 0), len(data))
@@ -72,8 +73,11 @@ def flip_last_write(disk: SimulatedDisk, random: Random) -> str:
 
 
 def erase_log_end(disk: SimulatedDisk, random: Random) -> str:
-    """Remove the newest segment or zero its last frames, which leaves a well-formed shorter log, and describe that."""
-    # The operating system has written the marker back. If a power loss takes that too, nothing shows the damage.
+    """Remove the newest log segment or zero its last frames. Return a description of the damage.
+
+    What remains is a well-formed, shorter log.
+    """
+    # Only the sync marker tells the node that its log was longer, so the marker must survive a later power loss.
     disk.open_file(DATA_DIR / SYNC_MARKER_FILE).sync()
     disk.sync_directory(DATA_DIR)
 
@@ -101,12 +105,15 @@ class DirectoryCopy:
         return [file for file in sorted(self._machine.database_dir.iterdir()) if file.suffix != ".jsonl"]
 
     def restore(self) -> None:
-        """Kill the node, and put the copy in place of its files."""
+        """Kill the node, and replace its files with this copy."""
         machine = self._machine
         machine.kill()
+
+        # A full-disk fault may have begun or ended since the copy was made.
         self._disk.capacity_bytes = machine.disk.capacity_bytes
         self._disk.copies_on_write = machine.disk.copies_on_write
         machine.disk = self._disk
+
         for file in self._state_files():
             file.unlink()
         for name, content in self._files.items():
@@ -114,7 +121,7 @@ class DirectoryCopy:
 
 
 def explains(process: NodeProcess, message: str, fields: Mapping[str, Any]) -> bool:
-    """Return whether these faults, or a tear that looks like damage, explain an error in a node's log."""
+    """Return whether an error that a node has logged is expected after file damage, a rollback or a torn write."""
     machine = process.machine
     if fields.get("alarm") in (FENCED.name, LOG_END_LOST.name):
         was_repaired = any(name.startswith(FOLDER_PREFIX) for name in machine.disk.list_directory(DATA_DIR))
@@ -125,77 +132,85 @@ def explains(process: NodeProcess, message: str, fields: Mapping[str, Any]) -> b
     return is_snapshot_lost and machine.may_have_forgotten
 
 
-def _is_repairable(it: Injection) -> bool:
-    """Return whether the target runs, and every committed entry has had a second copy."""
-    return it.target.node_id in it.cluster.nodes and not it.cluster.had_sole_voter
+def _is_repairable(injection: Injection) -> bool:
+    """Return whether the target is running, and no node has ever been able to commit entries alone."""
+    return injection.target.node_id in injection.cluster.nodes and not injection.cluster.had_sole_voter
 
 
-async def damage_log(it: Injection) -> None:
+async def damage_log(injection: Injection) -> None:
     """Crash a node and damage its log, if the other nodes can repair that."""
-    aim_at_damaged_node(it)
-    if not _is_repairable(it):
+    aim_at_damaged_node(injection)
+    target = injection.target
+    random = injection.random
+    if not _is_repairable(injection):
         return
-    with it.supervisor.holding(it.target):
-        crash = it.random.choice((Machine.kill, Machine.power_off))
-        was_disk_full = it.target.disk.failures > 0
-        crash(it.target)
-        it.target.may_have_forgotten = True
-        disk = it.target.disk
 
-        # A power loss or a full disk can leave the sync marker behind. An erased end is then an unnoticed rollback.
+    with injection.supervisor.holding(target):
+        crash = random.choice((Machine.kill, Machine.power_off))
+        was_disk_full = target.disk.failures > 0
+        crash(target)
+        target.may_have_forgotten = True
+        disk = target.disk
+
+        # A node detects an erased log end by its sync marker, which may be stale after a power loss or a full disk.
         is_marker_current = crash is Machine.kill and not was_disk_full
-        if is_marker_current and it.random.random() < 0.5:
-            damage = erase_log_end(disk, it.random)
-        elif it.random.random() < 0.4:
-            damage = flip_last_write(disk, it.random)
+        if is_marker_current and random.random() < 0.5:
+            damage = erase_log_end(disk, random)
+        elif random.random() < 0.4:
+            damage = flip_last_write(disk, random)
         else:
             segments = segments_of(disk)
-            path = it.random.choice(segments)
+            path = random.choice(segments)
+            # Removing the newest of several segments would erase the log's end, which is the first case above.
             may_remove = path == segments[0] or path != segments[-1]
-            damage = damage_file(disk, path, it.random, may_remove=may_remove)
-        await it.sustain(f"{it.name} crashes, and {damage}")
+            damage = damage_file(disk, path, random, may_remove=may_remove)
+        await injection.sustain(f"{injection.target_name} crashes, and {damage}")
 
 
-async def damage_snapshot(it: Injection) -> None:
-    aim_at_damaged_node(it)
-    if not _is_repairable(it) or not snapshots_of(it.target.disk):
+async def damage_snapshot(injection: Injection) -> None:
+    """Kill a node and damage its newest snapshot, if the other nodes can repair that."""
+    aim_at_damaged_node(injection)
+    target = injection.target
+    if not _is_repairable(injection) or not snapshots_of(target.disk):
         return
-    with it.supervisor.holding(it.target):
-        it.target.kill()
-        it.target.may_have_forgotten = True
-        damage = damage_file(it.target.disk, snapshots_of(it.target.disk)[-1], it.random, may_remove=True)
-        await it.sustain(f"{it.name} is killed, and {damage}")
+
+    with injection.supervisor.holding(target):
+        target.kill()
+        target.may_have_forgotten = True
+        damage = damage_file(target.disk, snapshots_of(target.disk)[-1], injection.random, may_remove=True)
+        await injection.sustain(f"{injection.target_name} is killed, and {damage}")
 
 
-async def roll_back(it: Injection) -> None:
-    """Copy a stopped node's files, and put them back once all other nodes have recorded its next run."""
-    aim_at_damaged_node(it)
-    machine = it.target
-    if not _is_repairable(it):
+async def roll_back(injection: Injection) -> None:
+    """Copy a node's files, let the node run on, and then restore the outdated copy."""
+    aim_at_damaged_node(injection)
+    machine = injection.target
+    if not _is_repairable(injection):
         return
-    with it.supervisor.holding(machine):
+    with injection.supervisor.holding(machine):
         machine.kill()
-        copy = DirectoryCopy(machine, it.random)
-        it.journal.note("fault", f"{it.name} is killed, and its files are copied", machine.node_id)
+        copy = DirectoryCopy(machine, injection.random)
+        injection.journal.note("fault", f"{injection.target_name} is killed, and its files are copied", machine.node_id)
 
-    copied_disk = (machine.incarnation, machine.rollbacks)
-    await trio.sleep(it.fault.duration_s)
-    await wait_out(lambda: not _is_known_to_all(it), math.inf)
+    disk_version = (machine.incarnation, machine.rollbacks)
+    await trio.sleep(injection.fault.duration_s)
+    # The other nodes can detect the rollback only if they have recorded a run that is newer than the copy.
+    await wait_out(lambda: not _is_known_to_all(injection), math.inf)
 
-    is_same_disk = copied_disk == (machine.incarnation, machine.rollbacks)  # not replaced or rolled back meanwhile
-    if _is_repairable(it) and is_same_disk:
-        with it.supervisor.holding(machine):
+    is_same_disk = disk_version == (machine.incarnation, machine.rollbacks)  # not replaced or rolled back meanwhile
+    if _is_repairable(injection) and is_same_disk:
+        with injection.supervisor.holding(machine):
             copy.restore()
             machine.may_have_forgotten = True
             machine.rollbacks += 1
-            await it.sustain(f"{it.name} is killed, and its files are rolled back to the copy")
+            await injection.sustain(f"{injection.target_name} is killed, and its files are rolled back to the copy")
 
 
-def _is_known_to_all(it: Injection) -> bool:
+def _is_known_to_all(injection: Injection) -> bool:
     """Return whether all other nodes are running and have recorded the target's current run."""
-    nodes = it.cluster.nodes
-    if len(nodes) < len(it.cluster.machines):
+    nodes = injection.cluster.nodes
+    if len(nodes) < len(injection.cluster.machines):
         return False
-    target = nodes.pop(it.target.node_id).raft
-    marks = [node.raft.log_guard.stored.marks.get(it.target.node_id) for node in nodes.values()]
+    target = nodes.pop(injection.target.node_id).raft
+    marks = [node.raft.log_guard.stored.marks.get(injection.target.node_id) for node in nodes.values()]
     return all(mark is not None and mark.run_id == target.run_id for mark in marks)

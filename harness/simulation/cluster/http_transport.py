@@ -49,7 +49,10 @@ _NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # httpx2 would load the syste
 def new_transport(
     plan: Plan, journal: Journal, tls: ssl.SSLContext | None = None, process: Process | None = None
 ) -> httpx2.AsyncBaseTransport:
-    """Return a transport with its own connections, which belong to ``process`` or else to the caller's."""
+    """Return an HTTP transport with its own connection pool, for use on the simulated network.
+
+    The connections belong to ``process`` or, by default, to the simulated process that sends the request.
+    """
     uses_httpx = plan.seed % HTTPX_SEED_PERIOD == HTTPX_SEED_PERIOD - 1
     if not uses_httpx:
         return _ObservedTransport(SmallTransport(tls), journal, process, tls)
@@ -83,13 +86,14 @@ class _ObservedTransport(httpx2.AsyncBaseTransport):
         self._tls = tls
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        """Send a request, through ``INTERCEPTOR`` if it is an API operation, and count a success as route coverage."""
         send = self._send_on_socket if uses_socket(request) else self._inner.handle_async_request
         intercept = INTERCEPTOR.get()
-        operation, path = find_operation(request.method, request.url.path)
+        operation, path_parameters = find_operation(request.method, request.url.path)
 
         with self._process.entered() if self._process else nullcontext():
             if operation and intercept:
-                response = await intercept(request, operation, path, send)
+                response = await intercept(request, operation, path_parameters, send)
             else:
                 response = await send(request)
 
@@ -99,16 +103,16 @@ class _ObservedTransport(httpx2.AsyncBaseTransport):
 
     async def _send_on_socket(self, request: httpx2.Request) -> httpx2.Response:
         """Send a batch as one frame per message on a new WebSocket, and join the responses into one."""
-        connection = _Connection([])
+        connection = _Connection(pool=[])
         messages = json.loads(request.content)["messages"]
         token = request.headers.get("Authorization", "").removeprefix("Bearer ")
 
         with connection.socket:
-            with _translated(request.extensions["timeout"]["connect"], httpx2.ConnectTimeout, httpx2.ConnectError):
+            with _httpx_errors(request.extensions["timeout"]["connect"], httpx2.ConnectTimeout, httpx2.ConnectError):
                 await connection.connect(request.url, self._tls)
             socket = Socket(connection.stream)
             try:
-                with _translated(None, httpx2.ReadTimeout, httpx2.ReadError):
+                with _httpx_errors(None, httpx2.ReadTimeout, httpx2.ReadError):
                     await socket.open(int(request.headers.get(USER_HEADER, 0)), "/v1/socket?since=0", token=token)
                     for message in messages:
                         await socket.send_json({"messages": [message]})
@@ -117,10 +121,10 @@ class _ObservedTransport(httpx2.AsyncBaseTransport):
                 if not socket.status:
                     raise httpx2.ReadError(str(closed)) from closed
 
-        if socket.status:  # the handshake was refused
+        if socket.status:  # the handshake was refused, so fall back to plain HTTP
             return await self._inner.handle_async_request(request)
         self._journal.coverage["messages sent on a WebSocket"] += 1
-        # A frame has a list of one outcome, or is itself the problem that refuses its message.
+        # Each frame is either {"outcomes": [outcome]} or, if the message was refused, an error object.
         outcomes = [frame.get("outcomes", [frame])[0] for frame in frames]
         return httpx2.Response(200, headers=socket.headers, json={"outcomes": outcomes})
 
@@ -129,15 +133,17 @@ class _ObservedTransport(httpx2.AsyncBaseTransport):
 
 
 @contextmanager
-def _translated(timeout_s: float | None, late: type[Exception], broken: type[Exception]) -> Iterator[None]:
-    """Limit the block's duration, and raise httpx2's exceptions for a timeout or a network error."""
+def _httpx_errors(
+    timeout_s: float | None, timeout_error: type[Exception], network_error: type[Exception]
+) -> Iterator[None]:
+    """Raise ``timeout_error`` if the block exceeds ``timeout_s``, and ``network_error`` if its connection fails."""
     try:
         with trio.fail_after(math.inf if timeout_s is None else timeout_s):
             yield
     except trio.TooSlowError as error:
-        raise late("") from error
+        raise timeout_error("") from error
     except (OSError, trio.BrokenResourceError, trio.ClosedResourceError) as error:
-        raise broken(str(error)) from error
+        raise network_error(str(error)) from error
 
 
 class _Connection(httpx2.AsyncByteStream):
@@ -147,7 +153,7 @@ class _Connection(httpx2.AsyncByteStream):
         self.socket = trio.socket.socket()
         self.idle_since_s = 0.0
         self._pool = pool
-        self._body: Body | None = None  # None: it ends with the connection
+        self._body: Body | None = None  # None if the body ends when the connection closes
         self._is_reusable = False
 
     async def connect(self, url: httpx2.URL, tls: ssl.SSLContext | None) -> None:
@@ -161,9 +167,11 @@ class _Connection(httpx2.AsyncByteStream):
         """Send a request, and return the response as soon as its headers have arrived."""
         self._read_timeout_s = timeouts.get("read")
         lines = [b"%b %b HTTP/1.1" % (request.method.encode(), request.url.raw_path)]
-        lines += [*map(b": ".join, request.headers.raw), b"", request.content]
+        lines += map(b": ".join, request.headers.raw)
+        lines += [b"", request.content]
+
         # A server may respond and close before it has read the whole request.
-        with suppress(httpx2.WriteError), _translated(timeouts.get("write"), httpx2.WriteTimeout, httpx2.WriteError):
+        with suppress(httpx2.WriteError), _httpx_errors(timeouts.get("write"), httpx2.WriteTimeout, httpx2.WriteError):
             await self.stream.send_all(b"\r\n".join(lines))
 
         data = b""
@@ -173,7 +181,7 @@ class _Connection(httpx2.AsyncByteStream):
         return self._begin_response(request, head)
 
     def _begin_response(self, request: httpx2.Request, head: bytes) -> httpx2.Response:
-        """Parse the status line and the headers, and prepare for the body that they announce."""
+        """Parse the status line and headers, and return a response that streams its body from this connection."""
         status_line, *lines = head.split(b"\r\n")
         if not status_line.startswith(b"HTTP/1.1 "):
             raise httpx2.RemoteProtocolError(f"illegal status line: {status_line[:80]!r}")
@@ -197,16 +205,17 @@ class _Connection(httpx2.AsyncByteStream):
         return httpx2.Response(status, headers=headers, stream=self)
 
     async def _receive(self, *, may_end: bool) -> bytes:
-        with _translated(self._read_timeout_s, httpx2.ReadTimeout, httpx2.ReadError):
+        with _httpx_errors(self._read_timeout_s, httpx2.ReadTimeout, httpx2.ReadError):
             data = bytes(await self.stream.receive_some())
         if not data and not may_end:
             raise httpx2.RemoteProtocolError("the server disconnected before its response was complete")
         return data
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
+        """Yield the body of the current response as it arrives."""
         body = self._body
         data = self._unparsed
-        if body is None:  # it ends with the connection
+        if body is None:  # no length was announced, so the body ends when the server closes the connection
             yield data
             while data := await self._receive(may_end=True):
                 yield data
@@ -224,7 +233,7 @@ class _Connection(httpx2.AsyncByteStream):
             data = await self._receive(may_end=False)
 
     async def aclose(self) -> None:
-        """End the current response, and keep the connection if that was read completely."""
+        """End the current response. Return the connection to the pool if it can be reused, or else close it."""
         if self._is_reusable:
             self._is_reusable = False
             self.idle_since_s = trio.current_time()
@@ -250,6 +259,7 @@ class SmallTransport(httpx2.AsyncBaseTransport):
         self._idle: dict[tuple[str, bytes], list[_Connection]] = {}
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        """Send a request on an idle connection to its server, or on a new connection if none is idle."""
         timeouts = request.extensions.get("timeout", {})
         pool = self._idle.setdefault((request.url.scheme, request.url.netloc), [])
         _close_stale(pool)
@@ -258,7 +268,7 @@ class SmallTransport(httpx2.AsyncBaseTransport):
         connection = _Connection(pool) if is_new else pool.pop()
         try:
             if is_new:
-                with _translated(timeouts.get("connect"), httpx2.ConnectTimeout, httpx2.ConnectError):
+                with _httpx_errors(timeouts.get("connect"), httpx2.ConnectTimeout, httpx2.ConnectError):
                     await connection.connect(request.url, self._tls)
             return await connection.exchange(request, timeouts)
         except BaseException:

@@ -110,12 +110,12 @@ class Machine:
         self.extra_disk_latency_s = 0.0
         self.disk_hangs_until_s = 0.0
         self.is_database_full = False
-        """Whether SQLite has no space. It takes effect once a process has started, and is independent of ``disk``."""
+        """Whether SQLite's writes fail for lack of space, except during startup. This is independent of ``disk``."""
         self.clock_offset_ms = 0
         """The error of the wall clock; see ``set_clock``."""
         self.had_wrong_clock = False
         self.trace_bytes = 0
-        """The size limit of its trace, which is a real file next to SQLite's; 0 for no trace."""
+        """The size limit of the node's trace, which is a real file next to SQLite's; 0 for no trace."""
         self._random = substream(cluster.seed, "machine", node_id)
         self._timing = substream(cluster.seed, "disk latency", node_id, cluster.timing_seed)
         self._folders = 0
@@ -167,6 +167,7 @@ class Machine:
         return folder
 
     def config(self) -> NodeConfig:
+        """Return the configuration with which this machine's node starts."""
         members = () if self.joins else self.cluster.initial_members
         values = dict(
             cluster=CLUSTER_NAME,
@@ -183,21 +184,22 @@ class Machine:
         return NodeConfig.model_validate(values, context={})  # ignores the real environment variables
 
     def _environment(self, process: NodeProcess) -> Environment:
+        """Return the simulated disk, clocks, threads, randomness and signals for a new node process."""
         clock = self.cluster.clock
         threads = SimulatedThreads(process, self._disk_latency_s)
 
-        def is_full() -> bool:
+        def is_database_full() -> bool:
             return self.is_database_full and process.server is not None
 
-        def start_companion(database: Path) -> SimulatedProcess:
+        def start_state_machine_process(database: Path) -> SimulatedProcess:
             process.companion = SimulatedProcess(database, environment, lambda: self.cluster.kills_companion(process))
             return process.companion
 
         environment = Environment(
-            process=start_companion,
+            process=start_state_machine_process,
             disk=self.disk,
             database_dir=self.database_dir,
-            connect_database=partial(FaultyConnection, is_full, substream(self._random.getrandbits(64))),
+            connect_database=partial(FaultyConnection, is_database_full, substream(self._random.getrandbits(64))),
             wall_clock_s=lambda: (START_MS + self.clock_offset_ms) / 1000 + clock.now,
             timer_s=clock.current_time,
             clock_ms=lambda: START_MS + self.clock_offset_ms + int(clock.now * 1000),
@@ -227,6 +229,7 @@ class Machine:
             self.cluster.nursery.start_soon(self._run, self.process, name=f"node {self.node_id}")
 
     async def _run(self, process: NodeProcess) -> None:
+        """Run a node until its process ends. If the node exits by itself, report that to ``cluster.on_exit``."""
         failure: Exception | None = None
         try:
             with process.entered(), process.cancel_scope:
@@ -242,11 +245,11 @@ class Machine:
                     await nursery.start(server.run)
                     await server.build_application()
                     process.has_application = True
-        except* Exception as error:  # at the end of a run, the group also holds ``Cancelled``
+        except* Exception as error:  # ``except*`` lets a ``Cancelled`` in the same group propagate
             failure = error
 
         if not process.has_ended and not self.cluster.is_stopping:
-            self.kill()
+            self.kill()  # releases the sockets and the disk of the exited process
             self.cluster.on_exit(process, failure)
 
     def terminate(self) -> None:
@@ -258,7 +261,7 @@ class Machine:
             self.kill()
 
     def kill(self) -> None:
-        """End the process at once. Everything that it has written stays."""
+        """End the node's process at once, as SIGKILL does. All of its writes survive, even the unsynced ones."""
         process = self.process
         if process is None:
             return
@@ -307,7 +310,10 @@ class SimulatedCluster:
         limits: Limits = SIMULATED_LIMITS,
         tls: bool = False,
     ) -> None:
-        """``folder`` receives SQLite's files, and ``options`` go into the configuration of every node."""
+        """Create the network and the stopped machines of the initial members.
+
+        SQLite's files are stored in ``folder``, and ``options`` go into the configuration of every node.
+        """
         self.clock = clock
         self.folder = folder
         self.seed = seed
@@ -374,7 +380,7 @@ class SimulatedCluster:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Start the initial members, and run the block as a process of the first client host."""
+        """Run all machines for the duration of the block. Code in the block connects from the first client host."""
         self.network.install()
         async with trio.open_nursery() as self.nursery:
             try:

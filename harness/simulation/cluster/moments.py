@@ -34,6 +34,7 @@ MOMENTS = {
 
 
 def _has_full_backlog(process: NodeProcess, core: Core, effects: Effects) -> bool:
+    """Return whether a node is applying backpressure, to its own writes or to its replication to a follower."""
     driver = process.node.raft.driver
     if driver.is_full or driver.write_queue.wait_s(process.clock.now) > 0:
         return True
@@ -46,8 +47,8 @@ def _is_vote(message: Message) -> bool:
     return type(message) is RequestVoteResponse and message.granted and not message.pre_vote
 
 
-def _shows_in_step(moment: str, event: Event, effects: Effects) -> bool:
-    """Return whether a step of a node's core is the moment."""
+def _step_matches(moment: str, event: Event, effects: Effects) -> bool:
+    """Return whether the event and effects of a Raft step match ``moment``, which is a key of ``MOMENTS``."""
     match moment:
         case "snapshot-install":
             return bool(effects.store or effects.restore) or type(event) is ChunkStored
@@ -60,8 +61,8 @@ def _shows_in_step(moment: str, event: Event, effects: Effects) -> bool:
     return False
 
 
-def _shows_in_state(moment: str, process: NodeProcess, core: Core, effects: Effects) -> bool:
-    """Return whether a node is in the moment after a step of its core."""
+def _state_matches(moment: str, process: NodeProcess, core: Core, effects: Effects) -> bool:
+    """Return whether a node's state after a Raft step matches ``moment``, which is a key of ``MOMENTS``."""
     match moment:
         case "membership-change":
             return core.configuration_index > core.commit_index
@@ -82,9 +83,11 @@ class Moments:
     def __init__(self, cluster: SimulatedCluster, supervisor: Supervisor) -> None:
         self._waiting: list[tuple[str, trio.MemorySendChannel[NodeProcess]]] = []
         self._forwarded: Counter[NodeProcess] = Counter()
-        cluster.on_start.append(lambda process: process.node.raft.driver.on_step.append(partial(self._step, process)))
-        cluster.network.on_send.append(self._send)
-        supervisor.on_disk_operation.append(self._disk_operation)
+        cluster.on_start.append(
+            lambda process: process.node.raft.driver.on_step.append(partial(self._on_step, process))
+        )
+        cluster.network.on_send.append(self._on_send)
+        supervisor.on_disk_operation.append(self._on_disk_operation)
 
     async def wait_for(self, moment: str) -> NodeProcess:
         """Wait for the next occurrence of a moment, and return the process in which it occurs."""
@@ -92,8 +95,8 @@ class Moments:
         self._waiting.append((moment, send))
         return await receive.receive()
 
-    def _report(self, process: NodeProcess, occurs: Callable[[str], object]) -> None:
-        """Wake the fault that has waited longest among those whose moment ``occurs``."""
+    def _wake_first(self, process: NodeProcess, occurs: Callable[[str], object]) -> None:
+        """Wake the longest-waiting fault for which ``occurs(moment)`` is true, and pass ``process`` to it."""
         if process.has_ended:
             return
         for moment, channel in self._waiting:
@@ -102,25 +105,26 @@ class Moments:
                 channel.send_nowait(process)
                 return
 
-    def _step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
+    def _on_step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
         if not self._waiting:
             return
 
         def occurs(moment: str) -> bool:
-            return _shows_in_step(moment, event, effects) or _shows_in_state(moment, process, core, effects)
+            return _step_matches(moment, event, effects) or _state_matches(moment, process, core, effects)
 
-        self._report(process, occurs)
+        self._wake_first(process, occurs)
 
-    def _disk_operation(self, process: NodeProcess, operation: str, path: Path) -> None:
+    def _on_disk_operation(self, process: NodeProcess, operation: str, path: Path) -> None:
         if operation == "create" and path.name.startswith("snapshot") and path.suffix == DRAFT_SUFFIX:
-            self._report(process, lambda name: name == "snapshot-write")
+            self._wake_first(process, lambda name: name == "snapshot-write")
 
-    def _send(self, sock: Socket, _: bytes) -> None:
+    def _on_send(self, sock: Socket, _: bytes) -> None:
         process = sock.process
         if self._waiting and isinstance(process, NodeProcess) and process.server is not None:
-            self._report(process, lambda name: name == "forward" and self._has_forwarded(process))
+            self._wake_first(process, lambda name: name == "forward" and self._has_forwarded(process))
 
     def _has_forwarded(self, process: NodeProcess) -> bool:
+        """Return whether a node has open requests, and has forwarded a request since the previous call."""
         requests = process.node.raft.requests.statistics()
         before = self._forwarded[process]
         self._forwarded[process] = requests.forwarded

@@ -44,7 +44,10 @@ COVERAGE = (
 
 
 class Nemesis:
-    """Create it before the cluster runs. Call ``set_up``, ``run`` while the clients work, and then ``recover``."""
+    """Injects the faults and operator actions of a plan.
+
+    Create it before the cluster runs. Call ``set_up``, then ``run`` while the clients work, and then ``recover``.
+    """
 
     def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
         self._plan = plan
@@ -91,27 +94,33 @@ class Nemesis:
         self._operator.http.headers["Authorization"] = f"Bearer {session.token}"
 
     async def _run_faults(self, clients: Clients) -> None:
+        """Run each fault in its own task until the plan's duration has passed."""
         with trio.move_on_after(self._plan.duration_s):  # a canceled fault heals itself
             async with trio.open_nursery() as nursery:
                 for fault in self._plan.faults:
                     nursery.start_soon(self._inject, fault, trio.current_time())
                     if fault.load:
-                        nursery.start_soon(self._load, fault, clients)
+                        nursery.start_soon(self._send_burst, fault, clients)
                 await trio.sleep_forever()
 
-    async def _load(self, fault: Fault, clients: Clients) -> None:
+    async def _send_burst(self, fault: Fault, clients: Clients) -> None:
+        """Make the clients start a burst of calls just before ``fault`` strikes."""
         await trio.sleep(max(fault.at_s - BURST_MARGIN_S, 0.0))
         await clients.burst(fault, self._target_of(fault, Random(fault.seed)))
 
     def _target_of(self, fault: Fault, random: Random) -> int:
-        """Return the node that a fault hits now, unless it has a trigger."""
+        """Return the id of the node that a fault would hit now. A trigger overrides this choice when it fires."""
         node_id = fault.node or self._cluster.leader_id() or 1
         if fault.hits_peer and not fault.trigger:
             return self._peer_of(node_id, random)
         return node_id
 
     async def _inject(self, fault: Fault, started_s: float) -> None:
-        """Wait for a fault's time and moment, choose its target, and execute it."""
+        """Wait for a fault's start time and trigger, choose its target, and execute it.
+
+        ``fault.at_s`` counts from ``started_s``. An operator action may fail, except in a calm run, which has no
+        faults.
+        """
         await trio.sleep_until(started_s + fault.at_s)
         random = Random(fault.seed)
         node_id = self._target_of(fault, random)
@@ -126,19 +135,24 @@ class Nemesis:
 
         target = self._cluster.machines.get(node_id)
         if target is None:
-            return  # it has not joined yet
-        it = Injection(fault, self._cluster, self.supervisor, self._journal, target, random, occasion=occasion)
+            return  # the target's machine has not been added yet
+
+        injection = Injection(fault, self._cluster, self.supervisor, self._journal, target, random, occasion=occasion)
         try:
             if fault.kind in FAULT_KINDS:
-                await FAULT_KINDS[fault.kind](it)
+                await FAULT_KINDS[fault.kind](injection)
             elif self._state_damage.permits(fault.kind):
-                await OPERATOR_ACTIONS[fault.kind](it, self._operator)
+                await OPERATOR_ACTIONS[fault.kind](injection, self._operator)
         except OperatorError as error:
             if self._calm is not None:
                 self._journal.fail("calm-request-failed", f"the operator's {fault.kind} fails without a fault: {error}")
 
     def _peer_of(self, node_id: int, random: Random) -> int:
-        """Return the node that a node depends on: its leader, the candidate that it voted for, or else any other."""
+        """Return the id of the peer on which a node depends most, or of a random peer if there is none.
+
+        For a leader, that is the target of its leadership transfer. For any other node, it is its leader or else the
+        candidate that it voted for.
+        """
         node = self._cluster.nodes.get(node_id)
         if node is not None:
             core = node.raft.driver.core
@@ -152,7 +166,7 @@ class Nemesis:
         return random.choice(others or [node_id])
 
     async def _run_calmly(self, calm: CalmChecks) -> None:
-        """Execute one action at a time, each once the cluster has absorbed the previous one."""
+        """Execute the plan's operator actions one at a time, and let the cluster settle after each."""
 
         async def settle() -> None:
             await self._liveness.wait_until_settled(self._members)
@@ -172,7 +186,10 @@ class Nemesis:
         await trio.sleep_until(started_s + self._plan.duration_s)
 
     def _draw_minority(self, random: Random, configurations: list[tuple[int, ...]]) -> set[int]:
-        """Return as many nodes as each of these sets of voters can lose. Half of the time, try the leader first."""
+        """Return a random set of nodes whose loss leaves a quorum in every set of voters in ``configurations``.
+
+        No further node could be added to the set. Half of the time, the leader is the first candidate.
+        """
         candidates = random.sample(list(self._cluster.machines), len(self._cluster.machines))
         leader_id = self._cluster.leader_id()
         prefers_leader = random.randrange(2) == 0
@@ -181,14 +198,16 @@ class Nemesis:
 
         minority: set[int] = set()
         for node_id in candidates:
-            larger = minority | {node_id}
-            if all(2 * len(set(voters) - larger) > len(voters) for voters in configurations):
-                minority = larger
+            lost = minority | {node_id}
+            keeps_quorums = all(2 * len(set(voters) - lost) > len(voters) for voters in configurations)
+            if keeps_quorums:
+                minority = lost
         return minority
 
     async def _check_majority(self) -> None:
-        """Break as many nodes as every possible configuration tolerates, and require that the others serve."""
+        """Break as many nodes as the cluster can tolerate, and check that the remaining voters still serve requests."""
         random = substream(self._plan.seed, "minority")
+        # A pending membership change may still commit, so its voters must keep a quorum too.
         configurations = self._operator.responses.possible_voters()
         broken = self._draw_minority(random, configurations)
         healthy = [node_id for node_id in self._cluster.machines if node_id not in broken]
@@ -226,15 +245,18 @@ class Nemesis:
         problem = ""
         for _ in range(REPAIR_ATTEMPTS):
             await self._liveness.wait_until_settled(self._members)
-            outside = [machine for machine in self._cluster.machines.values() if not self._operator.is_member(machine)]
-            if not outside:
+            non_members = [
+                machine for machine in self._cluster.machines.values() if not self._operator.is_member(machine)
+            ]
+            if not non_members:
                 return
 
-            for machine in outside:
+            for machine in non_members:
                 self._journal.note("operator", f"the operator adds node {machine.node_id}", machine.node_id)
                 try:
                     await self._operator.enroll(machine)
                 except OperatorError as error:
                     problem = f": {error}"
-                    await self._operator.responses.aclose()  # a new command has no connections that a fault has broken
-        self._journal.fail("liveness", f"node {outside[0].node_id} cannot be added to a healthy cluster{problem}")
+                    # Retry on new connections, because an earlier fault may have broken the pooled ones.
+                    await self._operator.responses.aclose()
+        self._journal.fail("liveness", f"node {non_members[0].node_id} cannot be added to a healthy cluster{problem}")

@@ -80,6 +80,7 @@ def _key_of(operation: Operation) -> object:
 
 
 def _has_written(operation: Operation, time_ns: int) -> bool:
+    """Return whether an operation is a successful write that had returned by ``time_ns``."""
     function, _ = operation.input
     has_returned = operation.ret is not None and operation.ret <= time_ns
     return has_returned and function != "get" and operation.output is True
@@ -115,11 +116,12 @@ class PluginClients(Clients):
         cluster.on_start.append(self._watch)
 
     def _watch(self, process: NodeProcess) -> None:
+        """Remember a new node's state-machine process, and compare the effects of every batch that the node applies."""
         machine = process.node.raft.machine
         assert isinstance(machine, ChatStateMachine)
         assert machine.plugin is not None
         self._plugins[process] = machine.plugin
-        # First, so that no other check blames the nodes for the program's different replies.
+        # This observer runs first, so that no other check blames the nodes for a nondeterministic program.
         process.node.raft.on_applied.insert(0, lambda entries, _: self._compare(process, machine, entries))
 
     def _compare(self, process: NodeProcess, machine: ChatStateMachine, entries: Iterable[Entry]) -> None:
@@ -128,9 +130,11 @@ class PluginClients(Clients):
             return
 
         select = "SELECT digest, command FROM custom_digests WHERE place = ? AND log_index = ?"
-        cursor = machine.database.conn.cursor()  # a full disk fails only the statements of the connection itself
+        # A cursor bypasses the full-disk errors that are injected into the connection's own methods.
+        cursor = machine.database.conn.cursor()
         for entry in entries:
-            for row in cursor.execute(select, (entry.index % DIGESTS_KEPT, entry.index)).fetchall():
+            slot = entry.index % DIGESTS_KEPT  # the table is a ring buffer
+            for row in cursor.execute(select, (slot, entry.index)).fetchall():
                 self._digests.add(process.node_id, {entry.index: row})
         self._report(self._digests)
 
@@ -141,18 +145,19 @@ class PluginClients(Clients):
     def _with_context(self, core: list[Operation], operations: list[Operation]) -> tuple[str, list[Operation]]:
         """Return a remark for the verdict, and the operations to show as evidence.
 
-        A core of one operation does not show what its key held, so the last completed write of that key is added.
+        ``core`` holds the operations that cannot be linearized. A single operation does not show what value its key
+        had, so the last completed write of that key is added.
         """
         if len(core) != 1:
             return "", core
 
-        (first,) = core
-        same_key = [other for other in operations if other is not first and _key_of(other) == _key_of(first)]
-        writes = [other for other in same_key if _has_written(other, first.call)]
+        (culprit,) = core
+        same_key = [other for other in operations if other is not culprit and _key_of(other) == _key_of(culprit)]
+        writes = [other for other in same_key if _has_written(other, culprit.call)]
         if not writes:
-            return f". No write of the key had completed before operation {first.index}", core
-        last = max(writes, key=lambda write: write.ret or 0)
-        return f". The key's last completed write before that is operation {last.index}", [last, *core]
+            return f". No write of the key had completed before operation {culprit.index}", core
+        last_write = max(writes, key=lambda write: write.ret or 0)
+        return f". The key's last completed write before that is operation {last_write.index}", [last_write, *core]
 
     async def set_up(self) -> None:
         await self._wait_for_leader()
@@ -167,6 +172,7 @@ class PluginClients(Clients):
             nursery.cancel_scope.cancel()
 
     async def _kill_programs(self) -> None:
+        """Kill the state-machine process of a random node at random intervals, until canceled."""
         random = substream(self._plan.seed, "programs")
         while True:
             await trio.sleep(random.uniform(*BETWEEN_KILLS_S))
@@ -183,16 +189,17 @@ class PluginClients(Clients):
         """After all faults have healed, check that every member serves every key and lists the same digests."""
         self._connect(self._members(), HEALTHY_TIMEOUTS_S)
         await self.workload.run_one_client(HEALTHY_ACTIONS)
-        self._connect(self._members(), HEALTHY_TIMEOUTS_S)  # an operator's abandoned request may have removed one
+        # A request that the operator gave up on may have removed a member meanwhile.
+        self._connect(self._members(), HEALTHY_TIMEOUTS_S)
 
-        missing = await self.workload.wait_for_progress()
-        if not missing:
-            missing = await self.workload.read_everything()
-        if missing:
-            self._journal.fail("liveness", missing)
+        liveness_problem = await self.workload.wait_for_progress()
+        if not liveness_problem:
+            liveness_problem = await self.workload.read_everything()
+        if liveness_problem:
+            self._journal.fail("liveness", liveness_problem)
             return
 
-        listed = Digests(self.service.urls)
+        digests = Digests(self.service.urls)
         for node_id, url in self.service.urls.items():
-            await listed.read(node_id, NodeApi(url, self.service.http))
-        self._report(listed)
+            await digests.read(node_id, NodeApi(url, self.service.http))
+        self._report(digests)

@@ -80,24 +80,25 @@ RULES: dict[str, list[Probe]] = {
 """By endpoint, the probes of the rules in ``docs/chat/http_api.md`` that the description does not express."""
 
 
-def _values(schema: Any) -> Iterator[Any]:
-    """Yield valid and invalid values for a schema, among them those next to its limits."""
-    schema, low, high = resolved(schema.get("anyOf", [schema])[0])
+def _test_values(schema: Any) -> Iterator[Any]:
+    """Yield valid and invalid values for a JSON schema, including those on both sides of each limit."""
+    alternatives = schema.get("anyOf", [schema])
+    schema, low, high = resolved(alternatives[0])
     kind = schema.get("type")
     sizes = [size for size in (low, low - 1, high, high + 1) if math.isfinite(size)]
 
     yield from schema.get("enum", ())
     if kind == "object":
-        plain = {name: _plain(schema["properties"][name]) for name in schema.get("required", ())}
-        yield from (plain, plain | {"other": "1"}, {})
+        minimal = {name: _valid_value(schema["properties"][name]) for name in schema.get("required", ())}
+        yield from (minimal, minimal | {"other": "1"}, {})
         for name, field in schema["properties"].items():
-            for value in _values(field):
-                yield plain | {name: value}
-    elif kind == "array":  # a valid one of the greatest length is too expensive
-        for item in _values(schema["items"]):
+            for value in _test_values(field):
+                yield minimal | {name: value}
+    elif kind == "array":  # the longest valid array is left out, because it is too expensive to execute
+        for item in _test_values(schema["items"]):
             yield [item]
         yield []
-        yield [_plain(schema["items"])] * (high + 1)
+        yield [_valid_value(schema["items"])] * (high + 1)
     elif kind == "string":
         for size in sizes:
             yield (FILLER * size)[:size]
@@ -109,14 +110,14 @@ def _values(schema: Any) -> Iterator[Any]:
         yield from (*sizes, True, "x")
 
 
-def _plain(schema: Any) -> Any:
+def _valid_value(schema: Any) -> Any:
     """Return the first valid value for a schema."""
-    return next(value for value in _values(schema) if conforms(value, schema))
+    return next(value for value in _test_values(schema) if conforms(value, schema))
 
 
 def _schemas(operation: Operation) -> Iterator[tuple[str, str, Any]]:
-    """Yield the place, name and schema of each input of an operation, except for the headers of any format."""
-    if operation.is_webhook:  # probes have no token, without which nothing else is read
+    """Yield the location, name and schema of each input of an operation. Headers without a pattern are skipped."""
+    if operation.is_webhook:  # without a valid token, a webhook is refused before its inputs are validated
         return
     for parameter in described(operation)["parameters"]:
         if parameter["in"] != "header" or "pattern" in parameter["schema"]:
@@ -126,9 +127,9 @@ def _schemas(operation: Operation) -> Iterator[tuple[str, str, Any]]:
 
 
 def _rejection_status(operation: Operation, where: str, schema: Any, value: Any) -> int:
-    """Return the status that a value must get if its schema does not allow it."""
-    is_id = where == "path" and not conforms("a", schema)
-    if is_id:
+    """Return the HTTP status with which a node must reject ``value``, which violates ``schema``."""
+    is_numeric_id = where == "path" and not conforms("a", schema)
+    if is_numeric_id:
         return 404
     if where == "body" and len(json.dumps(value)) > operation.body_max_bytes:
         return 413
@@ -149,9 +150,10 @@ def _may_send_as_valid(operation: Operation, where: str, name: str, value: Any) 
 
 
 def _probes_of(operation: Operation) -> Iterator[Probe]:
+    """Yield an operation's probes: those listed in ``RULES``, and those derived from its schemas."""
     yield from RULES.get(operation.endpoint, ())
     for where, name, schema in _schemas(operation):
-        for value in _values(schema):
+        for value in _test_values(schema):
             if not conforms(value, schema):
                 yield where, name, value, _rejection_status(operation, where, schema, value)
             elif _may_send_as_valid(operation, where, name, value):
@@ -160,7 +162,7 @@ def _probes_of(operation: Operation) -> Iterator[Probe]:
 
 @cache
 def all_probes() -> Sequence[tuple[Probe, list[Operation]]]:
-    """Return each probe with the operations that it applies to."""
+    """Return every validation probe, paired with the API operations to which it applies."""
     groups: dict[str, tuple[Probe, list[Operation]]] = {}
     for operation in OPERATIONS:
         for probe in _probes_of(operation):
@@ -168,7 +170,7 @@ def all_probes() -> Sequence[tuple[Probe, list[Operation]]]:
             # an operation, and reads have their own validation in the fast path.
             where, *_ = probe
             is_shared = where != "body" and operation.endpoint != "read"
-            key = repr(probe)  # its value may be unhashable
+            key = repr(probe)  # the probe itself may contain an unhashable value
             if not is_shared:
                 key += operation.endpoint
 
@@ -185,7 +187,7 @@ def _has_low_quotas(plan: Plan) -> bool:
     return writes_per_s is not None or "read_cost_per_s" in plan.limits
 
 
-def _plain_request(operation: Operation, chat_id: int, user_id: int) -> dict[str, dict[str, Any]]:
+def _valid_request(operation: Operation, chat_id: int, user_id: int) -> dict[str, dict[str, Any]]:
     """Return a valid request as ``parts[where][name]``, so that a probe can replace one value.
 
     The parts that have only one value, such as the body, keep it under the name "".
@@ -193,7 +195,7 @@ def _plain_request(operation: Operation, chat_id: int, user_id: int) -> dict[str
     body = b""
     for where, _, schema in _schemas(operation):
         if where == "body":
-            body = _plain(schema)
+            body = _valid_value(schema)
 
     return {
         "method": {"": operation.method},
@@ -206,7 +208,7 @@ def _plain_request(operation: Operation, chat_id: int, user_id: int) -> dict[str
 
 
 async def _send(service: Service, url_template: str, parts: dict[str, dict[str, Any]], *, is_invalid: bool) -> int:
-    """Send a request that is given as by ``_plain_request``, and return the status of its response."""
+    """Send the request in ``parts`` (see ``_valid_request``), and return the status of the response."""
     headers = []
     for name, value in parts["header"].items():
         if isinstance(value, list):
@@ -240,10 +242,13 @@ def _earlier_refusals(plan: Plan, state: State, operation: Operation, parts: dic
 
 
 async def send_probes(plan: Plan, service: Service, state: State, journal: Journal) -> None:
-    """Send ``plan.probes`` probes to a healthy cluster. Consecutive seeds go through all of them."""
+    """Send ``plan.probes`` validation probes to a healthy cluster, and check the status of each invalid request.
+
+    Each seed starts where the previous seed stopped, so that consecutive seeds cover all probes.
+    """
     chat = next(chat for chat in state.chat.chats if chat.members)
     for number in range(plan.seed * plan.probes, (plan.seed + 1) * plan.probes):
-        # Each pass through the probes takes the next of their operations.
+        # A probe may apply to several operations. Each pass through the list uses the next one.
         passes, position = divmod(number, len(all_probes()))
         probe, operations = all_probes()[position]
         operation = operations[passes % len(operations)]
@@ -251,14 +256,14 @@ async def send_probes(plan: Plan, service: Service, state: State, journal: Journ
         url_template = urls[number % len(urls)] + template(operation.path)
 
         where, name, value, expected = probe
-        parts = _plain_request(operation, chat.chat_id, min(chat.members))
+        parts = _valid_request(operation, chat.chat_id, min(chat.members))
         parts[where][name] = value
         try:
             status = await _send(service, url_template, parts, is_invalid=expected != VALID)
         except httpx2.TransportError:
             continue
 
-        is_wrong = expected not in (VALID, status)
+        is_wrong = expected != VALID and status != expected
         if is_wrong and status not in _earlier_refusals(plan, state, operation, parts):
             request = f"{operation.endpoint} with the {where} {name} {shortened(repr(value))}"
             journal.fail("invalid-request", f"{request} gets {status} instead of {expected}")

@@ -84,6 +84,7 @@ def run_plan(plan: Plan, out: Path | None = None, *, scratch: Path | None = None
 
 
 def _new_cluster(plan: Plan, clock: VirtualClock, folder: Path) -> SimulatedCluster:
+    """Return the cluster that a plan describes, with all machines stopped. SQLite's files go into ``folder``."""
     options = dict(plan.options)
     if plan.out_of_process and not plan.state_machine:
         options["chat_process"] = "separate"
@@ -140,7 +141,7 @@ class Simulation:
             self.clients = ChatClients(plan, cluster, self.journal, self.log)
 
     def run(self, out: Path) -> None:
-        """Run the simulation, leaving its results in ``journal``."""
+        """Run the simulation. Leave its results in ``journal``, and the nodes' logs and the history in ``out``."""
         scheduling_seed = self.plan.seed + (self.plan.timing_seed << 32)
         try:
             with self._logs.capturing():
@@ -155,7 +156,9 @@ class Simulation:
             self.clients.check_history(out / "history.jsonl")
 
     async def _main(self) -> None:
+        """Run the phases of the simulation in order. The first failure cancels them."""
         self.attempts.install()
+        # A user's state machine runs in a real child process, so its module may use the real operating system.
         guard = forbid_escapes(exempt=["impl.plugin.process"] if self.plan.state_machine else [])
         with guard, self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):
             async with self.cluster.running():
@@ -190,12 +193,13 @@ class Simulation:
         if self.log.is_specified:
             await self._trials.check_verification(self.log.entries)
 
-        # This comes last, because the cluster cannot recover from it.
+        # This check destroys committed entries beyond repair, so it must come last.
         has_rollback = any(fault.kind == "rollback" for fault in self.plan.faults)
         if has_rollback and self.plan.seed % 2 == 1:
             await check_lost_history(self.cluster, self.journal, substream(self.plan.seed, "lost history"))
 
     def _kills_companion(self, process: NodeProcess) -> bool:
+        """Decide at random whether a node's state-machine process dies now, and if so, record that in the journal."""
         if self.plan.mode == "calm" or process.has_ended or self._kills.random() >= COMPANION_KILL_RATE:
             return False
         self.journal.note("fault", f"the state machine's process on node {process.node_id} is killed", process.node_id)
@@ -203,7 +207,7 @@ class Simulation:
         return True
 
     def _digest_segment(self, sock: Socket, data: bytes) -> None:
-        content = b"" if self.plan.tls else data  # ciphertext does not repeat
+        content = b"" if self.plan.tls else data  # ciphertext differs between runs of the same plan
         self.journal.digest.update(struct.pack("dI", self.clock.now, len(data)) + content)
 
     def _fail_with(self, error: Exception, name: str, prefix: str) -> None:

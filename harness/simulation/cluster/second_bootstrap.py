@@ -44,53 +44,69 @@ def explains(journal: Journal, process: NodeProcess, line: Mapping[str, Any]) ->
     return is_complaint and journal.coverage[STARTED] > 0
 
 
-def _stray_machine(it: Injection, members: tuple[int, ...]) -> StrayMachine:
+def _stray_machine(injection: Injection, members: tuple[int, ...]) -> StrayMachine:
     """Return a machine with the target's address that belongs to a second cluster on the same network."""
-    real = it.cluster
+    real = injection.cluster
     folder = Path(tempfile.mkdtemp(dir=real.folder))
     options = real.options | {"chat_process": "none"}
-    other = SimulatedCluster(real.clock, folder, 0, seed=it.random.getrandbits(64), options=options, limits=real.limits)
+    other = SimulatedCluster(
+        real.clock, folder, 0, seed=injection.random.getrandbits(64), options=options, limits=real.limits
+    )
     other.network = real.network
     other.nursery = real.nursery
     other.initial_members = members
-    other.machines = real.machines  # for their addresses
-    other.on_exit = lambda *_: None  # a power loss of the host takes its sockets away
-    return StrayMachine(other, it.target.node_id)
+    other.machines = real.machines  # ``Machine.config`` looks up the peers' URLs here
+    other.on_exit = lambda *_: None  # the stray node may fail when another fault powers off the shared host
+    return StrayMachine(other, injection.target.node_id)
 
 
-async def bootstrap_again(it: Injection) -> None:
-    """Replace the target by a new node that is alone or lists the same peers. The two clusters must stay apart."""
-    if it.target.process is None:
+async def bootstrap_again(injection: Injection) -> None:
+    """Replace the target with a newly bootstrapped node, and check that the two clusters do not mix.
+
+    The new, stray node has the target's address. Its members are either itself alone, or also the initial members of
+    the real cluster. The real node returns when the fault ends.
+    """
+    target_name = injection.target_name
+    journal = injection.journal
+    if injection.target.process is None:
         return
-    peers = it.random.choice(((), it.cluster.initial_members))
-    members = tuple(sorted({it.target.node_id, *peers}))
-    stray = _stray_machine(it, members)
-    directories = _DIRECTORIES.setdefault(it.cluster, [])
+
+    peers = injection.random.choice(((), injection.cluster.initial_members))
+    members = tuple(sorted({injection.target.node_id, *peers}))
+    stray = _stray_machine(injection, members)
+    stray_directories = _DIRECTORIES.setdefault(injection.cluster, [])
 
     def check_step(process: NodeProcess, _core: Core, event: Event, _effects: Effects) -> None:
-        strays = [pin.node_id for pin in process.node.raft.peer_verifier.known() if pin.directory_id in directories]
-        if isinstance(event, Receive) and event.message.source not in strays:
-            it.journal.fail("mixed-clusters", f"the new {it.name} takes a message from node {event.message.source}")
+        """Fail the run if the stray node accepts a Raft message from a node of the real cluster."""
+        known_peers = process.node.raft.peer_verifier.known()
+        stray_ids = [peer.node_id for peer in known_peers if peer.directory_id in stray_directories]
+        if isinstance(event, Receive) and event.message.source not in stray_ids:
+            journal.fail("mixed-clusters", f"the new {target_name} takes a message from node {event.message.source}")
 
     def observe(process: NodeProcess) -> None:
         process.node.raft.driver.on_step.append(partial(check_step, process))
-        directories.append(process.node.raft.peer_verifier.directory_id)
+        stray_directories.append(process.node.raft.peer_verifier.directory_id)
 
     stray.cluster.on_start.append(observe)
-    it.journal.coverage[STARTED] += 1
-    with it.supervisor.holding(it.target):
-        it.target.kill()
+    journal.coverage[STARTED] += 1
+    with injection.supervisor.holding(injection.target):
+        injection.target.kill()
         stray.start()
         try:
-            await it.sustain(f"{it.name} is killed and bootstrapped on another disk, with the members {list(members)}")
+            await injection.sustain(
+                f"{target_name} is killed and bootstrapped on another disk, with the members {list(members)}"
+            )
         finally:
             stray.kill()
-            _check_real_nodes(it, directories)
+            _check_real_nodes(injection, stray_directories)
 
 
-def _check_real_nodes(it: Injection, stray_directories: list[str]) -> None:
-    for node_id, node in it.cluster.nodes.items():
+def _check_real_nodes(injection: Injection, stray_directories: list[str]) -> None:
+    """Fail the run if a real node has accepted a stray node as its peer, or has stopped serving because of it."""
+    for node_id, node in injection.cluster.nodes.items():
         if any(pin.directory_id in stray_directories for pin in node.raft.peer_verifier.known()):
-            it.journal.fail("mixed-clusters", f"node {node_id} has accepted the new {it.name}")
+            injection.journal.fail("mixed-clusters", f"node {node_id} has accepted the new {injection.target_name}")
         if node.raft.peer_verifier.superseded:
-            it.journal.fail("mixed-clusters", f"the new {it.name} has taken node {node_id} out of service")
+            injection.journal.fail(
+                "mixed-clusters", f"the new {injection.target_name} has taken node {node_id} out of service"
+            )

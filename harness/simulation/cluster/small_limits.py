@@ -108,7 +108,10 @@ SMALL_VALUES = HARMLESS | REFUSING
 
 
 def draw_limits(random: Random, *, is_calm: bool) -> dict[str, float]:
-    """Return small values for none, a quarter or half of the limits. Those of a calm plan make no request fail."""
+    """Return small values for none, about a quarter or about half of a node's internal limits.
+
+    If ``is_calm``, only limits that cannot make a request fail are chosen.
+    """
     share = random.choice((0.0, 0.25, 0.5))
     table = HARMLESS if is_calm else SMALL_VALUES
     limits = {}
@@ -119,7 +122,7 @@ def draw_limits(random: Random, *, is_calm: bool) -> dict[str, float]:
 
 
 def limits_of(changed: Mapping[str, float]) -> Limits:
-    """Return the limits of a plan's nodes, given ``Plan.limits``. Raises ``ValueError`` for an unknown name."""
+    """Return ``SIMULATED_LIMITS`` with the ``changed`` values. Raises ``ValueError`` for an unknown name."""
     if unknown := sorted(changed.keys() - SMALL_VALUES.keys()):
         raise ValueError(
             f"the plan sets unknown limits: {', '.join(unknown)}. Use fields of {Limits.__module__}.Limits"

@@ -42,28 +42,31 @@ LOST_VOTERS = {"change-role": 1, "replace-disk": 1, "concurrent-changes": 7}
 
 
 def flip_bit(database: Path, random: Random) -> str:
-    """Flip a bit in the root page of a table that has rows, or of one of its indexes. Return the name, if any."""
+    """Flip a bit in the root page of a random nonempty table or index of an SQLite database.
+
+    Return the name of that table or index, or "" if all are empty.
+    """
     with closing(sqlite3.connect(database)) as connection:  # closing it moves the -wal file into the database
         (page_bytes,) = connection.execute("PRAGMA page_size").fetchone()
         trees = connection.execute("SELECT name, tbl_name, rootpage FROM sqlite_schema WHERE rootpage").fetchall()
-        filled = []
+        candidates = []
         for name, table, page in sorted(trees):
             if table != "progress" and connection.execute(f"SELECT 1 FROM {table} LIMIT 1").fetchall():
-                filled.append((name, page))
-    if not filled:
+                candidates.append((name, page))
+    if not candidates:
         return ""
 
-    name, page = random.choice(filled)
+    name, page = random.choice(candidates)
     content = bytearray(database.read_bytes())
     page_offsets = range((page - 1) * page_bytes, page * page_bytes)
-    used = [offset for offset in page_offsets if content[offset] != 0]
-    content[random.choice(used)] ^= 1 << random.randrange(8)
+    nonzero_offsets = [offset for offset in page_offsets if content[offset] != 0]
+    content[random.choice(nonzero_offsets)] ^= 1 << random.randrange(8)
     database.write_bytes(content)
     return str(name)
 
 
 def _has_intact_snapshot(machine: Machine) -> bool:
-    """Return whether a running node has what it needs to check its database at its next start."""
+    """Return whether a running node has an intact snapshot or a complete log, against which to check its database."""
     raft = machine.cluster.nodes[machine.node_id].raft
     if raft.snapshotter.newest is None:
         return raft.driver.core.log.base.index == 0  # a complete log needs no snapshot
@@ -74,33 +77,37 @@ def _has_intact_snapshot(machine: Machine) -> bool:
     return True
 
 
-async def damage_stopped_state(it: Injection) -> None:
+async def damage_stopped_state(injection: Injection) -> None:
     """Kill a node and flip a bit in its database, which it must notice when it starts."""
-    aim_at_damaged_node(it)
-    if it.target.node_id not in it.cluster.nodes or it.target.config().state_machine is not None:
+    aim_at_damaged_node(injection)
+    cluster = injection.cluster
+    target = injection.target
+    if target.node_id not in cluster.nodes or target.config().state_machine is not None:
         return  # a node with a plug-in does not replay its log to check its database
-    if not _has_intact_snapshot(it.target):
+    if not _has_intact_snapshot(target):
         return
 
-    # Simulated nodes skip that check by default.
-    it.cluster.limits = replace(it.cluster.limits, startup_check_bytes=DEFAULT_LIMITS.startup_check_bytes)
-    with it.supervisor.holding(it.target):
-        it.target.kill()
-        if name := flip_bit(it.target.database_dir / DATABASE, it.random):
-            await it.sustain(f"{it.name} is killed, and a bit flips in {name} of its {DATABASE}")
+    # By default, simulated nodes do not check their database at startup.
+    cluster.limits = replace(cluster.limits, startup_check_bytes=DEFAULT_LIMITS.startup_check_bytes)
+    with injection.supervisor.holding(target):
+        target.kill()
+        if name := flip_bit(target.database_dir / DATABASE, injection.random):
+            await injection.sustain(f"{injection.target_name} is killed, and a bit flips in {name} of its {DATABASE}")
 
 
-async def damage_running_state(it: Injection) -> None:
-    """Add the wrong row to the database of a running node, as soon as that is possible."""
-    aim_at_damaged_node(it)
-    if it.cluster.fewest_voters < 2:
-        return  # nothing contradicts a sole voter
-    while not _add_wrong_row(it.target.process):
+async def damage_running_state(injection: Injection) -> None:
+    """Make a running node's state diverge by inserting ``WRONG_ROW``, as soon as its database is writable."""
+    aim_at_damaged_node(injection)
+    if injection.cluster.fewest_voters < 2:
+        return  # it takes a second voter to detect the damage
+
+    while not _add_wrong_row(injection.target.process):
         await trio.sleep(POLL_S)
-        if it.cluster.fewest_voters < 2:
-            return
-    it.cluster.has_wrong_row = True
-    await it.sustain(f"the {DATABASE} of {it.name} gets {WRONG_ROW}")
+        if injection.cluster.fewest_voters < 2:
+            return  # an operator action may have removed voters meanwhile
+
+    injection.cluster.has_wrong_row = True
+    await injection.sustain(f"the {DATABASE} of {injection.target_name} gets {WRONG_ROW}")
 
 
 def _database_of(process: NodeProcess | None) -> sqlite3.Connection | None:
@@ -119,13 +126,15 @@ def _database_of(process: NodeProcess | None) -> sqlite3.Connection | None:
 
 
 def _add_wrong_row(process: NodeProcess | None) -> bool:
-    """Add the row, as part of the open transaction if there is one. Return False if that is not possible now."""
+    """Insert ``WRONG_ROW`` into a node's database. Return False if the database is closed or full."""
     connection = _database_of(process)
     if process is None or connection is None or process.machine.is_database_full:
         return False
-    was_open = connection.in_transaction
+
+    # If the node has a transaction open, the row joins it, and committing is left to the node.
+    was_in_transaction = connection.in_transaction
     connection.execute("INSERT OR IGNORE INTO closed_names VALUES (?)", (WRONG_ROW,))
-    if not was_open:
+    if not was_in_transaction:
         connection.commit()
     return True
 
@@ -159,9 +168,9 @@ class StateDamage:
             self._journal.fail("damage-spread", f"node {process.node_id} has received {WRONG_ROW}")
 
     def permits(self, action: str) -> bool:
-        """Return whether an operator action may begin, and if so, count the voters that it could remove.
+        """Return whether an operator action may begin, and if so, lower ``cluster.fewest_voters`` accordingly.
 
-        It must not be able to make a damaged node the sole voter.
+        An action is refused if it could leave a damaged node as the only voter.
         """
         fewest = self._cluster.fewest_voters - LOST_VOTERS.get(action, 0)
         if fewest < 2 and self._cluster.has_wrong_row:
@@ -173,7 +182,7 @@ class StateDamage:
         """Once all faults have healed, wait until no member has a wrong row or an alarm about its state."""
         if not damaged_node(self._cluster):
             return
-        if problem := await wait_out(self._step_of_repair, REPAIR_S):
+        if problem := await wait_out(self._advance_repair, REPAIR_S):
             self._journal.fail("damage-remains", f"{REPAIR_S:g} s after the last fault, {problem}")
 
     def _remove_disputed_database(self, machine: Machine) -> None:
@@ -182,8 +191,12 @@ class StateDamage:
         machine.remove_database()
         machine.start()
 
-    def _step_of_repair(self) -> str:
-        """Describe what remains to be repaired. If two voters report a dispute, act as their operator."""
+    def _advance_repair(self) -> str:
+        """Return a description of what remains to be repaired, or "" if nothing does.
+
+        Two voters cannot tell which of their states is wrong. In that case, remove the damaged database, as their
+        operator would.
+        """
         cluster = self._cluster
         leader = cluster.leader()
         if leader is None:
@@ -198,7 +211,8 @@ class StateDamage:
 
             alarms = [name for name in cluster.nodes[machine.node_id].raft.alarms.details() if name in ALARMS]
             if _has_wrong_row(machine.process):
-                if alarms and len(voters) == 2 and node_id in voters:
+                is_one_of_two_voters = len(voters) == 2 and node_id in voters
+                if alarms and is_one_of_two_voters:
                     self._remove_disputed_database(machine)
                 return f"node {machine.node_id} still has {WRONG_ROW}"
             if alarms:

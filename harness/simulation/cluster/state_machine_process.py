@@ -18,10 +18,10 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.node.environment import Environment
 
 
-class _End:
+class _SocketEnd:
     """One end of a connection. ``wait`` is called until there is something to receive."""
 
-    peer: _End
+    peer: _SocketEnd
 
     def __init__(self, wait: Callable[[], None]) -> None:
         self._wait = wait
@@ -54,7 +54,7 @@ def _deadlock() -> None:
     raise SystemError("a node and its state machine process wait for each other")
 
 
-class _AtOnce(Executor):
+class _InlineExecutor(Executor):
     def submit(self, function: Callable[..., Any], /, *arguments: Any, **options: Any) -> Future[Any]:
         future = Future[Any]()
         future.set_result(function(*arguments, **options))
@@ -68,6 +68,8 @@ class SimulatedProcess(Process):
         super().__init__(database, is_child=False)
 
         class Machine(ChatStateMachine):
+            """The chat's state machine, with the simulated database connection and limits."""
+
             @classmethod
             def open(cls, *arguments: Any, **_: Any) -> Self:
                 machine = super().open(*arguments, connect=environment.connect_database)  # type: ignore[misc]
@@ -75,28 +77,32 @@ class SimulatedProcess(Process):
                 return machine
 
         index = SearchIndex(database, environment.limits, environment.connect_database, environment.timer_s)
-        self.server = StateMachineServer(database, Machine, index, _AtOnce())
+        self.server = StateMachineServer(database, Machine, index, _InlineExecutor())
         self._must_die = must_die
-        self._ends: list[_End] = []
+        self._ends: list[_SocketEnd] = []
 
     def connect_if_running(self) -> socket.socket:
+        """Return the node's end of a new in-memory connection. The server runs whenever the node waits on that end."""
+
         def step() -> None:
             """Let the server handle one request. If that changed its state, it may die with the response unsent."""
             machine = self.server.machine
-            uncommitted = machine and machine.uncommitted
+            uncommitted_before = machine and machine.uncommitted
             next(steps, None)
-            if machine and machine.uncommitted != uncommitted and self._must_die():
-                ours._received.clear()
+
+            has_changed = machine and machine.uncommitted != uncommitted_before
+            if has_changed and self._must_die():
+                node_end._received.clear()
                 for end in self._ends:
                     end.close()
 
-        ours = _End(step)
-        theirs = _End(_deadlock)
-        ours.peer = theirs
-        theirs.peer = ours
-        steps = self.server.serve_in_steps(cast("socket.socket", theirs))
-        self._ends = [ours, *(end for end in self._ends if not end.is_closed)]
-        return cast("socket.socket", ours)
+        node_end = _SocketEnd(step)
+        server_end = _SocketEnd(_deadlock)
+        node_end.peer = server_end
+        server_end.peer = node_end
+        steps = self.server.serve_in_steps(cast("socket.socket", server_end))
+        self._ends = [node_end, *(end for end in self._ends if not end.is_closed)]
+        return cast("socket.socket", node_end)
 
     def set_timeout(self, delay_s: float, on_timeout: Callable[[], None]) -> Callable[[], None]:
         return lambda: None  # this process never hangs

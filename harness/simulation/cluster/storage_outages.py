@@ -22,30 +22,36 @@ if TYPE_CHECKING:
 _lost_directory: WeakSet[NodeProcess] = WeakSet()
 
 
-async def move_directory(it: Injection) -> None:
-    """Make all paths fail for a node, while its open files keep working. No write may count as durable meanwhile."""
-    process = it.target.process
-    disk = it.target.disk
+async def move_directory(injection: Injection) -> None:
+    """Simulate moving the data directory of a running node: its paths fail, but its open files keep working.
+
+    The run fails if the node reports a write as durable while the directory is away.
+    """
+    process = injection.target.process
+    disk = injection.target.disk
     if process is None or process.server is None or disk.hides_paths is not None:
         return
 
-    def check(_core: Core, event: Event, _effects: Effects) -> None:
+    def forbid_durable_write(_core: Core, event: Event, _effects: Effects) -> None:
         if type(event) is Persisted and not process.has_ended:
-            it.journal.fail("log-durability", f"{it.name} acknowledges a write although its data directory is gone")
+            injection.journal.fail(
+                "log-durability", f"{injection.target_name} acknowledges a write although its data directory is gone"
+            )
 
     _lost_directory.add(process)
     disk.hides_paths = lambda: CURRENT_PROCESS.get(None) is process
-    process.node.raft.driver.on_step.append(check)
+    process.node.raft.driver.on_step.append(forbid_durable_write)
     try:
-        await it.sustain(f"the data directory of {it.name} is moved away", f"the data directory of {it.name} is back")
+        directory = f"the data directory of {injection.target_name}"
+        await injection.sustain(f"{directory} is moved away", f"{directory} is back")
     finally:
         disk.hides_paths = None
-        process.node.raft.driver.on_step.remove(check)
-        it.supervisor.allow_delay(it.target, 2 * it.cluster.limits.disk_check_s)
+        process.node.raft.driver.on_step.remove(forbid_durable_write)
+        injection.supervisor.allow_delay(injection.target, 2 * injection.cluster.limits.disk_check_s)
 
 
 def explains(process: NodeProcess, message: str, fields: Mapping[str, Any]) -> bool:
-    """Return whether a correct node may log this error. A slow disk or a pause explains none."""
+    """Return whether an error that a node has logged is expected after a hung disk or a moved data directory."""
     if fields.get("alarm") in ("disk-hung", "state-machine-hung"):
         return process.machine.disk_hangs_until_s > 0
     if fields.get("alarm") in ("files-missing", "snapshot-lost"):

@@ -47,7 +47,8 @@ class Supervisor:
 
     def _observe_disk(self, machine: Machine, _: int, operation: str, path: Path) -> None:
         if path.name == SYNC_MARKER_FILE:
-            return  # saved plans count operations, and those of earlier releases knew none on this file
+            # Faults strike at the nth disk operation. Counting this file would shift them in older saved plans.
+            return
         for observe in [*self.on_disk_operation]:
             if machine.process is not None:
                 observe(machine.process, operation, path)
@@ -94,7 +95,11 @@ class Supervisor:
         self._require_exit(process, EXIT_S, "survived-disk-error", f"a failed {operation}")
 
     def _require_exit(self, process: NodeProcess, limit_s: float, name: str, cause: str) -> None:
-        """Fail the property ``name`` unless a process exits within ``limit_s`` of now, or of its last allowed delay."""
+        """Report a violation of the property ``name`` unless the process exits within ``limit_s``.
+
+        If a fault delays the node (see ``allow_delay``), the limit counts from the end of that delay. ``cause`` says
+        why the process must exit.
+        """
         clock = self._cluster.clock
 
         def check() -> None:
@@ -109,6 +114,7 @@ class Supervisor:
         clock.call_later(limit_s, check)
 
     def _on_exit(self, process: NodeProcess, error: Exception | None) -> None:
+        """Check that a process had a reason to exit, and schedule its restart."""
         self._journal.note("node", f"node {process.node_id} exits", process.node_id)
         if error is not None:
             for cause in leaf_exceptions(error):
@@ -119,6 +125,7 @@ class Supervisor:
         self._cluster.clock.call_later(RESTART_DELAY_S, self.start, process.machine)
 
     def _check_cause_of_exit(self, process: NodeProcess, cause: BaseException) -> None:
+        """Fail the run unless an injected fault explains the exception that stopped a process."""
         has_no_room_to_start = process.server is None and _is_disk_full(cause)
         is_injected_error = isinstance(cause, StorageFailed) and process in self._failed
         if has_no_room_to_start or is_injected_error or storage_outages.explains_exit(process, cause):

@@ -44,7 +44,7 @@ def check_plan(plan: Plan) -> None:
     limits_of(plan.limits)  # raises for an unknown limit
     _check_names("action", plan.mix, MIX)
     _check_names("option", plan.options, [name for name in NodeConfig.model_fields if name not in FIXED_OPTIONS])
-    NodeConfig.model_validate(FIXED_OPTIONS | plan.options, context={})  # as in a run, without the environment
+    NodeConfig.model_validate(FIXED_OPTIONS | plan.options, context={})  # ignores environment variables, as a run does
 
     _check_ranges(plan)
     _check_faults(plan)
@@ -55,6 +55,7 @@ def check_plan(plan: Plan) -> None:
 
 
 def _check_ranges(plan: Plan) -> None:
+    """Raise ``ValueError`` if a number in the plan is out of range."""
     fault_times_s = [time_s for fault in plan.faults for time_s in (fault.at_s, fault.duration_s, fault.delay_s)]
     ranges: tuple[tuple[str, Iterable[float], float, float], ...] = (
         ("seed and timing_seed", (plan.seed, plan.timing_seed), 0, 2**32),
@@ -76,6 +77,7 @@ def _check_ranges(plan: Plan) -> None:
 
 
 def _check_faults(plan: Plan) -> None:
+    """Raise ``ValueError`` if a fault names an unknown node, does not suit the plan's mode, or starts too late."""
     additions = [fault for fault in plan.faults if fault.kind in ("join", "replace-node")]
     nodes = plan.voters + plan.learners + len(additions)
     for fault in plan.faults:
