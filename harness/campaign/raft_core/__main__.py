@@ -19,6 +19,7 @@ from linearizability.verdict import EXIT_CODES
 
 
 def main(campaigns: Mapping[str, type[Campaign]]) -> None:
+    """Run the simulations that the command line selects from ``campaigns``, and exit with the verdict's code."""
     parser = argparse.ArgumentParser(
         description="Replay one seed of a campaign and print every action and state, or run many seeds."
     )

@@ -83,6 +83,12 @@ class ActionWeights:
 
 
 def draw_weights(rng: random.Random) -> ActionWeights:
+    """Draw how often one run chooses each action.
+
+    Most faults are disabled in some runs, so that runs differ widely. The actions with a fixed weight of 0 are enabled
+    by the membership and lease campaigns.
+    """
+
     def sometimes(weight: float, probability: float = 0.5) -> float:
         return weight * rng.random() if rng.random() < probability else 0.0
 
@@ -161,6 +167,10 @@ class Campaign:
         return 0
 
     def run(self) -> World:
+        """Perform random actions, check that the cluster then makes progress, and return the simulated cluster.
+
+        Raises ``Violation`` if an invariant fails, with the replay command attached as a note.
+        """
         world = self.world
         actions = self.actions()
         enabled = {name: weight for name, weight in asdict(self.weights).items() if weight > 0}
@@ -249,7 +259,7 @@ class Campaign:
                 self.world.tick(node)
 
     def _depose(self) -> None:
-        """Usually isolate the leader, and let a majority of the others time out."""
+        """Provoke an election by letting a quorum of followers time out, usually after isolating the leader."""
         world = self.world
         leader = world.leader()
         others = [node_id for node_id, member in world.members.items() if member.up and node_id != leader]
@@ -365,6 +375,7 @@ class Campaign:
             self.world.damage(node)
 
     def _compact(self) -> None:
+        """Make a random running node take a snapshot at an index that it has applied, and compact its log."""
         node = self._random_live_node()
         if not node:
             return
@@ -398,7 +409,7 @@ class Campaign:
             self._repeat_old_appends(leader)
 
     def _repeat_read_indexes(self, reader: int) -> None:
-        """Begin a read, and deliver responses to earlier reads, which must not release it."""
+        """Start a read at ``reader``, and redeliver responses to its earlier reads. They must not complete it."""
         world = self.world
         responses = [message for message in world.history if isinstance(message, ReadIndexResponse)]
         earlier = [response for response in responses if response.target == reader]
@@ -408,7 +419,10 @@ class Campaign:
             world.repeat(response)
 
     def _repeat_old_appends(self, leader: int) -> None:
-        """Begin a read, and let followers answer appends of the leader's earlier terms, which must not confirm it."""
+        """Start a read at the leader, and redeliver appends that it sent in earlier terms.
+
+        The leader must not count the followers' responses to those appends as confirmation of the read.
+        """
         world = self.world
         term = world.core(leader).term
         appends = [message for message in world.history if isinstance(message, AppendEntries)]
@@ -420,7 +434,7 @@ class Campaign:
                 world.repeat(message)
                 world.flush(message.target)
                 while link := world.links[message.target, leader]:
-                    world.deliver(message.target, leader, len(link) - 1)
+                    world.deliver(message.target, leader, position=len(link) - 1)  # newest first
 
 
 class PartialConnectivity(Campaign):
@@ -434,6 +448,7 @@ class PartialConnectivity(Campaign):
     steps = 150
 
     def demand_progress(self) -> None:
+        """Cut links at random while keeping one majority connected, and check that a stable leader emerges."""
         world = self.world
         rng = self.rng
         world.heal()

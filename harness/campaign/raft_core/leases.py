@@ -48,7 +48,11 @@ class Leases(Membership):
             member.clock_ms += 3 * TICK_MS
 
     def _depose(self) -> None:
-        """Usually isolate the leader, then let time pass while it gets lease read requests and delayed responses."""
+        """Try to provoke a stale lease read from a leader that the other nodes are replacing.
+
+        The leader is usually isolated first. While time passes, it gets lease reads, and delayed heartbeat responses
+        that could wrongly extend its lease.
+        """
         world = self.world
         rng = self.rng
         leader = world.leader()
@@ -62,10 +66,10 @@ class Leases(Membership):
             world.elapse(rng)
             if rng.random() < 0.7:
                 self._settle_without(leader)
-            self._lease_read(leader, 0.2)
+            self._lease_read(leader, probability=0.2)
             if leader and tick % response_period == response_period - 1:
                 self._deliver_responses(leader)
-                self._lease_read(leader, 1)
+                self._lease_read(leader, probability=1)
 
     def _late_confirmation(self) -> None:
         """Renew a paused leader's lease just as the others are about to replace it, and then read from it."""
@@ -83,11 +87,12 @@ class Leases(Membership):
         for _ in range(rng.choice([2, 3, 4]) * len(others)):
             self._deliver_one_except_vote_requests(others)
 
+        # The leader resumes and renews its lease, and is then cut off.
         self._deliver_heartbeats(leader)
         self._deliver_responses(leader)
         world.isolate(leader)
 
-        # Now those requests arrive. They must elect nobody while the lease lasts.
+        # Now the vote requests arrive. They must elect nobody while the lease lasts.
         for _ in range(rng.choice([1, 2, 3])):
             self._lease_read(leader, probability=1)
             self._deliver_in_random_order(others)
@@ -107,6 +112,7 @@ class Leases(Membership):
         return None
 
     def _deliver_one_except_vote_requests(self, nodes: list[int]) -> None:
+        """Flush these nodes' disks, and deliver one random message among them, but no request for a real vote."""
         world = self.world
         for node in nodes:
             if world.members[node].up:
@@ -130,7 +136,7 @@ class Leases(Membership):
     def _deliver_heartbeats(self, leader: int) -> None:
         """Deliver a heartbeat round to all followers, leaving their responses in flight."""
         world = self.world
-        world.elapse(self.rng, 5)
+        world.elapse(self.rng, quarters=5)  # enough for a tick even on the slowest clock
         for other in world.members:
             if other != leader and world.members[other].up:
                 world.deliver_all(leader, other)

@@ -58,6 +58,7 @@ class LockstepWorld(World):
         World.__post_init__(self)
 
     def _watch(self, member: Member) -> None:
+        """Check every future step of a node's Raft core against the specification."""
         node_id = member.node_id
 
         def watcher(core: Core, event: Event, effects: Effects) -> None:
@@ -75,6 +76,7 @@ class LockstepWorld(World):
         return member
 
     def restart(self, node_id: NodeId) -> None:
+        """Restart a crashed node, and check that the specification allows the state that it recovers."""
         World.restart(self, node_id)
         member = self.members[node_id]
         self._watch(member)

@@ -49,8 +49,10 @@ class Membership(Campaign):
         }
 
     def _configurations(self) -> list[Configuration]:
-        """Return every configuration that a member uses now, or could adopt after a restart or from a delayed or
-        duplicated message."""
+        """Return every configuration that is in use or could still come into use.
+
+        A node can adopt one from its log after a restart, or from a delayed or duplicated message.
+        """
         world = self.world
         messages = list(world.history)
         for link in world.links.values():
@@ -69,6 +71,7 @@ class Membership(Campaign):
         return {named.node_id for named in config.members if not self.world.is_wiped(named)}
 
     def _change(self) -> None:
+        """Request a random membership change, if a majority of the new voters are members with intact disks."""
         node = self._likely_leader()
         if not node:
             return
@@ -81,34 +84,35 @@ class Membership(Campaign):
             self.world.reconfigure(node, voters, learners, expected_index)
 
     def _draw_change(self, config: Configuration) -> tuple[set[int], set[int]]:
-        """Return the voters and learners after a random change. A change that is not possible leaves them as is."""
+        """Return the voters and learners after a random change, or unchanged if the drawn change is impossible."""
         rng = self.rng
         voters = set(config.voters)
         learners = set(config.learners)
         non_members = set(self.world.members) - voters - learners
-        ready = sorted(learners & self._intact_members(config))
+        promotable = sorted(learners & self._intact_members(config))
 
         kind = rng.choice(["add", "promote", "promote", "remove", "replace", "demote", "any"])
         if kind == "add" and non_members:
             learners.add(rng.choice(sorted(non_members)))
-        elif kind == "promote" and ready:
-            voters.add(rng.choice(ready))
+        elif kind == "promote" and promotable:
+            voters.add(rng.choice(promotable))
         elif kind == "remove":
             gone = rng.choice(sorted(voters | learners) or [0])
             voters.discard(gone)
             learners.discard(gone)
-        elif kind == "replace" and ready and voters:
+        elif kind == "replace" and promotable and voters:
             voters.discard(rng.choice(sorted(voters)))
-            voters.add(rng.choice(ready))
+            voters.add(rng.choice(promotable))
         elif kind == "demote" and voters:
             gone = rng.choice(sorted(voters))
             voters.discard(gone)
             learners.add(gone)
         elif kind == "any":
-            voters = {node for node in voters | set(ready) if rng.random() < 0.7}
+            voters = {node for node in voters | set(promotable) if rng.random() < 0.7}
         return voters, learners - voters
 
     def _repair_membership(self) -> None:
+        """Take one step toward full membership: remove a wiped member, promote a learner, or add a missing node."""
         world = self.world
         node = world.leader()
         if not node:
@@ -116,6 +120,7 @@ class Membership(Campaign):
         config = world.core(node).configuration
         lost = [named.node_id for named in config.members if world.is_wiped(named)]
         non_members = sorted(set(world.members) - {member.node_id for member in config.members})
+
         if lost:
             world.remove(node, lost[0])
         elif config.learners:

@@ -103,7 +103,7 @@ def run_campaign(
 
     def add(plan: Plan, result: Outcome | NoResult) -> bool:
         """Count a result, and return whether the campaign can end early."""
-        _add(summary, plan, result, folder)
+        _add_to_summary(summary, plan, result, folder)
         seed_digest = result.digest if isinstance(result, Outcome) else None
         digest.update(f"{plan.seed} {seed_digest}\n".encode())
         on_progress(summary)
@@ -124,7 +124,8 @@ def run_campaign(
     return summary
 
 
-def _add(summary: Summary, plan: Plan, result: Outcome | NoResult, folder: RunFolder) -> None:
+def _add_to_summary(summary: Summary, plan: Plan, result: Outcome | NoResult, folder: RunFolder) -> None:
+    """Add one seed's result to ``summary``. Save its plan for replay if it has no result or is a listed failure."""
     if isinstance(result, NoResult):
         path = _save(plan, None, folder)
         summary.without_result.append(SeedWithoutResult(plan.seed, result.reason, replay_command(path)))
@@ -180,7 +181,10 @@ def replay_command(path: Path) -> str:
 
 
 def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, str]:
-    """Return the verdict and its reason for a campaign whose seeds all passed."""
+    """Return the verdict and its reason for a campaign whose seeds all passed.
+
+    The verdict is unknown if a required event never occurred, because the campaign has then tested too little.
+    """
     subject = "the plan" if campaign.plan else plural(summary.seeds, "seed")
     passed = f"{subject} passed"
     if summary.bug:

@@ -51,14 +51,17 @@ def simulate(
     original: Path | None = None,
 ) -> int:
     """Run a campaign, shrink its first failure for up to ``shrink_s``, print the verdict, and return the exit code.
-    ``original`` is the saved run that this one repeats, if any."""
+
+    When a saved run is replayed or shrunk, ``original`` is its path.
+    """
     jobs = jobs or usable_cores()
     original_digest = replay.recorded_digest(original) if original else ""
     runner = choose_runner(run_plans, jobs, scheduler, campaign.state_machine)
 
     try:
         folder = new_folder(out, "replay" if original else "simulate", campaign.seeds[0])
-        mark_latest(folder, everywhere=not original)  # runs/latest stays the campaign, with its other failures
+        # After a replay, runs/latest must still point to the campaign, which may have other failures to look at.
+        mark_latest(folder, everywhere=not original)
         seeds = describe_seeds(campaign.seeds, campaign.budget_s, jobs, scheduler)
         ERROR.write_line(f"simulating {'a saved plan' if campaign.plan else seeds}")
         summary = _run_and_explain(campaign, runner, folder, jobs, shrink_s)
@@ -80,7 +83,11 @@ def simulate(
 def _run_and_explain(
     campaign: Campaign, runner: Runner[Plan, Outcome], folder: RunFolder, jobs: int, shrink_s: float
 ) -> Summary:
-    """Run a campaign. Then run its saved plan or its first failure again, this time with all files recorded."""
+    """Run a campaign and return its summary.
+
+    The first failing plan, or the saved plan that is being replayed, is then run again to record its history and logs.
+    If it fails, the summary gets a counterexample.
+    """
     with sigterm_as_interrupt(), progress_display() as show:
         summary = run_campaign(campaign, runner, folder, lambda so_far: show(progress(so_far, _coverage(so_far))))
         if not summary.interrupted and (campaign.plan or summary.failures):
@@ -122,7 +129,7 @@ def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[s
         "digest": summary.digest,
     }
 
-    # Empty rows are not printed.
+    # Hide the rows that do not apply to a single saved plan. Empty rows are not printed.
     if plan:
         rows.update(seeds="", digest="")
         if summary.counterexample and summary.counterexample.shrinking:

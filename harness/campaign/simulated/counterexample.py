@@ -87,7 +87,7 @@ class _Diagram:
         return self._svg(labels)
 
     def svg_row(self, event: Event) -> str:
-        """Draw the lanes, with an event's arrow and marks on top."""
+        """Return one row of the sequence diagram as SVG: a vertical line per lane, and the event's arrow and marks."""
         parts = []
         for lane in range(len(self.names)):
             x = _center_px(lane)
@@ -116,6 +116,7 @@ def _time(event: Event) -> str:
 
 
 def _events_as_text(events: tuple[Event, ...]) -> str:
+    """Format events as a numbered table, in which each line has a time, a sequence diagram row and a description."""
     if not events:
         return ""
 
@@ -131,7 +132,7 @@ def _events_as_text(events: tuple[Event, ...]) -> str:
 
 
 def as_text(example: Counterexample) -> str:
-    """Return the events, the contradiction and the replay command as plain text."""
+    """Format a counterexample as plain text: its events, the violated property and the replay command."""
     failure = example.failure
     paragraphs = (
         example.shrinking,
@@ -144,7 +145,7 @@ def as_text(example: Counterexample) -> str:
 
 
 def as_html(example: Counterexample) -> str:
-    """Return the events and the contradiction as HTML."""
+    """Format a counterexample as HTML: a sequence diagram of its events, followed by the violated property."""
     diagram = _Diagram(example.events)
     failure = example.failure
     rows = []

@@ -43,10 +43,10 @@ def run_plans(plans: Iterable[Plan], jobs: int, sandbox: Sandbox = DEFAULT_SANDB
 
 
 def warm_up() -> None:
-    """Prepare the fork server."""
+    """Run a small plan in the fork server, so that its children inherit loaded modules and filled caches."""
     from harness.simulation.cluster.run import run_plan
 
-    # A run completes the lazy imports and fills caches. A child tries it first, since faulty code might never return.
+    # Try the plan in a child first, because a bug in the code under test could hang the server.
     trial = _run_in_child(Sandbox(cpu_limit_s=5.0), WARM_UP)
     if isinstance(trial, Outcome) and trial.failure is None:
         run_plan(WARM_UP)
@@ -56,24 +56,29 @@ FORK_SERVER = ForkServer(warm_up)
 
 
 def _run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome | NoResult:
-    """Run a plan in a forked process. Kill that process early if standard input or one of ``callers`` closes."""
+    """Run a plan in a forked process within the sandbox's limits, and return its outcome.
+
+    Exceeding the CPU limit counts as a "busy-loop" failure. The process is killed early if standard input or one of the
+    connections in ``callers`` closes.
+    """
     from harness.simulation.cluster.run import run_plan, scratch_folder
 
     with scratch_folder() as scratch:
         stack = Path(scratch) / "stack.txt"
 
         def run() -> Outcome:
-            # Unlike a Python handler, this one also works in a loop of C code. The signal then ends the process.
+            # At the CPU limit, SIGPROF dumps the stack and ends the process. Unlike a Python signal handler,
+            # faulthandler also works while C code is looping.
             faulthandler.register(signal.SIGPROF, stack.open("w"), chain=True)
             signal.setitimer(signal.ITIMER_PROF, sandbox.cpu_limit_s)
             with suppress(ValueError):  # the limit is already lower, or the system does not support it
                 resource.setrlimit(resource.RLIMIT_DATA, (sandbox.memory_bytes, sandbox.memory_bytes))
             return (sandbox.run or run_plan)(plan, scratch=Path(scratch))
 
-        result, code, cpu_s = call_in_child(run, "the simulator", sandbox.timeout_s, callers)
+        result, exit_code, cpu_s = call_in_child(run, "the simulator", sandbox.timeout_s, callers)
         if isinstance(result, Outcome):
             return msgspec.structs.replace(result, cpu_s=cpu_s)
-        if code != -signal.SIGPROF:
+        if exit_code != -signal.SIGPROF:
             return result
 
         detail = f"the run did not end within {sandbox.cpu_limit_s:g} s of CPU time"

@@ -79,7 +79,10 @@ def recorded_digest(path: Path) -> str:
 
 
 def describe_repetition(original: Path, expected: str, found: str, state_machine: str) -> str:
-    """Say whether a run repeated the one that was recorded in ``original``, and if not, what has changed since."""
+    """Describe whether a replay was identical to the run saved in ``original``, and if not, what has changed.
+
+    ``expected`` is the digest of the saved run, and ``found`` is the digest of the replay.
+    """
     if found == expected:
         return f"identical to the recorded run ({found})"
 

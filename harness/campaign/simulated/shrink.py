@@ -32,7 +32,7 @@ COUNTS = frozenset({"voters", "clients", "rate_per_client"})
 
 
 def _shorter_runs(plan: Plan) -> Iterator[Plan]:
-    """Yield the plan without its end, and without its beginning."""
+    """Yield shorter versions of a plan, shortest first. Each keeps only the beginning or only the end of the run."""
     for share in (0.2, 0.5, 0.75):
         kept_s = round(plan.duration_s * share, 3)
         if kept_s < MIN_DURATION_S:
@@ -52,7 +52,10 @@ def _fewer_faults(plan: Plan) -> Iterator[Plan]:
 
 
 def _simpler_fields(plan: Plan) -> Iterator[Plan]:
-    """Yield the plan with one field closer to its default, and without the faults of nodes that it then lacks."""
+    """Yield versions of a plan that each have one field simplified, usually to its default.
+
+    If a version has fewer nodes, the faults that target the removed nodes are dropped.
+    """
     for field in fields(Plan):
         if field.name in FIXED or (plan.mode == "calm" and field.name in FIXED_IF_CALM):
             continue
@@ -60,7 +63,7 @@ def _simpler_fields(plan: Plan) -> Iterator[Plan]:
         value = getattr(plan, field.name)
         simplest = field.default_factory() if field.default is NODEFAULT else field.default
         if field.name in COUNTS:
-            simplest = min(value, simplest)
+            simplest = min(value, simplest)  # never raise a count to its default
 
         for simpler in _simpler_values(value, simplest):
             candidate = replace(plan, **{field.name: simpler})

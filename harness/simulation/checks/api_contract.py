@@ -37,11 +37,15 @@ def resolved(schema: Any) -> tuple[Any, Any, Any]:
 
 
 def conforms(value: Any, schema: Any) -> bool:
-    """Return whether a JSON value is valid for a schema. Only the keywords that the description uses are known."""
+    """Return whether a JSON value is valid for a JSON Schema.
+
+    Only the keywords that our OpenAPI description uses are supported.
+    """
     if isinstance(schema, bool):
         return schema
     schema, low, high = resolved(schema)
     if "type" not in schema:
+        # Without "anyOf" either, the schema is equivalent to ``True``, which allows any value.
         return any(conforms(value, alternative) for alternative in schema.get("anyOf", [True]))
 
     if type(value) is not _TYPES.get(schema["type"], type(None)):
@@ -62,16 +66,21 @@ def conforms(value: Any, schema: Any) -> bool:
 
 
 def _object_conforms(value: dict[str, Any], schema: Any) -> bool:
+    """Return whether a JSON object has all required fields, and each of its fields is valid for the schema."""
     if not value.keys() >= set(schema.get("required", ())):
         return False
 
     fields = schema.get("properties", {})
-    other_fields = schema.get("additionalProperties", "properties" not in schema)  # only later releases may add fields
+    # Stricter than JSON Schema: the description leaves room for future fields, but this release must not send any.
+    other_fields = schema.get("additionalProperties", "properties" not in schema)
     return all(conforms(item, fields.get(key, other_fields)) for key, item in value.items())
 
 
 def contract_error(operation: Operation, response: httpx2.Response) -> str:
-    """Describe how a response with a declared status contradicts the description, or return an empty string."""
+    """Describe how a response contradicts the OpenAPI description, or return "" if it does not.
+
+    The response's status must be one that the operation declares.
+    """
     headers = response.headers
     declared = described(operation)["responses"][str(response.status_code)]
     for name in (REQUEST_ID_HEADER, "Cache-Control", *declared["headers"]):

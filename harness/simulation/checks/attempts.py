@@ -73,7 +73,7 @@ _DELETIONS = {
     "close_account",
     "ban",
 }
-"""The endpoints that do so if a run has a small step limit."""
+"""The endpoints that take several steps only if a run has a small step limit."""
 
 
 class _Leadership(NamedTuple):
@@ -111,6 +111,8 @@ class _Attempt:
 
 @dataclass(eq=False, kw_only=True)
 class _Part(Part):
+    """One operation of an HTTP request. A batch has a part per message; any other request has a single part."""
+
     attempt: _Attempt
 
     @property
@@ -167,6 +169,7 @@ class AttemptChecker:
         INTERCEPTOR.set(self._intercept)
 
     def _observe(self, process: NodeProcess) -> None:
+        """Record that a node has started, and from now on each change of its term or leader."""
         raft = process.node.raft
         leaderships = self._leaderships[process.node_id]
         configured = {process.node_id, *raft.config.peer_urls}
@@ -193,11 +196,11 @@ class AttemptChecker:
         return _events(*parts)
 
     def _fail(self, name: str, detail: str, *parts: _Part) -> None:
-        """Fail with these requests as evidence, and the attempt before the last one that has its transaction id."""
+        """Fail the run with ``parts`` as evidence. If the last part is a retry, include its previous attempt."""
         earlier = self._ledger.earlier_attempts(parts[-1]) if parts else []
         self._journal.fail(name, detail, _events(*earlier[-1:], *parts))
 
-    def _last_askers(self, writes: Iterable[CommittedWrite]) -> list[_Part]:
+    def _latest_requests(self, writes: Iterable[CommittedWrite]) -> list[_Part]:
         return [part for write in writes for part in self._ledger.askers(write)[-1:]]
 
     # --- attempts ----------------------------------------------------------------------------------------------------
@@ -205,7 +208,7 @@ class AttemptChecker:
     async def _intercept(
         self, request: httpx2.Request, operation: Operation, path: dict[str, str], send: Send
     ) -> httpx2.Response:
-        """Send a request and judge its response."""
+        """Send an HTTP request, record its outcome, and check its response before returning it."""
         attempt = self._begin(request, Question(request, operation, path, self._ledger.sessions))
         token = _ATTEMPT.set(attempt)
         body: Json = {}
@@ -232,7 +235,7 @@ class AttemptChecker:
         return response
 
     def _begin(self, request: httpx2.Request, question: Question) -> _Attempt:
-        """Record a request that is about to be sent, and what its node knows at this moment."""
+        """Record a request that is about to be sent, with the current state of its node, and return that record."""
         machine = next(machine for machine in self._cluster.machines.values() if machine.host == request.url.host)
         attempt = _Attempt(
             request,
@@ -246,7 +249,7 @@ class AttemptChecker:
         if machine.process and machine.process.server:
             applied_index = machine.process.node.raft.machine.applied_index
             attempt.running = _Start(attempt.begin_s, machine.process, applied_index)
-            attempt.begin_leadership -= 1  # the last one still holds
+            attempt.begin_leadership -= 1  # the node's latest term and leader are still current
 
         for requested in parts_asked_by(question):
             part = _Part(question, attempt.begin_s, requested, attempt=attempt)
@@ -257,7 +260,8 @@ class AttemptChecker:
 
         if self._has_fixed_timeout(request, question):
             has_token = "Authorization" in request.headers or question.operation.is_webhook
-            steps = 3 if has_token else 1  # the token is looked up, and its use recorded
+            # A token adds two steps, each with its own timeout: looking it up, and recording its use.
+            steps = 3 if has_token else 1
             self._check_in_time(attempt, steps * self._cluster.limits.request_timeout_s, waited_s=0.0)
         return attempt
 
@@ -268,15 +272,21 @@ class AttemptChecker:
             return False
         if endpoint in _DELETIONS and self._cluster.limits.step_units < DEFAULT_LIMITS.step_units:
             return False
-        return "before" not in question.query and not uses_socket(request)
+
+        may_read_twice = "before" in question.query  # a first read may be needed to find the end of the chat
+        return not may_read_twice and not uses_socket(request)
 
     def _end(self, attempt: _Attempt, outcome: Any = None) -> None:
+        """Record the end of an attempt, and check that its outcome agrees with the writes committed so far.
+
+        ``outcome`` is given only if there was no response to take it from.
+        """
         attempt.end_s = self._cluster.clock.now
         for part in attempt.parts:
             part.outcome = outcome or part.outcome
             self._journal.coverage[f"attempt: {part.outcome}"] += 1
             for write in self._ledger.writes_of(part):
-                self._check_explained(write)
+                self._check_was_requested(write)
 
     def _note_socket(self, sock: Socket, _data: bytes) -> None:
         if (attempt := _ATTEMPT.get()) is not None:
@@ -292,19 +302,19 @@ class AttemptChecker:
 
         sock = attempt.socket
         process = self._cluster.machines[attempt.node_id].process
-        is_waiting = sock is not None and _is_quiet(sock) and _is_quiet(sock.peer)
-        if is_waiting and process and process.has_application:
+        is_connection_idle = sock is not None and _is_quiet(sock) and _is_quiet(sock.peer)
+        if is_connection_idle and process and process.has_application:
             waited_s += POLL_S
         else:
             waited_s = 0.0
 
-        if waited_s > limit_s + 3 * POLL_S:
+        if waited_s > limit_s + 3 * POLL_S:  # with a margin, because polling measures the wait only roughly
             detail = f"node {attempt.node_id} has not responded after {waited_s:.1f} s; its timeout is {limit_s:g} s"
             self._fail("request-timeout", detail, attempt.parts[0])
         self._cluster.clock.call_later(POLL_S, self._check_in_time, attempt, limit_s, waited_s)
 
     def _check_headers(self, attempt: _Attempt, response: httpx2.Response) -> None:
-        """Check that the headers name the right node, and a term and leader that it knew during the attempt."""
+        """Check that a response's headers name the right node, and a term and leader that the node really had."""
         node_id = int(response.headers.get(header_formats.NODE_HEADER, 0))
         term = int(response.headers.get(header_formats.TERM_HEADER, 0))
         leader_id = int(response.headers.get(header_formats.LEADER_ID_HEADER, 0))
@@ -315,7 +325,8 @@ class AttemptChecker:
         leader = self._cluster.machines.get(leader_id)
         is_url_right = url is None or (leader is not None and url == leader.url)
         known = self._leaderships[attempt.node_id][attempt.begin_leadership :]
-        if node_id == attempt.node_id and is_url_right and _Leadership(term, leader_id, bool(url)) in known:
+        claimed = _Leadership(term, leader_id, has_url=bool(url))
+        if node_id == attempt.node_id and is_url_right and claimed in known:
             return
 
         claim = f"node {attempt.node_id} responds as node {node_id} with leader {leader_id} ({url}) in term {term}"
@@ -323,7 +334,7 @@ class AttemptChecker:
         self._fail("leader-headers", f"{claim}, but {truth}", attempt.parts[0])
 
     def _check_response(self, attempt: _Attempt, response: httpx2.Response, body: Json) -> None:
-        """Check a response against the API's description, and then against the specification."""
+        """Check a response against the OpenAPI description, and then against the chat specification."""
         operation = attempt.question.operation
         name = operation.endpoint
         status = body["status"]
@@ -333,14 +344,17 @@ class AttemptChecker:
             detail = f"{name} must not respond with {status} {body.get('type')}: {shortened(body.get('detail'))}"
             self._fail("declared-response", detail, first)
             return
+
         has_reached_api = header_formats.NODE_HEADER in response.headers
         if has_reached_api and (error := contract_error(operation, response)):
             self._fail("declared-response", f"the {status} response of {name} {error}", first)
             return
         if attempt.request.extensions.get("is_invalid"):
-            return  # its sender knows which status it must get
+            return  # the request is invalid on purpose, and the client that sent it checks the status
 
-        if status in (400, 413, 422) and name != "change_cluster":  # an operator may try to demote the only voter
+        is_rejected_as_invalid = status in (400, 413, 422)
+        may_be_invalid = name == "change_cluster"  # an operator may try to demote the only voter
+        if is_rejected_as_invalid and not may_be_invalid:
             self._fail("valid-request", f"a valid request is rejected: {shortened(body.get('detail'))}", first)
         elif name == "send_many" and status == 200 and len(body["outcomes"]) != len(attempt.parts):
             self._fail("write-response", f"{len(attempt.parts)} messages get {len(body['outcomes'])} outcomes", first)
@@ -348,19 +362,20 @@ class AttemptChecker:
             self._check_against_specification(attempt, status)
 
     def _check_against_specification(self, attempt: _Attempt, status: int) -> None:
+        """Check each write or query of a request that got a definite answer against the chat specification."""
         operation = attempt.question.operation
         if operation.admin_only and status in (200, 401, 403):
-            self._check_query(attempt.parts[0])  # only its authorization is specified
+            self._check_query(attempt.parts[0])  # the specification says only who may use an admin endpoint
             return
-        if not is_specified(operation.endpoint) or status == 304:
+        if not is_specified(operation.endpoint) or status == 304:  # "Not Modified" has no body to check
             return
 
-        positions: dict[int, int] = {}  # of the last message of a batch, by chat
+        last_positions: dict[int, int] = {}  # chat id -> commit position of the batch's latest message in that chat
         for part in attempt.parts:
             if part.outcome not in ("done", "refused"):
                 continue
             if part.commands:
-                self._check_write(part, positions)
+                self._check_write(part, last_positions)
             else:
                 self._check_query(part)
 
@@ -392,36 +407,38 @@ class AttemptChecker:
             return
 
         name, text, causes = self._ledger.explain_query(part, low, high)
-        self._fail(name, f"node {attempt.node_id} answers with {text}", *self._last_askers(causes), part)
+        self._fail(name, f"node {attempt.node_id} answers with {text}", *self._latest_requests(causes), part)
 
-    def _check_write(self, part: _Part, positions: dict[int, int]) -> None:
+    def _check_write(self, part: _Part, last_positions: dict[int, int]) -> None:
         """Check that a response is the reply to a committed write, and that a batch is committed in order.
 
-        ``positions`` has, by chat, the position of the batch's previous write. This updates it.
+        ``last_positions`` maps each chat id to the position, among all committed writes, of the batch's previous write
+        to that chat. It is updated in place.
         """
         question = part.attempt.question
         actual = part.response_with_digests()
         chat_id = getattr(part.commands[0], "chat_id", 0)
 
-        # Of a write in several steps, only the last may be reported.
+        # A large write commits in several steps. The client must get the reply to the final step.
         steps = self._ledger.writes_of(part)
         writes = [write for write in steps if not isinstance(write.reply, account.DoneInPart)]
         self._journal.cover_if("write done in several steps", len(writes) < len(steps) and part.outcome == "done")
 
         matching = [write for write in writes if matches(actual, api_model.response_to_write(question, write))]
         for write in matching:
-            if write.position > positions.get(chat_id, -1):
-                positions[chat_id] = write.position
+            if write.position > last_positions.get(chat_id, -1):
+                last_positions[chat_id] = write.position
                 self._journal.cover_if("retry answered from a stored response", self._has_stored_response(write))
                 return
         if self._is_early_refusal(part):
             return
 
+        # No committed write justifies the response. Report the most specific cause.
         answers = f"node {part.attempt.node_id} answers {name_of(part.commands[0])} with"
         if matching:
-            before = self._log.writes[positions[chat_id]]
+            before = self._log.writes[last_positions[chat_id]]
             detail = f"{matching[0]} is committed before {before}, which precedes it in its batch"
-            self._fail("batch-order", detail, *self._last_askers([before]), part)
+            self._fail("batch-order", detail, *self._latest_requests([before]), part)
         elif writes:
             expected = api_model.response_to_write(question, writes[-1])
             difference, _ = contrast(actual, actual | expected)
@@ -435,6 +452,7 @@ class AttemptChecker:
         return first is not write and first.reply == write.reply and hasattr(first.command, "txn_id")
 
     def _is_early_refusal(self, part: _Part) -> bool:
+        """Return whether a node could rightly refuse this write without proposing it, as for a wrong password."""
         states = self._log.states.since(part.attempt.begin_index)
         return any(self._ledger.is_early_refusal(part, state) for state in states)
 
@@ -442,10 +460,11 @@ class AttemptChecker:
 
     def _check_committed(self, write: CommittedWrite) -> None:
         self._ledger.add_write(write)
-        self._ledger.learn_password(write, lambda part: part.outcome == "unknown")  # as it is until the response
-        self._check_explained(write)
+        # The request that caused the write has no response yet, so its outcome is still "unknown".
+        self._ledger.learn_password(write, lambda part: part.outcome == "unknown")
+        self._check_was_requested(write)
 
-    def _check_explained(self, write: CommittedWrite) -> None:
+    def _check_was_requested(self, write: CommittedWrite) -> None:
         """Check that a client asked for a committed write, and has not been told that it failed."""
         if isinstance(write.command, PROPOSED_BY_NODES):
             return
@@ -456,7 +475,7 @@ class AttemptChecker:
 
     def count_unknown_outcomes(self) -> None:
         """Count the writes with an unknown outcome by whether they were committed. Call it at the end of a run."""
-        committed = set(self._last_askers(self._log.writes))
+        committed = set(self._latest_requests(self._log.writes))
         for part in self._ledger.write_requests():
             if part.outcome != "unknown":
                 continue
@@ -472,19 +491,23 @@ class CheckedClient(Client):
     def __init__(self, journal: Journal, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self._journal = journal
-        self._shares: dict[int, list[tuple[list[_Part], int]]] = {}
+        self._batch_slots: dict[int, list[tuple[list[_Part], int]]] = {}
         """For each request in progress, by its ``id``, the batches that carried it and its position in each."""
 
     async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[outcomes.Attempt, int, int]:
+        """Run the client's retry loop, and check that the result of a write agrees with all of its attempts."""
+
         def check(result: object) -> None:
             if not request.is_write:
                 return
+
+            # The request may have been sent by itself, or coalesced with others into a batch.
             attempts = list(parts)
-            for batch, position in self._shares[id(request)]:
+            for batch, position in self._batch_slots[id(request)]:
                 attempts += batch[position : position + 1]  # empty if the batch was never sent
             self._check_conclusion(result, attempts)
 
-        self._shares[id(request)] = []
+        self._batch_slots[id(request)] = []
         with _collected_attempts(_CALLS.get()) as parts:
             try:
                 result = await super()._retry(request, timeout_s, only)
@@ -494,26 +517,31 @@ class CheckedClient(Client):
                 check(error)
                 raise
             finally:
-                del self._shares[id(request)]
+                del self._batch_slots[id(request)]
         return result
 
     async def _exchange(self, url: str, requests: Sequence[Request], deadline: float) -> Result:
+        """Send requests to a node. If they are coalesced into a batch, record each request's position in it."""
         if len(requests) == 1:
             return await super()._exchange(url, requests, deadline)
         self._journal.coverage["sends coalesced by the client"] += 1
-        with _collected_attempts(()) as parts:  # each part belongs to another call
+
+        # The batch carries the requests of several callers, so it must not count as the current caller's attempt.
+        with _collected_attempts(()) as parts:
             for position, request in enumerate(requests):
-                self._shares[id(request)].append((parts, position))
+                self._batch_slots[id(request)].append((parts, position))
             return await super()._exchange(url, requests, deadline)
 
     async def _send_batch(self, sends: Sequence[commands.Send], request: Request) -> list[SendOutcome]:
+        """Send a batch of messages, and check each message's result against the HTTP attempts that carried it."""
         with _collected_attempts(_CALLS.get()) as parts:
             results = await super()._send_batch(sends, request)
 
         for send, result in _conclusions(sends, results):
-            # These are all fields of the command but its first and last: the sender and the proposed id.
+            # ``[1:-1]`` omits a command's sender and proposed id, which leaves these three fields.
             fields = send.chat_id, send.txn_id, send.text
             attempts = [part for part in parts if part.commands and part.commands[0][1:-1] == fields]
+
             if isinstance(result, commands.Posted) and not any(part.outcome == "done" for part in attempts):
                 detail = f"the client reports that {send.txn_id} is posted, but no node has responded so"
                 self._journal.fail("client-conclusion", detail, _events(*attempts[-1:], *parts[-1:]))
@@ -529,9 +557,9 @@ class CheckedClient(Client):
 
 
 def _denies_effect(result: object, part: _Part) -> bool:
-    """Return whether a result reports a failure that need not hold for the earlier attempt ``part``.
+    """Return whether ``result`` reports a failure without ruling out that the earlier attempt ``part`` took effect.
 
-    This rule is deliberately independent of the client's own.
+    The client has a rule of its own for this. It is not reused here, so that a bug in it is detected.
     """
     if not isinstance(result, commands.Rejected):
         return isinstance(result, NotDone | RequestInvalid)
@@ -544,8 +572,11 @@ def _denies_effect(result: object, part: _Part) -> bool:
 def _conclusions(
     sends: Sequence[commands.Send], results: Sequence[SendOutcome]
 ) -> list[tuple[commands.Send, SendOutcome]]:
-    """Pair a batch's messages with their results. Leave out one that was not done if an identical one has another
-    result, because their attempts cannot be told apart."""
+    """Pair each message of a batch with its result.
+
+    The attempts of identical messages cannot be told apart. A ``NotDone`` result is therefore omitted if an identical
+    message has a different result.
+    """
     pairs = [*zip(sends, results, strict=True)]
     answered = [send for send, result in pairs if not isinstance(result, NotDone)]
     return [(send, result) for send, result in pairs if not (isinstance(result, NotDone) and send in answered)]

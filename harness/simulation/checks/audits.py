@@ -51,7 +51,7 @@ class Audits:
                 self._memberships[user_id, chat.chat_id] = None
 
     def _queries(self, state: State) -> Iterator[tuple[int, Any]]:
-        """Yield each query, with the session in which to run it or 0."""
+        """Yield (session id, query) for every session and membership that ever existed. Id 0 means no session."""
         for session_id in self._sessions:
             yield 0, FindSession(session_id)
 
@@ -60,6 +60,10 @@ class Audits:
             yield logins.get(user_id, 0), ReadMessages(user_id, chat_id, 0, PAGE_MESSAGES)
 
     def _audit(self, process: NodeProcess, *_batch: object) -> None:
+        """After a node has applied a batch, sometimes compare its answers to queries with the specification.
+
+        The first batch after a snapshot is always audited, because installing a snapshot can leave caches stale.
+        """
         if process.has_ended or self._journal.failure:
             return
 
@@ -71,10 +75,11 @@ class Audits:
 
         self._restores[process] = restores
         self._journal.cover_if(AFTER_INSTALL, follows_install)
-        with suppress(*applier.storage_errors):  # the disk is full
+        with suppress(*applier.storage_errors):  # a query may fail while the simulated disk is full
             self._compare_replies(process)
 
     def _compare_replies(self, process: NodeProcess) -> None:
+        """Run the audit's queries on a node's state machine, and fail if a reply differs from the specification's."""
         machine = process.node.raft.machine
         index = machine.applied_index
         state = self._log.states[index]

@@ -65,6 +65,7 @@ def sizes_and_bounds(process: NodeProcess) -> Iterable[Size]:
 
 
 def _raft_sizes(process: NodeProcess, limits: Limits) -> Iterable[Size]:
+    """Yield the name, current size and upper bound of each queue in a node's Raft layer."""
     raft = process.node.raft
     core = raft.driver.core
     yield "open requests", raft.requests.open, limits.max_open_requests
@@ -75,14 +76,17 @@ def _raft_sizes(process: NodeProcess, limits: Limits) -> Iterable[Size]:
     for progress in core.progress.values():
         sizes = progress.in_flight_sizes
         yield "appends in flight", len(sizes), limits.max_in_flight_appends
+        # An append may be sent while the total is below the limit, so only the last one can exceed it.
         yield "bytes in flight before the last append", sum(sizes[:-1]), limits.max_in_flight_bytes - 1
 
 
 def _chat_sizes(process: NodeProcess, limits: Limits) -> Iterable[Size]:
+    """Yield the name, current size and upper bound of each cache, write buffer and subscriber queue of a node."""
     cache = process.state_machine.cache
     cached = cache.statistics()
     yield "cached memberships", cached.memberships, limits.max_cached_members + 1
     yield "cached sessions", len(cache.sessions), limits.max_cached_sessions
+    # The write buffer is flushed as soon as it reaches a limit, so it always stays below.
     yield "buffered responses", cached.buffered_responses, limits.max_buffered_responses - 1
     yield "buffered bytes", cached.buffered_bytes, limits.max_buffered_bytes - 1
     if len(cache.pages) > 1:  # a single page may exceed the limit
@@ -94,6 +98,7 @@ def _chat_sizes(process: NodeProcess, limits: Limits) -> Iterable[Size]:
 
 
 def _server_sizes(server: NodeServer, limits: Limits) -> Iterable[Size]:
+    """Yield the name, current size and upper bound of each resource of a node's HTTP server and peer links."""
     yield "cached tokens", server.authenticator.cached_tokens, limits.token_cache_size
 
     # The last request to be admitted may exceed the limit.
@@ -142,6 +147,7 @@ class Bounds:
             self._journal.fail("queue-bound", "a node responds with 429, although its rate limits are disabled")
 
     def _on_step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
+        """Check the limits that one step of a node's Raft core could exceed, and record coverage events."""
         if effects.accepted:  # a new leader may inherit a larger backlog, but must not add to it
             self._check_backlog(process, core, effects.accepted[-1].index)
         if effects.apply:  # the entries that are released together may exceed the limit
@@ -162,7 +168,10 @@ class Bounds:
             self._sample(process)
 
     def _check_backlog(self, process: NodeProcess, core: Core, last_accepted: int) -> None:
-        """Check what a leader has left to commit and apply, just after it has accepted proposals."""
+        """Check that a leader's uncommitted and unapplied entries are within their limits.
+
+        ``last_accepted`` is the log index of the last proposal that the leader has just accepted.
+        """
         raft = process.node.raft
         limits = raft.limits
         log = core.log
@@ -179,6 +188,7 @@ class Bounds:
         self._journal.cover_if("write queued for room in the log", bool(raft.driver.write_queue))
 
     def _check_log_memory(self, process: NodeProcess, core: Core, up_to_index: int) -> None:
+        """Check that the log entries up to ``up_to_index`` that are still in memory fit the memory limit."""
         log = core.log
         later_entries = log.last_index - up_to_index
         entries = log.entries_in_memory - later_entries
@@ -193,10 +203,11 @@ class Bounds:
             self._journal.fail("message-storm", f"{sent} more than {MAX_RESENDS_PER_S} times in a second")
 
     def _on_applied(self, process: NodeProcess, entries: Sequence[Entry], _: Sequence[Any]) -> None:
+        """Check the size of the batch that a node has just applied, check its queues, and record coverage events."""
         raft = process.node.raft
         coverage = self._journal.coverage
-        most = max(raft.limits.max_apply_entries, raft.limits.max_inline_entries)
-        self._check(process, "entries in one applied batch", len(entries), most)
+        max_entries = max(raft.limits.max_apply_entries, raft.limits.max_inline_entries)
+        self._check(process, "entries in one applied batch", len(entries), max_entries)
         if len(entries) > raft.limits.max_inline_entries:
             self._check(process, "bytes in one applied batch", _batch_bytes(entries), raft.limits.max_apply_bytes)
         self._sample(process)

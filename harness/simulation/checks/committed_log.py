@@ -62,13 +62,16 @@ class CommittedLog(SpecifiedLog):
         self._journal.fail(name, f"node {node_id} {detail}", (*self.requests_for(writes), last))
 
     def _observe(self, process: NodeProcess) -> None:
+        """Start following the entries that a newly started node proposes and applies."""
         raft = process.node.raft
         raft.on_applied.append(partial(self._check_applied, process))
         raft.driver.on_step.append(self._note_proposals)
 
         applied = raft.machine.applied_index
         self._positions[process] = (applied, 0)
-        if applied > self.last_index:  # a shutdown can interrupt a batch after it was applied, and commits it
+
+        # A shutdown can save an applied batch before observers are told of it. Read such entries from the node's log.
+        if applied > self.last_index:
             for entry in entries_between(process, self.last_index + 1, applied):
                 self._append(entry)
 
@@ -77,6 +80,7 @@ class CommittedLog(SpecifiedLog):
             self._proposed_s[accepted.index, accepted.term] = self._cluster.clock.now
 
     def _check_applied(self, process: NodeProcess, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
+        """Check that a node applies entries once and in order, and that each entry and its reply are correct."""
         if process.has_ended or self._journal.failure:
             return
 
@@ -99,7 +103,10 @@ class CommittedLog(SpecifiedLog):
         self._positions[process] = (last, applier.restored)
 
     def _check_entry(self, node_id: int, entry: Entry, reply: Any) -> None:
-        """Compare the first node that applies an entry with the specification, and later nodes with the first."""
+        """Check an entry that a node has applied, and the reply that its state machine gave.
+
+        The first node to apply the entry is compared with the specification, and later nodes with that first node.
+        """
         if entry.index > self.last_index:
             self._append(entry)
 
@@ -116,7 +123,7 @@ class CommittedLog(SpecifiedLog):
 
         writes = self._specified_replies.pop(entry.index, None)
         if not writes:
-            return
+            return  # already compared for another node, or the entry has no commands
         replies = reply if type(reply) is tuple else (reply,)  # a batch has one reply per command
         for write, actual in zip(writes, map(to_spec, replies), strict=True):
             if type(actual) is not type(write.reply) or actual != write.reply:
@@ -126,33 +133,39 @@ class CommittedLog(SpecifiedLog):
         self._fail(name, node_id, f"applies entry {index}", detail, self.writes_at(index)[:2])
 
     def _fail_reply(self, node_id: int, write: CommittedWrite, actual: Any) -> None:
-        """Report a reply that differs from the specification's, with the earlier writes that explain the right one."""
+        """Fail the run because a node's reply to ``write`` differs from the specification's.
 
-        def answer(state: State) -> Any:
-            return execute(state, write.session_id, write.command, write.step_limit, write.rules_version)[1]
+        The report names the earlier write that determines the correct reply, if there is one.
+        """
 
-        def scope(committed: CommittedWrite) -> list[Any]:
+        def specified_reply(state: State) -> Any:
+            _, reply = execute(state, write.session_id, write.command, write.step_limit, write.rules_version)
+            return reply
+
+        def retry_key(committed: CommittedWrite) -> list[Any]:
             return [getattr(committed.command, name, None) for name in ("txn_id", "chat_id", "actor", "username")]
 
-        txn_id, chat_id, *_ = scope(write)
-        earlier_attempts = [other for other in self.writes[: write.position] if scope(other) == scope(write)]
+        txn_id, chat_id, *_ = retry_key(write)
+        earlier_attempts = [other for other in self.writes[: write.position] if retry_key(other) == retry_key(write)]
         if txn_id and earlier_attempts:
             causes = earlier_attempts[:1]
             difference, _ = contrast(actual, write.reply)
             text = f"{difference}, because entry {causes[0].log_index} has the same transaction id"
         else:
-            text, causes = self.explain(actual, write.reply, write.log_index - 1, answer, chat_id)
+            text, causes = self.explain(actual, write.reply, write.log_index - 1, specified_reply, chat_id)
 
         step = f"applies entry {write.log_index}"
         self._fail("specified-reply", node_id, step, f"answers {write} with {text}", [*causes, write])
 
     def _append(self, entry: Entry) -> None:
+        """Record a newly committed entry, run its commands through the specification, and notify the observers."""
         commands = commands_in(entry) if self.is_specified else []
         if commands and commands[0].command.proposed_id <= self.states[-1].chat.last_id:
-            # Its ids could carry into the group bits.
+            # New ids would then count up from the last one, and could overflow into the bits of the group number.
             self._journal.fail("stamp-order", f"the stamp of entry {entry.index} is not above all earlier ids")
 
-        writes = self.append(commands, self._proposed_s[entry.index, entry.term] if commands else 0.0)
+        proposed_s = self._proposed_s[entry.index, entry.term] if commands else 0.0
+        writes = self.append(commands, proposed_s)
         self.entries.append(entry)
         self._specified_replies[entry.index] = writes
         for write in writes:
@@ -168,14 +181,18 @@ class CommittedLog(SpecifiedLog):
         for node_id, node in self._cluster.nodes.items():
             index, actual = await node.raft.applier.between_batches(partial(_read_state, self._cluster, node_id))
             expected = specified(index, self.last_index)
-            if index < self.last_index:  # the responses that were stored by then are not known
+            if index < self.last_index:
+                # Stored responses are known only for the end of the log, so leave them out of the comparison.
                 expected = expected._replace(responses=actual.responses)
             if actual != expected:
                 text, causes = self.explain(actual, expected, index, specified_state)
                 self._fail("specified-state", node_id, f"ends at entry {index}", f"stores {text}", causes)
 
     def _specified_state(self, index: int, _last_index: int) -> LogicalState:
-        """``_last_index`` is part of the cache key: the stored responses change if the log grows between two nodes."""
+        """Return the database content that the specification expects after entry ``index``.
+
+        ``_last_index`` only serves as part of the caller's cache key: the stored responses change as the log grows.
+        """
         state = self.with_stored_responses(self.states[index])
         return specified_state(state._replace(chat=chat.advance_time(state.chat, 0)))  # drops expired responses
 

@@ -22,7 +22,10 @@ from harness.simulation.cluster.client_mix import route_events
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
-    """Return the names of the required events, for the chat or for a user's state machine."""
+    """Return the names of the events that must each occur in at least one seed of a campaign.
+
+    ``has_state_machine`` means that the nodes run a user's state machine in place of the built-in chat service.
+    """
     common = (
         *nemesis.COVERAGE,
         *route_events(has_state_machine=has_state_machine),

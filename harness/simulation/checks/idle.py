@@ -30,14 +30,14 @@ RELEASE_S = 30.0
 
 
 def held_for_requests(process: NodeProcess) -> dict[str, int]:
-    """Return how much a node holds of each thing that only a request in progress needs."""
+    """Count the resources that a node holds for requests in progress, by name. On an idle node, all must be 0."""
     assert process.server is not None
     raft = process.node.raft
     reported = process.node.statistics()
     http = process.server.counters
     quotas = (process.server.quotas.writes.statistics(), process.server.quotas.reads.statistics())
 
-    # A socket whose client has closed it is readable.
+    # Count the HTTP clients that are still connected. An idle socket becomes readable when its client closes it.
     sockets = process.machine.cluster.network.connections_of(process.host)
     connected = sum(sock.getsockname()[1] == HTTP_PORT and not sock.is_readable() for sock in sockets)
 
@@ -59,7 +59,7 @@ def held_for_requests(process: NodeProcess) -> dict[str, int]:
     }
 
 
-class _Figure(NamedTuple):
+class _Measurement(NamedTuple):
     """A statistic or a use of the disk, and the range of its correct values."""
 
     name: str
@@ -68,8 +68,8 @@ class _Figure(NamedTuple):
     most: float
 
 
-def _exactly(name: str, value: float, expected: float) -> _Figure:
-    return _Figure(name, value, expected, expected)
+def _exactly(name: str, value: float, expected: float) -> _Measurement:
+    return _Measurement(name, value, expected, expected)
 
 
 @dataclass
@@ -92,6 +92,7 @@ class _Activity:
         self.applied_bytes += sum(len(entry.payload) for entry in entries)
 
     def count_step(self, _: Core, event: Event, effects: Effects) -> None:
+        """Update the counters from the event and effects of one step of the Raft core."""
         if type(event) is Propose:
             self.proposals += len(event.proposals)
         elif type(event) is Read:
@@ -105,13 +106,14 @@ class _Activity:
             self.compacted_bytes = self.applied_bytes
 
         for chunk in effects.chunks:
-            if chunk.offset == 0:
+            if chunk.offset == 0:  # the first chunk of a snapshot
                 self.transfers += 1
         if effects.restore is not None:
             self.restores += 1
 
 
-def _counter_figures(process: NodeProcess, activity: _Activity) -> Iterator[_Figure]:
+def _measure_counters(process: NodeProcess, activity: _Activity) -> Iterator[_Measurement]:
+    """Yield the counters that an idle node reports, each with the value that it must have."""
     raft = process.node.raft
     reported = raft.statistics()
     yield _exactly("count of proposals", reported.driver.proposals, activity.proposals)
@@ -121,11 +123,12 @@ def _counter_figures(process: NodeProcess, activity: _Activity) -> Iterator[_Fig
     yield _exactly("count of received chunks", reported.transfers.received_chunks, activity.stored_chunks)
     yield _exactly("backlog", raft.driver.catch_up.backlog, 0)
     yield _exactly("count of full disks", reported.disk_full, 0)
-    if raft.limits.commit_period_s < 1:  # a longer one is not worth waiting for
+    if raft.limits.commit_period_s < 1:  # with a longer period, waiting for the commit would slow the run
         yield _exactly("count of uncommitted writes", raft.machine.uncommitted, 0)
 
 
-def _log_figures(process: NodeProcess, segments: Sequence[bytes]) -> Iterator[_Figure]:
+def _measure_log(process: NodeProcess, segments: Sequence[bytes]) -> Iterator[_Measurement]:
+    """Yield a node's log statistics, each with its correct value. ``segments`` are the contents of its log files."""
     raft = process.node.raft
     log = raft.driver.core.log
     reported = raft.statistics().persistence.log
@@ -134,30 +137,36 @@ def _log_figures(process: NodeProcess, segments: Sequence[bytes]) -> Iterator[_F
     yield _exactly("last index of the log's files", reported.last_index, log.last_index)
     yield _exactly("base index of the log's files", reported.base_index, log.base.index)
 
-    # A segment that ends at or before the base must have been removed. The next one's header says where it ends.
+    # Fully compacted segments must have been deleted, so the oldest one must reach past the log's base index.
+    # Its last index is recorded in the header of the second segment.
     if len(segments) > 1:
         header, _, _ = decode_segment_header(segments[1])
-        yield _Figure("last index of the oldest segment", header.last_index, log.base.index + 1, math.inf)
+        yield _Measurement("last index of the oldest segment", header.last_index, log.base.index + 1, math.inf)
 
 
-def _overdue_snapshot_figures(process: NodeProcess, activity: _Activity) -> Iterator[_Figure]:
-    """Yield the bytes and entries applied since the last snapshot, which must be too few for another to be due."""
+def _measure_snapshot_backlog(process: NodeProcess, activity: _Activity) -> Iterator[_Measurement]:
+    """Yield the bytes and entries applied since the last snapshot. Both must be below the snapshot thresholds.
+
+    Yield nothing if the node has a valid reason to postpone its next snapshot.
+    """
     raft = process.node.raft
     config = raft.config
     snapshots = raft.statistics().snapshots
     is_sending_snapshot = raft.transfers.sends_until_s() >= process.clock.now
     if snapshots.failed or is_sending_snapshot:
-        return  # either one postpones the next snapshot
+        return  # a failure or a running transfer postpones the next snapshot
 
     waiting_bytes = activity.applied_bytes - activity.compacted_bytes
     if activity.restores:
-        waiting_bytes = 0  # a restored snapshot covers an unknown part of them
+        waiting_bytes = 0  # a restored snapshot covers an unknown share of these bytes
     log_bytes = waiting_bytes + snapshots.entries_since * ENTRY_OVERHEAD_BYTES
     if snapshots.newest_bytes > max(config.snapshot_bytes, log_bytes // LOG_TO_SNAPSHOT_RATIO):
         return  # a large snapshot is renewed only when the log has grown in proportion
 
-    yield _Figure("count of bytes that await a snapshot", waiting_bytes, 0, config.snapshot_bytes - 1)
-    yield _Figure("count of entries that await a snapshot", snapshots.entries_since, 0, config.snapshot_entries - 1)
+    yield _Measurement("count of bytes that await a snapshot", waiting_bytes, 0, config.snapshot_bytes - 1)
+    yield _Measurement(
+        "count of entries that await a snapshot", snapshots.entries_since, 0, config.snapshot_entries - 1
+    )
 
 
 def _last_index_in(segments: Sequence[bytes], entries: Sequence[Entry]) -> int:
@@ -185,59 +194,65 @@ class IdleChecker:
         process.node.raft.driver.on_step.append(activity.count_step)
         process.node.raft.on_applied.append(activity.count_applied)
 
-    def _figures(self, process: NodeProcess, expired: Sequence[Entry]) -> Iterator[_Figure]:
+    def _measurements(self, process: NodeProcess, expired: Sequence[Entry]) -> Iterator[_Measurement]:
+        """Yield all measurements of an idle node. ``expired`` are the entries that its files must no longer hold."""
         activity = self._activity[process]
         disk = process.machine.disk
         segments = [disk.read_file(path) for path in segments_of(disk)]
 
-        yield from _counter_figures(process, activity)
-        yield from _log_figures(process, segments)
-        yield from _overdue_snapshot_figures(process, activity)
-        yield from self._snapshot_figures(process, activity)
-        # This search is slow unless it succeeds at once, so it comes last.
+        yield from _measure_counters(process, activity)
+        yield from _measure_log(process, segments)
+        yield from _measure_snapshot_backlog(process, activity)
+        yield from self._measure_snapshots(process, activity)
+        # Searching the files is slow. It comes last because the caller stops at the first wrong value.
         yield _exactly("last index of the expired entries in files", _last_index_in(segments, expired), 0)
 
-    def _snapshot_figures(self, process: NodeProcess, activity: _Activity) -> Iterator[_Figure]:
-        """Compare the reported snapshots with the files, and their number with what the node's options call for."""
+    def _measure_snapshots(self, process: NodeProcess, activity: _Activity) -> Iterator[_Measurement]:
+        """Yield a node's snapshot statistics, each with the range that its files and its options allow."""
         raft = process.node.raft
         disk = process.machine.disk
         reported = raft.statistics().snapshots
-        sizes = {int(path.name.split("-")[1]): disk.file_size(path) for path in snapshots_of(disk)}  # by index
+        file_sizes = {}
+        for path in snapshots_of(disk):
+            log_index = int(path.name.split("-")[1])
+            file_sizes[log_index] = disk.file_size(path)
 
-        newest = max(sizes, default=0)
-        if activity.stored_chunks and reported.newest_index in (0, *sizes):
-            newest = reported.newest_index  # a later one may have been received, but not needed
+        newest = max(file_sizes, default=0)
+        if activity.stored_chunks and reported.newest_index in (0, *file_sizes):
+            newest = reported.newest_index  # the node may have received a later snapshot without installing it
         entries_since = raft.applier.applied_index - newest
         yield _exactly("index of the newest snapshot", reported.newest_index, newest)
-        yield _exactly("size of the newest snapshot", reported.newest_bytes, sizes.get(newest, 0))
+        yield _exactly("size of the newest snapshot", reported.newest_bytes, file_sizes.get(newest, 0))
         yield _exactly("count of entries since the snapshot", reported.entries_since, entries_since)
 
+        # Allow for one snapshot, plus one for each backup and for each chunk received from a leader.
         unscheduled = 1 + self._faults["backup"] + activity.stored_chunks
         if reported.taken or raft.applier.statistics().restored:
-            yield _Figure("count of snapshot files", len(sizes), 1, unscheduled)
+            yield _Measurement("count of snapshot files", len(file_sizes), 1, unscheduled)
 
         # Erasures, restores and repairs cause snapshots whose number cannot be predicted.
         has_other_causes = self._erases or activity.restores or self._cluster.has_wrong_row
         if not reported.taken or has_other_causes:
             return
+
         config = raft.config
         due = activity.applied_entries // config.snapshot_entries + activity.applied_bytes // config.snapshot_bytes
         if "max_log_memory_bytes" in self._limits:
-            due += activity.transfers  # each may renew the snapshot
+            due += activity.transfers  # the node may take a fresh snapshot for each transfer to a follower
         most_taken = min(due + unscheduled, activity.compactions)
-        yield _Figure("count of snapshots taken", reported.taken, activity.compactions, most_taken)
+        yield _Measurement("count of snapshots taken", reported.taken, activity.compactions, most_taken)
 
         kept = newest - raft.driver.core.log.base.index
         most_kept = config.keep_entries + config.snapshot_entries
-        yield _Figure("count of entries that the log keeps before the snapshot", kept, 0, most_kept)
+        yield _Measurement("count of entries that the log keeps before the snapshot", kept, 0, most_kept)
 
     def _idle_violation(self, process: NodeProcess, expired: Sequence[Entry]) -> tuple[str, str] | None:
-        """Return the property that a node would violate if it stayed as it is, and a description."""
+        """Return the name and description of a property that a supposedly idle node violates now, or None."""
         held = [f"{name}: {count}" for name, count in held_for_requests(process).items() if count]
         if held:
             return "leak", f"still holds {', '.join(held)}"
 
-        for name, value, least, most in self._figures(process, expired):
+        for name, value, least, most in self._measurements(process, expired):
             if value < least:
                 return "idle-node", f"has {value} as its {name}, not {least}"
             if value > most:
@@ -252,7 +267,10 @@ class IdleChecker:
         return [entry for entry in committed if entry.kind == NORMAL and entry.payload]
 
     async def check(self, committed: Sequence[Entry]) -> None:
-        """Once the clients have stopped and all faults have healed, check that each member comes to rest."""
+        """Check that each member releases its resources and reports correct statistics within a time limit.
+
+        Call this after the clients have stopped and all faults have healed.
+        """
         cluster = self._cluster
         expired = self._expired(committed)
         for node_id, node in cluster.nodes.items():

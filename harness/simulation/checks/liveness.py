@@ -38,8 +38,14 @@ def _follows(node: ChatNode, leader: Core) -> bool:
 
 
 def unsettled(cluster: SimulatedCluster, members: list[int], last_indexes: dict[int, int]) -> str:
-    """Describe why these nodes have not caught up with a leader at rest, or return "". ``last_indexes`` has the entry
-    that they must reach, by term; a term that it lacks gets the leader's last entry."""
+    """Describe why the cluster has not settled yet, or return "" if it has.
+
+    It has settled when a leader has no membership change in progress, and all ``members`` follow that leader and have
+    applied its log.
+
+    ``last_indexes`` maps a term to the index that the members must reach. The first call in a term stores the leader's
+    last index there, so that the target does not move while the caller polls.
+    """
     nodes = cluster.nodes
     leader_id = cluster.leader_id()
     if not leader_id:
@@ -82,8 +88,10 @@ class Liveness:
         self.limit_s = RECONNECT_S + ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000
 
     async def wait_until_settled(self, members: Callable[[], list[int]]) -> None:
-        """Wait until a leader has no change in progress, and these nodes follow it and have applied the log that it had
-        when it was first seen. Sends no request, since that could hide a missing wakeup."""
+        """Wait until ``members`` have caught up with a leader. Fail the run if that takes longer than ``limit_s``.
+
+        This sends no request, because a request could wake a stuck node and so hide a missing wakeup.
+        """
         last_indexes: dict[int, int] = {}  # by term
         if problem := await wait_out(lambda: unsettled(self._cluster, members(), last_indexes), self.limit_s):
             self._journal.fail("liveness", f"{self.limit_s:g} s after the last fault or action, {problem}")
@@ -91,7 +99,7 @@ class Liveness:
 
     async def wait_for_repairs(self, members: Callable[[], list[int]]) -> None:
         """Wait until no member is fenced or about to be, because a repair needs an answer from every voter."""
-        await trio.sleep(POLL_S)  # for the nodes that are starting
+        await trio.sleep(POLL_S)  # let nodes that are starting raise their alarms
         is_damaged = any(machine.may_have_forgotten for machine in self._cluster.machines.values())
         if is_damaged or any(FENCED in node.raft.alarms for node in self._cluster.nodes.values()):
             await self.wait_until_settled(members)
@@ -119,10 +127,13 @@ class Liveness:
 
 
 async def check_latency(cluster: SimulatedCluster, journal: Journal) -> None:
-    """Check that requests to a healthy leader and follower wait for no timer, which would hide a lost wakeup."""
+    """Check that the leader and one follower serve requests almost instantly when networks and disks are fast.
+
+    A slower request must have waited for a timer, which means that a wakeup was lost.
+    """
     cluster.network.conditions = replace(cluster.network.conditions, latency_s=(FAST_S, FAST_S))
     cluster.disk_latency_s = FAST_S
-    await trio.sleep(POLL_S)  # for the slower messages and disk operations that have begun
+    await trio.sleep(POLL_S)  # let messages and disk operations that began at the old latency finish
 
     leader = cluster.leader()
     if leader is None:
@@ -138,7 +149,10 @@ async def check_latency(cluster: SimulatedCluster, journal: Journal) -> None:
 
 
 async def _best_latency_s(process: NodeProcess) -> float:
-    """Time a write and a read. Other work can delay them, so a slow attempt is repeated twice."""
+    """Return the shortest time that a node takes for a write and a read, or infinity if they always fail.
+
+    Background work can delay a single attempt, so up to three are made.
+    """
     best_s = math.inf
     for _ in range(3):
         started_s = trio.current_time()
@@ -152,10 +166,12 @@ async def _best_latency_s(process: NodeProcess) -> float:
 
 
 def _ended_with_session(record: dict[str, Any]) -> bool:
-    """Whether a node closed the operation's WebSocket because the session ended. The outcome then stays unknown,
-    since the retry is rejected for the same reason."""
-    # An unknown outcome has no code in a history. Its detail quotes the last error: the reason with which the WebSocket
-    # was closed, or the API's explanation of that reason.
+    """Return whether an operation in the history has an unknown outcome because its session ended.
+
+    When a session ends, the node closes its WebSocket and rejects retries, so the client cannot learn the outcome.
+    """
+    # A record of an unknown outcome (type "info") has no error code, so match the text of its last error. That is
+    # either the WebSocket's close reason or the API's explanation of that reason.
     detail = record["value"]["detail"]
     reason = "session-ended"
     explanation = REJECTIONS[reason].removesuffix(".")
@@ -173,6 +189,7 @@ class CalmChecks:
         cluster.on_start.append(lambda process: process.node.raft.driver.on_step.append(partial(self._step, process)))
 
     def _step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
+        """Fail the run if a node starts an election that is not part of a planned leadership transfer."""
         starts_election = core.role == "candidate" and effects.persist and effects.persist.hard_state
         if not self.has_begun or not starts_election:
             return

@@ -23,7 +23,11 @@ COVERAGE = (CONTAINED,)
 
 
 async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random: Random) -> None:
-    """Make two of three voters lose committed entries, and check that the third raises an alarm and keeps them."""
+    """Make two of three voters lose committed entries, and check that the third raises an alarm and keeps them.
+
+    ``holder`` and ``forgetful`` commit entries while ``absent`` is down. Then the disk of ``forgetful`` is rolled back,
+    which leaves the entries only on ``holder``. Does nothing unless the cluster is three voters with a leader.
+    """
     leader = cluster.leader()
     if leader is None:
         return
@@ -62,12 +66,12 @@ async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random
         return log.last_index, log.last_term
 
     # Commit entries that only the holder will remember.
-    run_only()
+    run_only()  # stops all nodes
     copy = DirectoryCopy(forgetful, random)
     run_only(holder, forgetful)
     await write_on(holder)
-    await trio.sleep(MARK_PERIOD_S * 1.5)
-    end = log_end()
+    await trio.sleep(MARK_PERIOD_S * 1.5)  # let the nodes exchange and store how far their logs reach
+    original_log_end = log_end()
 
     # Let the other two commit different entries in their place.
     journal.note("fault", f"node {forgetful.node_id} is rolled back while node {holder.node_id} is down")
@@ -83,6 +87,6 @@ async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random
     await require(is_alarmed, "but raises no alarm")
     run_only(holder, forgetful, absent)
     await require(is_reported, "but after a restart the cluster's health does not show it")
-    await require(lambda: log_end() == end, "and its log has changed")
+    await require(lambda: log_end() == original_log_end, "and its log has changed")
     await liveness.check_serving([forgetful.node_id, absent.node_id], "liveness")
     journal.coverage[CONTAINED] += 1

@@ -70,8 +70,11 @@ class NodeLogs:
         return any(index >= first and listed != incarnation for index, listed in members)
 
     def _is_explained(self, process: NodeProcess, message: str, peer: int) -> bool:
-        """Return whether a correct node may log an error: that it was removed, or that it refuses a peer when one of
-        the two has had another data directory."""
+        """Return whether a correct node could log this error message.
+
+        A node may refuse a peer if either of them has had its data directory replaced. It may report the loss of its
+        membership if it really was removed.
+        """
         if message.startswith(log_events.PEER_REFUSED):
             return any(len(self._incarnations.get(node_id, ())) > 1 for node_id in (peer, process.node_id))
         incarnation = process.node.raft.identity.incarnation
@@ -94,6 +97,7 @@ class NodeLogs:
         raise structlog.DropEvent
 
     def _check_line(self, process: NodeProcess, level: str, fields: structlog.typing.EventDict) -> None:
+        """Record a line of a node's log, and fail the run if it reports an exception or an unexpected error."""
         if second_bootstrap.explains(self._journal, process, fields):
             return
 
@@ -102,6 +106,7 @@ class NodeLogs:
         details = "".join(f" {name}={value}" for name, value in fields.items())
         self.lines.append(f"{process.clock.now:10.6f} node {process.node_id} {level:7} {message}{details}\n")
 
+        # Alarms are expected if the simulation has set a wrong clock or damaged the node's state.
         if timestamps.explains_alarm(self._cluster, fields.get("alarm")):
             return
         if explains_alarm(process, fields.get("alarm", ""), fields.get("detail", "")):
@@ -119,6 +124,7 @@ class NodeLogs:
     def _is_unexpected(
         self, process: NodeProcess, level: str, message: str, fields: structlog.typing.EventDict
     ) -> bool:
+        """Return whether a log line is an error or a forbidden warning that no injected fault accounts for."""
         if file_damage.explains(process, message, fields) or storage_outages.explains(process, message, fields):
             return False
         if message in UNEXPECTED_WARNINGS:

@@ -50,7 +50,10 @@ class _Change:
 
 
 def _true_progress(progress: Progress | None, last_index: int, config: NodeConfig) -> Json:
-    """Return a member's lag and reachability, as the API encodes them. The leader has no ``progress``."""
+    """Return a member's actual lag and reachability, in the API's JSON format.
+
+    ``progress`` is the leader's replication state for the member, or None for the leader itself.
+    """
     if progress is None:
         return {"match_index": last_index, "behind": 0, "reachable": True, "last_contact_ms": 0}
 
@@ -67,7 +70,7 @@ def _true_progress(progress: Progress | None, last_index: int, config: NodeConfi
 
 
 def _true_members(core: Core, config: NodeConfig) -> list[Json]:
-    """Return the members as a leader lists them. Other nodes list none."""
+    """Return the member list that a node should report, in the API's JSON format. It is empty except on a leader."""
     if not core.leader:
         return []
 
@@ -129,7 +132,7 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         self._configurations = {0: self.configuration}  # the committed ones, by index
         self._entries: list[Entry] = []  # the committed log
         self._changes: list[_Change] = []
-        self._committed_changes: dict[int, Configuration] = {}  # the outcome, by the index of the one that it replaces
+        self._committed_changes: dict[int, Configuration] = {}  # new configuration, by index of the old one
         self._watches: dict[httpx2.Request, list[Json]] = {}  # all states of all nodes during each open request
         cluster.on_start.append(self._observe)
 
@@ -146,13 +149,15 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
                 self._note_committed(entry)
 
     def _note_committed(self, entry: Entry) -> None:
+        """Record a committed entry. If it changes the membership, check that an operator requested the change."""
         self._entries.append(entry)
         configuration = configuration_of(entry)
         if configuration is None:
             return
 
         if not self.configuration.joint:  # leaving a joint configuration only completes the previous change
-            self._committed_changes[max(self._configurations)] = final(configuration)
+            previous_index = max(self._configurations)
+            self._committed_changes[previous_index] = final(configuration)
         self.configuration = configuration
         self._configurations[entry.index] = configuration
         self._check_changes()
@@ -168,12 +173,14 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         return [voters for voters in (self.configuration.voters, self.configuration.outgoing, *pending) if voters]
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        """Send an operator's request, and check the response against what the nodes did while it was open."""
         route = request.url.path.rpartition("/")[2]
         change = None
         if route == "changes":
             change = _requested_change(request)
             self._changes.append(change)
         elif route != "snapshot":
+            # ``_step`` adds every later state to this list until the response arrives.
             self._watches[request] = self._current_states()
 
         try:
@@ -185,7 +192,7 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
             self._fail(f"{request.method} {request.url} returns {response.status_code}")
         if route == "snapshot" and response.is_success:
             await trio.sleep(self.download_pause_s)
-            return response  # its content goes to a file, for ``check_backup``
+            return response  # unread: the caller saves the backup to a file, which ``check_backup`` checks
 
         answer = msgspec.json.decode(await response.aread())
         if change is not None:
@@ -212,7 +219,7 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
             self._fail("a leadership transfer is reported as done, but no node has entered a new term")
 
     def _check_view(self, url: httpx2.URL, answer: Json, states: list[Json]) -> None:
-        """Check that a status, or a view of the cluster, is one of the ``states`` during its request."""
+        """Check that a status or cluster response matches one of the ``states`` that nodes had during the request."""
         for member in answer.get("members", ()):
             # The Raft core does not know these fields, so they cannot be compared with it.
             del member["url"], member["version"], member["comparison"], member["alarms"]
@@ -233,7 +240,7 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         await self._inner.aclose()
 
     def _check_changes(self) -> None:
-        """Check that each committed change was requested, and that at most one of its rivals is reported as done."""
+        """Check that each committed membership change was requested, and that no two competing requests succeeded."""
         for index, outcome in self._committed_changes.items():
             rivals = [change for change in self._changes if change.expected_index == index and change.may_commit]
             if not any(change.wanted == outcome for change in rivals):
@@ -242,7 +249,10 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
                 self._fail(f"two changes of the configuration at entry {index} are both reported as done")
 
     def check_backup(self, file: Path, index: int, applied_index: int) -> None:
-        """Check that a backup holds the committed state at ``index``, which must not be before ``applied_index``."""
+        """Check that a backup file holds the committed state at log index ``index``.
+
+        ``applied_index`` is the lowest index at which the backup may end.
+        """
         if not applied_index <= index <= len(self._entries):
             self._fail(f"a backup ends at entry {index}, outside of {applied_index} to {len(self._entries)}")
             return

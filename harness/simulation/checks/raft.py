@@ -49,26 +49,35 @@ class RaftInvariants:
         cluster.on_start.append(self._check_recovered)
 
     def _check_recovered(self, process: NodeProcess) -> None:
+        """Check that a starting node remembers its votes and acknowledged entries, and observe its later steps."""
         raft = process.node.raft
         core = raft.driver.core
         name = f"node {process.node_id}"
         promises = self._promises.setdefault((process.node_id, raft.identity.incarnation), _Promises())
-        raft.alarms.clear(LOG_END_LOST)  # a tear within a sector looks like damage; the promises show any real loss
+
+        # A harmless torn write can raise this alarm too. ``check_promises`` detects any real loss.
+        raft.alarms.clear(LOG_END_LOST)
         raft.driver.on_step.append(partial(self._check_step, process, promises))
         self.check_promises(process.machine, name, HardState(core.term, core.voted_for), core.log.last_index)
 
     def check_promises(self, machine: Machine, name: str, state: HardState, last_index: int) -> None:
-        """Check that the term, vote and log recovered from a machine's disk hold all that it has promised."""
+        """Check that a node recovers every vote and acknowledgement that it has sent to its peers.
+
+        ``state`` and ``last_index`` were recovered from the machine's disk. ``name`` names the node in failure
+        messages.
+        """
         promises = self._promises.get((machine.node_id, machine.incarnation), _Promises())
 
         def fail(property_name: str, detail: str) -> None:
             if machine.may_have_forgotten:
-                promises.forgotten = detail  # a fault caused this, so the node only has to fence itself
+                # Injected damage excuses the loss. ``_check_fenced`` checks that the node notices it.
+                promises.forgotten = detail
             else:
                 self._journal.fail(property_name, detail)
 
+        # An acknowledged entry may be gone only if it is uncommitted and a later leader could have overwritten it.
         index, term = promises.entry
-        is_same_term = state.term == promises.term and promises.index > 0  # so no other leader has written since
+        is_same_term = state.term == promises.term and promises.index > 0
         must_have_entry = is_same_term or self._committed.get(index) == term
         has_lost_vote = state.term in promises.votes and promises.votes[state.term] != state.voted_for
 
@@ -85,6 +94,7 @@ class RaftInvariants:
     def _check_step(
         self, process: NodeProcess, promises: _Promises, core: Core, event: Event, effects: Effects
     ) -> None:
+        """Check Raft's invariants after one step of a node, and record the votes and acknowledgements it sends."""
         if process.has_ended:
             return
 
@@ -100,7 +110,7 @@ class RaftInvariants:
         if effects.persist is not None:
             index, term = promises.entry
             if index > core.log.base.index and core.log.term_at(index) != term:
-                promises.entry = (0, 0)  # a later leader has overwritten it
+                promises.entry = (0, 0)  # a later leader has overwritten the acknowledged entry
 
         for entry in effects.apply:
             self._check_committed(core, entry)
@@ -118,6 +128,7 @@ class RaftInvariants:
             self._check_vote(process, promises, message.term, message.target)
 
     def _check_committed(self, core: Core, entry: Entry) -> None:
+        """Check that no node has committed a different entry at this index, and track the highest commit index."""
         first_term = self._committed.setdefault(entry.index, entry.term)
         if first_term != entry.term:
             detail = f"node {core.node_id} commits entry {entry.index} of term {entry.term}"
@@ -128,12 +139,14 @@ class RaftInvariants:
             self._commit_term = core.term
 
     def _check_fenced(self, promises: _Promises, event: Event, effects: Effects) -> None:
+        """Check that a node that has lost durable state answers no append or vote request before it rejoins."""
         if type(event) is Rejoin:
             promises.forgotten = ""
         elif any(type(message) in (AppendEntriesResponse, RequestVoteResponse) for message in effects.send):
             self._journal.fail("unfenced", f"{promises.forgotten}, and it answers peers without having been fenced")
 
     def _check_new_leader(self, process: NodeProcess, core: Core) -> None:
+        """Check that a newly elected leader is the only one in its term, and has the last committed entry."""
         node_id = process.node_id
         self._journal.note("leader", f"node {node_id} becomes leader in term {core.term}", node_id)
         self._journal.cover_if("leader change", bool(self._leaders))
@@ -151,9 +164,10 @@ class RaftInvariants:
             self._journal.fail("leader-completeness", detail)
 
     def _check_vote(self, process: NodeProcess, promises: _Promises, term: int, candidate: int) -> None:
+        """Record a node's vote, and check that the node has not voted for another candidate in the same term."""
         if term > promises.term:
             promises.term = term
-            promises.index = 0
+            promises.index = 0  # nothing is acknowledged in the new term yet
 
         first = promises.votes.setdefault(term, candidate)
         if first != candidate:
@@ -170,7 +184,7 @@ class RaftInvariants:
 
         first, *others = cluster.member_ids()
         digest = cluster.nodes[first].raft.machine.digest()
-        self._journal.digest.update(digest.encode())
+        self._journal.digest.update(digest.encode())  # a replay of this seed must reach the same state
         for other in others:
             if cluster.nodes[other].raft.machine.digest() != digest:
                 self._journal.fail("equal-states", f"nodes {first} and {other} end with different states")

@@ -44,11 +44,11 @@ REPAIRS = 2
 REFUSED = "damaged directory refused"
 COVERAGE = (REFUSED,)
 VERIFIED = "database verified"
-"""Required of the chat only."""
+"""A coverage event that is not required of runs with a user's state machine."""
 
 
 def _open(process: NodeProcess, disk: SimulatedDisk, applied_index: int = 0) -> OpenDirectory[Any]:
-    """Open a data directory. In place of a state machine, it gets the payload of its newest snapshot."""
+    """Open a node's data directory on ``disk``. The result's ``machine`` is a buffer with the newest snapshot."""
 
     def read_snapshot(_identity: object, _base: object, _entries: object, read_blocks: Any) -> Any:
         return BytesIO(b"".join(read_blocks() or ()))
@@ -101,13 +101,16 @@ class RecoveryTrials:
         if process.machine.may_have_forgotten:
             return  # its real restarts are checked instead
         if is_eligible and not process.has_ended and self._random.random() < TRIAL_RATE:
-            Context().run(self._try, process)  # outside of the process, whose log it must not enter
+            Context().run(self._try, process)  # an empty context keeps its messages out of the node's log
 
     def _try(self, process: NodeProcess) -> None:
-        """Recover a copy of a node's disk as a power loss would leave it, and then again with one file damaged."""
+        """Check that a node could recover from a power loss at this moment, using a copy of its disk.
+
+        Then damage one file of the copy, and check that the damage is either detected or harmless.
+        """
         name = f"after a power loss now, node {process.node_id}"
         disk = process.machine.disk.crash(self._random)
-        disk.capacity_bytes = None
+        disk.capacity_bytes = None  # the original disk may be full
         applied_index = process.node.raft.machine.applied_index if process.server else 0
         try:
             with closing(_open(process, disk, applied_index)) as opened:
@@ -118,12 +121,14 @@ class RecoveryTrials:
 
         self._raft.check_promises(process.machine, name, opened.hard_state, last_index(opened.base, opened.entries))
         if process.server is not None:
+            # A pin records which data directory a peer uses. Pins must be durable too.
             *peer_pins, _own_pin = process.node.raft.peer_verifier.known()
             lost_pins = set(peer_pins) - set(opened.pins.all)
             if lost_pins:
                 peer_id = min(lost_pins).node_id
                 self._journal.fail("pin-durability", f"{name} forgets the data directory of node {peer_id}")
 
+        # With a damaged file, the node must refuse to start, start fenced, or recover the same content.
         damage = self._damage(disk, opened)
         try:
             with closing(_open(process, disk)) as damaged:
@@ -135,7 +140,11 @@ class RecoveryTrials:
                 self._repair(process, disk, opened.identity, f"node {process.node_id}, on which {damage},")
 
     def _repair(self, process: NodeProcess, disk: SimulatedDisk, owner: Identity, name: str) -> None:
-        """Set a damaged directory aside and cut the power. Its files must be kept, and the node must start empty."""
+        """Repair a damaged data directory with ``set_aside``, as an operator would, and check the result.
+
+        The old files must be preserved, and the node must start empty with a new identity, even after a power loss.
+        ``owner`` is the node's old identity, and ``name`` names the node in failure messages.
+        """
         files = [file for file in disk.list_directory(DATA_DIR) if first_sequence_of(file) or file == IDENTITY_FILE]
         contents = [disk.read_file(DATA_DIR / file) for file in files]
         moved = set_aside(disk, DATA_DIR, segment_bytes=self._cluster.limits.segment_bytes)
@@ -150,25 +159,29 @@ class RecoveryTrials:
                 self._journal.fail("wrong-repair", f"{name} does not start anew after its files are set aside")
 
     async def check_verification(self, committed: Sequence[Entry]) -> None:
-        """Check that ``verify`` accepts the leader's database or, for odd seeds, notices a changed table."""
+        """Check the ``verify`` tool, which compares a database with the log, on the leader's database.
+
+        With an even seed, the tool must find no problem. With an odd seed, the usernames are altered first, and the
+        tool must report exactly that.
+        """
         machine = self._cluster.machines.get(self._cluster.leader_id())
         if machine is None or machine.process is None:
             return
         process = machine.process
         is_changed = self._cluster.seed % 2 == 1
-        path = self._random.choice((None, machine.database_dir / "verified"))
+        scratch_path = self._random.choice((None, machine.database_dir / "verified"))
 
         def compare(_: object) -> list[str]:
             state = process.state_machine
             disk = machine.disk.crash(self._random)
             # An empty context keeps this recovery's messages out of the node's log.
             with closing(Context().run(_open, process, disk)) as opened:
-                blocks = [opened.machine.getvalue()] if opened.newest else None
+                snapshot_blocks = [opened.machine.getvalue()] if opened.newest else None
 
             # The change is rolled back, because the node keeps running on this database.
             state.database.conn.execute("SAVEPOINT changed")
             state.database.conn.execute("UPDATE users SET username = username || '?' WHERE ?", (is_changed,))
-            problems = verify(state.database.conn, state.origin, blocks, committed, path)
+            problems = verify(state.database.conn, state.origin, snapshot_blocks, committed, scratch_path)
             state.database.conn.rollback()
             return problems
 
@@ -181,13 +194,14 @@ class RecoveryTrials:
             self._journal.fail("wrong-verification", f"the verification of a correct database reports {problems}")
 
     def _damage(self, disk: SimulatedDisk, opened: OpenDirectory[Any]) -> str:
-        """Damage one file in a way that a node can notice, and describe that."""
+        """Damage a random file of a data directory in a detectable way, and return a description of the damage."""
         random = self._random
         names = disk.list_directory(DATA_DIR)
         segments = segments_of(disk)
         others = [DATA_DIR / name for name in (IDENTITY_FILE, PINS_FILE) if name in names]
         snapshots = [opened.newest.path] if opened.newest else segments
 
+        # Log segments are listed twice to make them the most likely target.
         candidates = random.choice((segments, segments, others, snapshots))
         path = random.choice(candidates)
         return damage_file(disk, path, random, may_remove=path in segments[:-1])

@@ -72,11 +72,11 @@ class _Watch:
     subscription: Subscription
     machine: Machine | None  # None for the client library, which changes nodes
     process: NodeProcess | None
-    first_index: int  # of the last entry that was applied anywhere before the request
+    first_index: int  # the highest log index that any node had applied before the request
     position: int
     requested_s: float
-    index: int = 0  # of the earliest state that explains everything received so far
-    settled_index: int = 0  # of an entry that the node had applied before it read the next message
+    index: int = 0  # the log index of the earliest state that explains everything received so far
+    settled_index: int = 0  # a log index that the node had applied before it read the next message
     expected: deque[spec.Event] = field(default_factory=deque)  # in the state at ``index``
     has_position: bool = False
     has_begun: bool = False  # the node's first, linearizable read is over
@@ -105,17 +105,19 @@ class _Watch:
 
 
 class _Leaderless:
-    """Follows when a node may end its streams because it is out of service, or for lack of a leader. It looks for one
-    only every ``IDLE_CHECK_S``."""
+    """Tracks when a node may end its streams because it is out of service or has had no leader for too long.
+
+    The node checks for a leader only every ``IDLE_CHECK_S``, so it can miss a leader that it had only briefly.
+    """
 
     def __init__(self, process: NodeProcess) -> None:
         self._clock = process.clock
         self._limit_s = process.node.raft.limits.leaderless_s
         self._leader_id = 0
-        self._stepped_s = self._clock.now
+        self._last_step_s = self._clock.now
         self._led_since_s = self._clock.now  # since when it has known a leader without being paused
-        self._seen_s = self._clock.now  # its periodic check has certainly found a leader since then
-        self._due_s = -1.0  # when it last had a reason to end its streams
+        self._leader_noticed_s = self._clock.now  # its periodic check has certainly found a leader since then
+        self._may_end_streams_s = -1.0  # when it last had a reason to end its streams
 
         process.node.raft.driver.on_step.append(self._step)
         self._alarms = process.node.raft.alarms
@@ -123,28 +125,30 @@ class _Leaderless:
 
     def _alarms_changed(self) -> None:
         if self._alarms.blocking is not None:
-            self._due_s = self._clock.now
+            self._may_end_streams_s = self._clock.now
 
     def _step(self, core: Core, *_: object) -> None:
         self._catch_up()
         self._leader_id = core.leader_id
 
     def _catch_up(self) -> None:
-        """Account for the time since the last step, during which the node's leader was ``_leader_id``."""
+        """Update the timestamps for the time since the node's last step, during which its leader did not change."""
         now = self._clock.now
-        if not self._leader_id and now - self._seen_s >= self._limit_s:
-            self._due_s = now
+        if not self._leader_id and now - self._leader_noticed_s >= self._limit_s:
+            self._may_end_streams_s = now
 
-        was_paused = now - self._stepped_s > STEP_GAP_S
+        # The node checks for a leader only periodically. It has certainly noticed one only if it has had a leader for a
+        # whole period without being paused.
+        was_paused = now - self._last_step_s > STEP_GAP_S
         if not self._leader_id or was_paused:
             self._led_since_s = now
         elif now - self._led_since_s > IDLE_CHECK_S + STEP_GAP_S:
-            self._seen_s = now - IDLE_CHECK_S - STEP_GAP_S
-        self._stepped_s = now
+            self._leader_noticed_s = now - IDLE_CHECK_S - STEP_GAP_S
+        self._last_step_s = now
 
     def was_due_since(self, time_s: float) -> bool:
         self._catch_up()
-        return self._due_s >= time_s
+        return self._may_end_streams_s >= time_s
 
 
 class SubscriptionChecks:
@@ -191,7 +195,7 @@ class SubscriptionChecks:
     # --- safety ------------------------------------------------------------------------------------------------------
 
     def observe(self, subscription: Subscription, notice: Notice) -> None:
-        """Check one step of a subscription."""
+        """Check something that has happened to a subscription, such as its acceptance, a page or its end."""
         if notice == "requested":
             self._begin(subscription)
             return
@@ -203,7 +207,7 @@ class SubscriptionChecks:
             self._journal.coverage[f"route: GET /v1/{subscription.transport}"] += 1
             if not watch.has_access(self._log.states[watch.first_index]) and subscription.transport != "socket":
                 self._fail(watch, "wrong-delivery", "can subscribe although its session has ended")
-            if not watch.has_position:  # it starts here at the latest
+            if not watch.has_position:  # a subscription "from now" starts no later than the newest id
                 watch.position = self._log.states[-1].chat.last_id
         elif isinstance(notice, Page):
             self._check_page(watch, notice)
@@ -218,6 +222,7 @@ class SubscriptionChecks:
             self._check_end(watch, notice)
 
     def _begin(self, subscription: Subscription) -> None:
+        """Start tracking a subscription that a client has just requested, and schedule its timeliness checks."""
         machines = {machine.url: machine for machine in self._cluster.machines.values()}
         machine = machines.get(subscription.url)
         process = machine.process if machine else None
@@ -263,7 +268,7 @@ class SubscriptionChecks:
             self._move_to(watch, watch.index + 1)
 
     def _infer_start(self, watch: _Watch, first_page: Page) -> None:
-        """Set the position of a subscription "from now", which only its first page reveals."""
+        """Work out where a subscription without a start position began, from the first page that it received."""
         start = first_page.position
         if first_page.events:
             start = first_page.events[0].message.message_id - 1
@@ -275,7 +280,7 @@ class SubscriptionChecks:
         self._move_to(watch, watch.first_index)
 
     def _check_page(self, watch: _Watch, page: Page) -> None:
-        """Check a page's messages, that its position skips none, and that an empty one does not come early."""
+        """Check that a page has the right messages and skips none, and that a long poll does not end empty too soon."""
         subscription = watch.subscription
         watch.has_begun = True
         if not watch.has_position:
@@ -295,10 +300,13 @@ class SubscriptionChecks:
             self._fail(watch, "wrong-delivery", f"gets an empty response before its wait of {subscription.wait_s} s")
 
     def _check_nothing_skipped(self, watch: _Watch, page: Page) -> None:
-        """Check that some state has no undelivered message up to a page's position, or none at all if it says so."""
+        """Check that, in some committed state, the subscriber has received every message up to ``page.position``.
 
-        def is_complete(following: spec.Event | None, state: State) -> bool:
-            is_skipped = following is not None and (page.is_all or following.message.message_id <= page.position)
+        If the page claims to be the last (``is_all``), that state must have no later message for the subscriber either.
+        """
+
+        def is_complete(next_event: spec.Event | None, state: State) -> bool:
+            is_skipped = next_event is not None and (page.is_all or next_event.message.message_id <= page.position)
             return not is_skipped and watch.position <= page.position <= state.chat.last_id
 
         if not self._advance(watch, is_complete):
@@ -306,6 +314,7 @@ class SubscriptionChecks:
             self._fail(watch, "wrong-delivery", f"{claim}, which is wrong at {shortened(watch.position)}")
 
     def _check_message(self, watch: _Watch, event: spec.Event) -> None:
+        """Check that a delivered message is the next one that the subscriber should get, and move past it."""
         received = f"receives {_describe(event)}"
         problem = self._advance_to_message(watch, event)
         if not problem:
@@ -320,13 +329,16 @@ class SubscriptionChecks:
         self._journal.coverage[f"message delivered by {source}"] += 1
 
     def _advance_to_message(self, watch: _Watch, event: spec.Event) -> str:
-        """Move to the earliest state in which this message is the next one. Return why there is none, or ""."""
+        """Advance ``watch`` to the earliest committed state in which ``event`` is the subscriber's next message.
+
+        Return "" on success. Otherwise return the problem, as a phrase that continues "receives message N ...".
+        """
         message_id = event.message.message_id
         if message_id <= watch.position:
             return "twice or out of order"
 
-        def is_next(following: spec.Event | None, _: State) -> bool:
-            return following is not None and following.message.message_id == message_id
+        def is_next(next_event: spec.Event | None, _: State) -> bool:
+            return next_event is not None and next_event.message.message_id == message_id
 
         due_before = watch.next_expected
         if self._advance(watch, is_next):
@@ -340,7 +352,10 @@ class SubscriptionChecks:
         return "although it is not a member, or the message is not committed"
 
     def _delivery_problem(self, watch: _Watch, event: spec.Event, expected: spec.Event) -> str:
-        """Return what is wrong with a message that arrives in the right order, or ""."""
+        """Check a delivered message's content, the subscriber's right to see it, and flow control.
+
+        Return "" if all is correct. Otherwise return the problem, as a phrase that continues "receives message N ...".
+        """
         message = event.message
 
         def is_in(state: State) -> bool:
@@ -350,6 +365,7 @@ class SubscriptionChecks:
         if event != expected and not any(map(is_in, self._log.states.since(watch.first_index))):
             return f"with the text {message.text[:30]!r}, which was erased before it subscribed or never posted"
 
+        # The node had applied this state before it read the message, so it knew if the user had left the chat.
         settled = self._log.states[watch.settled_index].chat
         if message.message_id <= settled.last_id and not affected_members(message):
             visible = spec.visible(chat_of(settled, event.chat_id), watch.user_id)
@@ -361,7 +377,10 @@ class SubscriptionChecks:
         return ""
 
     def _check_presence(self, watch: _Watch, update: ChatPresence) -> None:
-        """Check that an update was requested and names only members. An empty one means that the user has left."""
+        """Check that a presence update was requested, and that it names only members of the chat.
+
+        An update that names nobody means that the subscriber has left the chat.
+        """
         subscription = watch.subscription
         named = {*update.here, *update.typing}
         states = [state for state in self._log.states.since(watch.first_index) if watch.has_access(state)]
@@ -376,6 +395,10 @@ class SubscriptionChecks:
             self._fail(watch, "wrong-presence", f"receives {shortened(update)}, which contradicts the members")
 
     def _check_end(self, watch: _Watch, end: End) -> None:
+        """Check that a subscription was refused or ended for a true reason.
+
+        In a run without faults, also check that a healthy member does not drop the stream.
+        """
         reason = end.reason
         self._journal.coverage[f"subscription ended: {reason}"] += 1
         is_needless_refusal = 400 <= end.status < 500 and end.status != 429
@@ -383,14 +406,17 @@ class SubscriptionChecks:
             self._fail(watch, "wrong-refusal", f"loses its subscription with the reason {reason!r}, which is false")
             return
         if watch.was_joining and not watch.has_begun and reason in JOINING_REASONS:
-            return  # the leader lists a new node before the node knows it
+            return  # clients can learn of a new member before that node knows that it was added
 
         is_refusal = reason in REJECTIONS or end.status != 0
-        if self._is_calm and not is_refusal and self._stays(watch):
+        if self._is_calm and not is_refusal and self._is_on_healthy_member(watch):
             self._fail(watch, "calm-request-failed", f"loses its stream on a healthy member: {reason}")
 
     def _is_true_reason(self, watch: _Watch, reason: str) -> bool:
-        """Return whether the reason for which a subscription ended may have held since its request."""
+        """Return whether the reason that a node gave for ending a subscription could be true.
+
+        It need only have held at some time since the request. Reasons that cannot be checked count as true.
+        """
         states = self._log.states.since(watch.first_index)
         if reason in ("session-ended", "session-needed", "unknown-user"):
             return not watch.has_access(states[-1]) or not user_exists(states[-1].chat, watch.user_id)
@@ -398,7 +424,8 @@ class SubscriptionChecks:
             chat_id = watch.subscription.only_chat
             return chat_id > 0 and any(watch.user_id not in chat_of(state.chat, chat_id).members for state in states)
 
-        # A read that needs the leader can fail with "no-leader" at any time: the first one, or one in a session.
+        # A read that needs the leader can fail with "no-leader" at any time. That applies to a subscription's
+        # first read, and to any read with a session token.
         may_need_leader = not watch.has_begun or watch.subscription.client.token
         if reason == "no-leader" and watch.process is not None and not may_need_leader:
             return self._leaderless[watch.process].was_due_since(watch.requested_s)
@@ -406,7 +433,7 @@ class SubscriptionChecks:
             return watch.process.signals.has_delivered
         return True
 
-    def _stays(self, watch: _Watch) -> bool:
+    def _is_on_healthy_member(self, watch: _Watch) -> bool:
         """Return whether a subscription's node is a member that has not been told to stop."""
         process = watch.process
         leader = self._cluster.leader()
@@ -418,7 +445,10 @@ class SubscriptionChecks:
     # --- timeliness --------------------------------------------------------------------------------------------------
 
     def _tick(self, watch: _Watch) -> None:
-        """Check a subscription while it is open. All tasks are waiting, so the node has dispatched its changes."""
+        """Check that an open subscription is served in time, and repeat every ``TICK_S`` until it closes.
+
+        The clock calls this only while all tasks are blocked, so the node is not in the middle of a dispatch.
+        """
         process = watch.process
         if watch.subscription not in self._watches or process is None or process.has_ended:
             return
@@ -429,12 +459,14 @@ class SubscriptionChecks:
             self._check_timeliness(watch, process)
 
     def _sample_node(self, watch: _Watch, process: NodeProcess) -> None:
-        """Update what the watch knows about its node."""
+        """Record when a subscription's node last had a leader, what it has applied, and any restored snapshot."""
         raft = process.node.raft
+        # Time without a leader counts only while the node is running and the stream has begun.
         if process.is_paused or raft.driver.core.leader_id or not watch.has_begun:
             watch.led_at_s = self._cluster.clock.now
         if watch.subscription.credits == 0 and not process.is_paused:
-            watch.settled_index = self._applied[process]  # without credit, the next message cannot be on its way
+            # Flow control blocks the next message, so the node will read it from this state or a later one.
+            watch.settled_index = self._applied[process]
 
         restores = raft.applier.statistics().restored
         if restores > watch.restores and watch.has_begun:
@@ -442,7 +474,8 @@ class SubscriptionChecks:
             self._journal.coverage["subscriber served across a snapshot"] += 1
 
     def _check_timeliness(self, watch: _Watch, process: NodeProcess) -> None:
-        owed = "" if self._is_excused(watch, process) else self._owed(watch, process)
+        """Fail the run if a node has had something to send to a subscriber for too long, without a valid excuse."""
+        owed = "" if self._is_excused(watch, process) else self._pending_delivery(watch, process)
         if not owed:
             watch.owed_since_s = None
             return
@@ -450,6 +483,7 @@ class SubscriptionChecks:
         now = self._cluster.clock.now
         _, max_latency_s = self._cluster.network.conditions.latency_s
         if watch.owed_since_s is None or watch.owed_since_s < watch.subscription.reading_since:
+            # The wait starts now, or starts over because the client has begun a new read.
             watch.owed_since_s = now
         elif now - watch.owed_since_s > PATIENCE_S + 4 * max_latency_s:
             self._fail(watch, "late-delivery", f"is still waiting for {owed}")
@@ -466,7 +500,7 @@ class SubscriptionChecks:
 
         if process.is_paused or self._is_paced(watch, process):
             return True
-        if process.node.raft.applier.statistics().open_requests:  # also running queries, perhaps on a hung disk
+        if process.node.raft.applier.statistics().open_requests:  # a query may be stuck on a hung disk
             return True
         return not watch.has_begun and self._may_not_have_begun(process)
 
@@ -484,8 +518,11 @@ class SubscriptionChecks:
         connections = self._cluster.network.connections_of(client_host(0))
         return any(sock.unread_bytes and sock.route[1] == process.host for sock in connections)
 
-    def _owed(self, watch: _Watch, process: NodeProcess) -> str:
-        """Describe what the node should send now, or return an empty string."""
+    def _pending_delivery(self, watch: _Watch, process: NodeProcess) -> str:
+        """Describe what a node should send to a subscriber now, or return "" if nothing is due.
+
+        The description continues the sentence "the subscriber is still waiting for ...".
+        """
         subscription = watch.subscription
         dispatcher = process.node.subscriptions
         now = self._cluster.clock.now
@@ -502,7 +539,8 @@ class SubscriptionChecks:
         if watch.has_begun and now - subscription.reading_since > dispatcher.limits.stream_keep_alive_s + IDLE_CHECK_S:
             return f"a keep-alive from {node}"
 
-        may_receive = subscription.credits > 0 and (watch.has_position or watch.position)
+        is_start_known = watch.has_position or watch.position != 0
+        may_receive = subscription.credits > 0 and is_start_known
         if may_receive and index >= watch.first_index and state.chat.last_id > watch.position:
             undelivered = watch.events_after(state, watch.position)
             if undelivered:
@@ -512,7 +550,7 @@ class SubscriptionChecks:
     # --- after the faults --------------------------------------------------------------------------------------------
 
     async def check_recovery(self, users: ChatUsers) -> None:
-        """After the subscribers have stopped, check that presence becomes true."""
+        """After the faults have healed, check that presence is reported correctly, and record coverage events."""
         if users.subscribers.wants_presence:
             await self._check_eventual_presence(users)
 
@@ -521,7 +559,10 @@ class SubscriptionChecks:
                 self._journal.coverage["subscriber fell behind"] += fallen_behind
 
     async def _check_eventual_presence(self, users: ChatUsers) -> None:
-        """Let one user watch another come online and type and, in some runs, stop typing and go offline."""
+        """Check that one member of a chat eventually sees another as online and typing.
+
+        In some runs, also check that both indicators clear after the other member disconnects.
+        """
         service = users.service
         rng = substream(self._cluster.seed, "presence")
         people = users.workload.people[:2]

@@ -61,13 +61,18 @@ class Timestamps:
         return dated_ms - START_MS - int(write.proposed_s * 1000)
 
     def _check_write(self, write: CommittedWrite) -> None:
+        """Check that a committed write is not dated in the future, unless too many clocks were wrong to prevent it.
+
+        Also check that the cluster corrects its time only if some clock was wrong.
+        """
         wrong_clocks = _count_wrong_clocks(self._cluster)
         if isinstance(write.command, CorrectClock):
             self._journal.coverage[CORRECTED] += 1
             if not wrong_clocks:
                 self._journal.fail("wrong-timestamp", f"{write} is committed, although no clock was wrong")
 
-        tolerated = 0 if self._had_sole_voter else 1  # a sole voter has no other clock to compare with
+        # Nodes detect one wrong clock by comparing it with the others, which a sole voter cannot do.
+        tolerated = 0 if self._had_sole_voter else 1
         if wrong_clocks > tolerated:
             return
         error_ms = self._error_ms(write)
@@ -90,7 +95,7 @@ class Timestamps:
             await trio.sleep(RETRY_S)
 
     async def _remaining_harm(self) -> str:
-        """Describe an effect of the wrong clocks that still shows, or return ""."""
+        """Describe a remaining effect of wrong clocks, such as an alarm or a misdated write, or return "" if none."""
         nodes = self._cluster.nodes
         leader = nodes.get(self._cluster.leader_id())
         if leader is None:
@@ -99,6 +104,7 @@ class Timestamps:
             if member.node_id in nodes and "clock-skew" in nodes[member.node_id].raft.alarms.details():
                 return f"node {member.node_id} reports clock skew"
 
+        # Commit a write for a session that does not exist, only to see which timestamp it gets.
         try:
             await leader.execute(UseSession(NEVER_AN_ID), timeout_s=RECOVERY_S)
         except (NotDone, OutcomeUnknown):

@@ -28,6 +28,7 @@ class Traces:
         cluster.on_start.append(self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
+        """If a newly started node writes a trace file, record the time of each of its Raft steps for comparison."""
         raft = process.node.raft
         machine = process.machine
         if not raft.config.trace_file or process.has_ended:
@@ -50,29 +51,34 @@ class Traces:
                 self._journal.fail("wrong-trace", f"the trace of node {machine.node_id} {problem}")
 
     def _problem(self, machine: Machine, runs: dict[str, list[float]]) -> str:
-        """Return what is wrong with a machine's trace, or "". ``runs`` has the times of each process's steps."""
+        """Describe what is wrong with a machine's trace file, or return "" if nothing is.
+
+        ``runs`` maps the run id of each process that wrote to the file to the times of its Raft steps.
+        """
         config = machine.config()
         assert config.trace_file is not None
         file = TraceFile(config.trace_file)
         size_bytes = config.trace_file.stat().st_size
-        lines_of = {life: [*lines] for life, lines in groupby(file, lambda line: line.life)}
+        lines_by_run = {run_id: list(lines) for run_id, lines in groupby(file, lambda line: line.life)}
         if file.torn_lines or size_bytes > config.trace_limit_bytes + END_MARKER_BYTES * len(runs):
             return f"has {size_bytes} bytes and {file.torn_lines} torn lines"
 
-        for life, steps_s in runs.items():
+        for run_id, steps_s in runs.items():
             self._journal.coverage[CHECKED] += 1
-            lines = lines_of.get(life, [])
+            lines = lines_by_run.get(run_id, [])
             numbers = [line.seq for line in lines if not isinstance(line.body, RecordedEnd)]
             end_reasons = [line.body.why for line in lines if isinstance(line.body, RecordedEnd)]
 
             # The first record is the initial state. The steps of the last instant may still be buffered.
-            most = 1 + len(steps_s)
-            least = 1 + sum(at_s < steps_s[-1] for at_s in steps_s)
+            max_records = 1 + len(steps_s)
+            min_records = 1 + sum(at_s < steps_s[-1] for at_s in steps_s)
+
+            # Tracing stops early if the file runs out of room or the node is fenced.
             is_full = bool(end_reasons) and size_bytes > config.trace_limit_bytes / 8
             if is_full or ENDED_BY_FENCE in end_reasons:
-                least = 0
+                min_records = 0
 
             is_in_order = numbers == list(range(len(numbers)))
-            if not is_in_order or not least <= len(numbers) <= most:
+            if not is_in_order or not min_records <= len(numbers) <= max_records:
                 return f"has {len(numbers)} records of a process that took {len(steps_s)} steps, or not in order"
         return ""

@@ -43,7 +43,7 @@ from impl.raft.events import (
 )
 from impl.raft.invariants import view, violations
 from impl.raft.messages import NOBODY, Base, InstallSnapshot, Message, NodeId
-from impl.raft.messages import Member as Named
+from impl.raft.messages import Member as ListedMember
 
 LINK_CAPACITY = 64
 """The maximum messages in flight on a directed link; beyond it the oldest is dropped."""
@@ -109,6 +109,7 @@ class Actions(InvariantChecker):
         return member
 
     def _settings(self, node_id: NodeId, incarnation: int, run_id: int, priority: int) -> Settings:
+        """Return the Raft settings for one process of a node: its identity, and the cluster's common limits."""
         return Settings(
             node_id=node_id,
             incarnation=incarnation,
@@ -143,7 +144,10 @@ class Actions(InvariantChecker):
             self._step(member, Tick(entropy, int(member.clock_ms)))
 
     def elapse(self, chance: random.Random, quarters: int = 4, paused: NodeId = NOBODY) -> None:
-        """Advance each node's clock by ``quarters``/4 ticks at its own rate. Node ``paused`` gets no tick events."""
+        """Let ``quarters`` quarter ticks pass on every node's clock, and deliver the ticks that become due.
+
+        Each clock runs at its own rate. The clock of node ``paused`` advances too, but that node misses its ticks.
+        """
         self.journal.append(("elapse", quarters, paused))
         for _ in range(quarters):
             nodes = list(self.members.values())
@@ -164,6 +168,7 @@ class Actions(InvariantChecker):
         return tokens
 
     def read(self, node_id: NodeId, count: int = 1, *, lease: bool = False) -> list[Token]:
+        """Request ``count`` reads at a node and return their request ids. With ``lease``, they may use its lease."""
         tokens = self._new_tokens(count)
         self.journal.append(("read", node_id, tokens, lease))
         member = self.members[node_id]
@@ -193,15 +198,18 @@ class Actions(InvariantChecker):
         learners: Iterable[NodeId] = (),
         expected_index: int | None = None,
     ) -> Token:
-        """Ask a node to change the membership and return the request's token. Existing members keep the incarnation
-        (disk identity) that the configuration lists; new ones get their current one."""
+        """Ask a node to change the membership, and return the request id.
+
+        Existing members keep the incarnation (disk identity) that the configuration lists; new members get their
+        current one. ``expected_index`` is the log index of the configuration to replace, by default the node's latest.
+        """
         token = self._ask(node_id)
         core = self.core(node_id)
         voters = sorted(voters)
         members = []
         for member_id in sorted({*voters, *learners}):
             listed = core.configuration.member(member_id)
-            members.append(listed or Named(member_id, self.members[member_id].incarnation))
+            members.append(listed or ListedMember(member_id, self.members[member_id].incarnation))
 
         expected = core.configuration_index if expected_index is None else expected_index
         self.journal.append(("reconfigure", node_id, voters, sorted(learners), expected))
@@ -264,7 +272,7 @@ class Actions(InvariantChecker):
             lost.update(named.node_id for named in config.members if self.is_wiped(named))
         return lost
 
-    def is_wiped(self, named: Named) -> bool:
+    def is_wiped(self, named: ListedMember) -> bool:
         """Return whether a configuration's member has lost the disk with which it was added."""
         return self.members[named.node_id].incarnation != named.incarnation
 
@@ -279,7 +287,7 @@ class Actions(InvariantChecker):
         if index is None:
             index = member.applied
         if index <= max(member.snapshots, default=0):
-            return  # also if a hung disk delays restoring a snapshot that has replaced the log
+            return  # this includes a received snapshot that the node has not restored yet
         base = member.core.base_at(index)
         if not base.configuration.voters:
             return
@@ -288,7 +296,7 @@ class Actions(InvariantChecker):
         self._check_base(member, base)
         member.snapshots[index] = Snapshot(base, content_of(base, self.states[index], self.snapshot_bytes))
         self._step(member, Compact(base, max(index - keep, 0)))
-        for older in sorted(member.snapshots)[:-2]:
+        for older in sorted(member.snapshots)[:-2]:  # all but the newest two
             del member.snapshots[older]
         self.reached["compact"] += 1
 
@@ -303,7 +311,7 @@ class Actions(InvariantChecker):
             self._step(member, stored)
 
     def _store_chunk(self, member: Member, chunk: StoreChunk) -> ChunkStored:
-        """Append a chunk to the snapshot that a node is receiving, and return how much of that it now has."""
+        """Append a chunk to the snapshot that a node is receiving, and return the event that reports the progress."""
         existing = member.snapshots.get(chunk.base.index)
         if existing is not None and existing.base == chunk.base:
             return ChunkStored(chunk.base, chunk.total_bytes, complete=True)
@@ -317,6 +325,7 @@ class Actions(InvariantChecker):
         if len(partial.data) < chunk.total_bytes:
             return ChunkStored(chunk.base, len(partial.data))
 
+        # The snapshot is complete. If its checksum is wrong, report 0 bytes so that the transfer starts over.
         member.partial = None
         if state_of(chunk.base, partial.data) is None:
             self.reached["damaged snapshot"] += 1
@@ -333,8 +342,10 @@ class Actions(InvariantChecker):
             partial.data = bytes([partial.data[0] ^ 1]) + partial.data[1:]
 
     def _send_chunk(self, member: Member, request: SendChunk) -> None:
+        """Send the snapshot chunk that a node's Raft core has asked for."""
         snapshot = member.snapshots.get(request.base.index)
         if snapshot is None or snapshot.base != request.base:
+            # The snapshot has been deleted since the transfer began. Report that as a failed send.
             self._step(member, Unreachable(request.target))
             return
 
@@ -422,7 +433,7 @@ class Actions(InvariantChecker):
         self.journal.append(("restart", node_id))
         member.run_id += 1
 
-        # A state from before the start of the log cannot catch up from it, and is replaced by a snapshot.
+        # If the log no longer has the entries that the state machine needs next, restore a snapshot.
         base = member.disk_base
         if member.applied < base.index:
             snapshot = _newest_matching_snapshot(member)
@@ -576,7 +587,7 @@ class Actions(InvariantChecker):
 
 
 def _newest_matching_snapshot(member: Member) -> Snapshot:
-    """Return the snapshot that a driver would restore: the newest one that ends at an entry of the log on disk."""
+    """Return the snapshot that a restarting node restores: the newest whose index and term match its log on disk."""
     base = member.disk_base
     terms = {entry.index: entry.term for entry in member.disk_entries[base.index :]}
     terms[base.index] = base.term

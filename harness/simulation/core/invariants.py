@@ -128,13 +128,16 @@ def _kind_of_change(old: Configuration, new: Configuration) -> str:
 
 
 def _claims_of(message: Message) -> tuple[int, NodeId, int]:
-    """Return the term, the vote and the log length that a message claims for its sender. 0 claims nothing."""
+    """Return the term, vote and log length that must be on a node's disk before it sends ``message``.
+
+    A vote or length of 0 means that the message does not depend on it.
+    """
     if isinstance(message, AppendEntriesResponse) and message.success:
         return message.term, 0, message.index
     if isinstance(message, InstallSnapshotResponse) and message.done:
         return message.term, 0, message.index
     if isinstance(message, RequestVote):
-        if message.pre_vote:  # it names a term that the sender has not entered yet
+        if message.pre_vote:  # a pre-vote names a term that the sender has not entered yet
             return message.term - 1, 0, message.last_log_index
         return message.term, message.source, message.last_log_index
     if isinstance(message, RequestVoteResponse) and message.granted and not message.pre_vote:
@@ -210,7 +213,10 @@ class InvariantChecker:
             self._write_entries(member, batch.entries)
 
     def _write_entries(self, member: Member, entries: Sequence[Entry]) -> None:
-        """Replace the end of a node's log. An index and a term must always have the same payload and predecessor."""
+        """Write entries to a node's log, replacing any from the same index on, and check the Log Matching property.
+
+        On all nodes, entries with the same index and term must have the same payload and the same preceding term.
+        """
         log = member.written_entries
         kept = entries[0].index - 1
         replaced = log[kept:]
@@ -228,7 +234,7 @@ class InvariantChecker:
         self._check_discarded(replaced)
 
     def _check_persist(self, member: Member, effects: Effects) -> None:
-        """Check that a node has submitted its whole term, vote and log to its disk."""
+        """Queue a step's disk write, if any, and check that the node has no unwritten term, vote or log entry."""
         if effects.persist is not None:
             self._submit(member, effects.persist)
 
@@ -271,12 +277,13 @@ class InvariantChecker:
     def _check_base(self, member: Member, base: Base, *, of_log: bool = False) -> None:
         """Check that a snapshot's metadata (``base``) names a committed entry, with the right term and configuration.
 
-        Only the log of a newly joined node may start with an empty configuration.
+        ``of_log`` means that ``base`` is the start of a node's log. On a newly joined node, that has no configuration.
         """
         if base.index > len(self.committed):
             raise Violation("snapshot_holds_the_prefix", f"node {member.node_id}: {base} is not committed")
         if base.index and base.term != self.committed[base.index - 1].term:
             raise Violation("snapshot_holds_the_prefix", f"{base} for {self.committed[base.index - 1]}")
+
         is_newly_joined = of_log and base.configuration_index == 0 and not base.configuration.members
         if base.configuration != self.configuration_at(base.index) and not is_newly_joined:
             raise Violation("snapshot_holds_the_prefix", f"{base}: not {self.configuration_at(base.index)}")
@@ -305,6 +312,11 @@ class InvariantChecker:
                 current = new
 
     def _check_proposed_change(self, leader: Member, old: Configuration, new: Configuration) -> None:
+        """Check that a leader may append the configuration ``new`` after ``old``.
+
+        New voters must have caught up, no other change may be uncommitted, and the leader must have committed an entry
+        of its own term.
+        """
         kind = _kind_of_change(old, new)
         if kind == "joint":
             self._check_caught_up(leader, old, new)
@@ -319,8 +331,9 @@ class InvariantChecker:
             raise Violation("one_change_at_a_time", f"node {leader.node_id} changes membership before its own commit")
 
     def _check_caught_up(self, leader: Member, old: Configuration, new: Configuration) -> None:
-        """Check that each new voter's disk lags the leader's log by at most one batch (4.2.1)."""
-        needed = len(leader.written_entries) - 1 - leader.core.settings.max_entries_per_append
+        """Check that each new voter's disk lags the leader's log by at most one append (Raft dissertation, 4.2.1)."""
+        entries_before_change = len(leader.written_entries) - 1
+        needed = entries_before_change - leader.core.settings.max_entries_per_append
         for named in new.members:
             if named.node_id in old.voters or named.node_id not in new.voters:
                 continue
@@ -331,6 +344,7 @@ class InvariantChecker:
     # --- Leaders ---
 
     def _check_role(self, member: Member, before: View) -> None:
+        """If a node is a leader after a step, check that it was properly elected and is still entitled to lead."""
         core = member.core
         if core.role != "leader":
             return
@@ -344,7 +358,8 @@ class InvariantChecker:
             self._check_earlier_commits(member)
 
         config = core.configuration
-        if not config.joint and core.configuration_index <= core.commit_index and member.node_id not in config.voters:
+        is_change_complete = not config.joint and core.configuration_index <= core.commit_index
+        if is_change_complete and member.node_id not in config.voters:
             raise Violation("removed_do_not_lead", f"node {member.node_id} is the leader but not a voter")
         self._check_match_indexes(member)
 
@@ -360,6 +375,7 @@ class InvariantChecker:
         if is_quorum(config, voters):
             return
 
+        # The election is invalid. To name the cause, count again with the votes of other incarnations of the members.
         detail = f"node {leader.node_id} leads term {term}, elected by {voters}"
         voters_with_any_disk = []
         for (ballot_term, voter, _), candidate in self.ballots.items():
@@ -377,6 +393,7 @@ class InvariantChecker:
                 return
 
     def _check_match_indexes(self, leader: Member) -> None:
+        """Check that each follower's disk really has the entry that the leader believes it has replicated."""
         for peer, progress in leader.core.progress.items():
             follower = self.members.get(peer)
             if follower is None or follower.incarnation != progress.incarnation or not progress.match:
@@ -391,6 +408,7 @@ class InvariantChecker:
             raise Violation("leader_completeness", f"node {leader.node_id} leads {leader.core.term} without {entry}")
 
     def _check_received(self, member: Member, before: View, message: Message) -> None:
+        """Check how a node has reacted to a vote request or ``TimeoutNow``, and record the heartbeats it receives."""
         core = member.core
         if isinstance(message, RequestVote) and core.voted_for == message.source and not message.pre_vote:
             has_just_voted = before.voted_for != message.source or before.term != core.term
@@ -401,13 +419,14 @@ class InvariantChecker:
         if isinstance(message, TimeoutNow) and core.role == "pre-candidate" and before.role != "pre-candidate":
             raise Violation("told_to_stand", f"node {member.node_id} starts a pre-vote after TimeoutNow")
 
-        # Record the newest round that has reached this member, for ``confirmed_reads``.
+        # ``_check_confirmed`` needs the step at which the newest heartbeat round to reach this node began. That step is
+        # unknown (0) if the leader has sent only snapshot chunks in the round.
         from_leader = (core.term, core.leader_id) == (message.term, message.source)
         if isinstance(message, AppendEntries | InstallSnapshot) and from_leader:
-            round_step = self.rounds.get((message.source, message.term, message.round), 0)  # 0: a chunk came first
+            round_step = self.rounds.get((message.source, message.term, message.round), 0)
             hearing = self.hearing.setdefault((message.source, message.term), {})
-            name = (member.node_id, member.incarnation)
-            hearing[name] = max(round_step, hearing.get(name, 0))
+            receiver = (member.node_id, member.incarnation)
+            hearing[receiver] = max(round_step, hearing.get(receiver, 0))
 
     # --- Messages ---
 
@@ -416,7 +435,7 @@ class InvariantChecker:
         disk = member.disk_hard_state
         for message in effects.send:
             if isinstance(message, ReadIndex | ReadIndexResponse):
-                continue  # their term is irrelevant
+                continue  # these messages promise nothing about the sender's disk
 
             claimed_term, claimed_vote, claimed_length = _claims_of(message)
             lacks_vote = claimed_vote and disk.term == claimed_term and disk.voted_for != claimed_vote
@@ -429,6 +448,7 @@ class InvariantChecker:
                 self._check_transfer_target(member, message)
             if isinstance(message, AppendEntries):
                 self.rounds.setdefault((message.source, message.term, message.round), self.clock)
+                # Only a leader sends appends, so its vote for itself must be durable.
                 if (disk.term, disk.voted_for) != (claimed_term, member.node_id):
                     raise Violation("durable_before_said", f"{message} while the disk has {disk}")
 
@@ -440,10 +460,14 @@ class InvariantChecker:
             raise Violation("handed_over_whole", f"{message}: {len(disk)} of {len(member.written_entries)} entries")
 
     def _check_claimed_length(self, member: Member, message: Message, length: int) -> None:
-        """Check that the entry at ``length`` is durable and, if the message acknowledges it, is the leader's."""
+        """Check a message that claims that its sender's log has ``length`` entries.
+
+        The last of those entries must be on the sender's disk. If the message is an acknowledgement, that entry must
+        also match the leader's.
+        """
         log = member.core.log
         if isinstance(message, RequestVote) and (length, message.last_log_term) != (log.last_index, log.last_term):
-            return  # a request that the disk delayed until the log was replaced is merely stale
+            return  # the log changed while the request waited for a disk write; a stale request is harmless
 
         disk_term = _term_at(member.disk_entries, length)
         if disk_term is None or disk_term != _term_at(member.written_entries, length):
@@ -459,6 +483,7 @@ class InvariantChecker:
     # --- Commits ---
 
     def _check_commit(self, member: Member, before: View) -> None:
+        """Record the entries that a step has committed, and check that they agree with what other nodes committed."""
         core = member.core
         if core.commit_index == before.commit_index:
             return
@@ -477,6 +502,7 @@ class InvariantChecker:
             self._check_new_commit(member)
 
     def _record_commit(self, entry: Entry, term: int) -> None:
+        """Record an entry that is committed for the first time, by a node whose current term is ``term``."""
         if token_of(entry) in self.never:
             raise Violation("honest_outcomes", f"{entry} commits after it was reported as refused or lost")
 
@@ -509,7 +535,9 @@ class InvariantChecker:
 
     def _holders(self, entry: Entry, config: Configuration) -> list[NodeId]:
         """Return the members of ``config`` that have ``entry`` on disk, with no pending write that would truncate it.
-        For a wiped node, the disk of the incarnation that ``config`` lists counts."""
+
+        If a node was wiped, this looks at the disk that it had when it was added to ``config``.
+        """
         holders = []
         for named in config.members:
             member = self.members[named.node_id]
@@ -544,11 +572,11 @@ class InvariantChecker:
         for refused in effects.refused:
             self.refused[refused.token] = refused.reason
             self.reached[f"refused: {refused.reason}"] += 1
-            if refused.token in member.asked:
+            if refused.token in member.asked:  # a membership change or a leadership transfer
                 member.asked.remove(refused.token)
             elif refused.token in member.reads:
                 del member.reads[refused.token]
-            else:
+            else:  # a proposal, which must now never commit
                 answered.append(refused.token)
                 self.never.add(refused.token)
 
@@ -563,6 +591,10 @@ class InvariantChecker:
             self._check_read(member, ready.token, ready.index)
 
     def _check_read(self, member: Member, token: Token, index: int) -> None:
+        """Check that it is linearizable for a node to serve the read ``token`` at log index ``index``.
+
+        The index must be committed, and must cover everything that was committed when the read was requested.
+        """
         core = member.core
         if token not in member.reads:
             raise Violation("honest_outcomes", f"read {token} at {index} is not open")
@@ -608,7 +640,7 @@ class InvariantChecker:
                 raise Violation("honest_outcomes", f"{done} answers no open request")
             member.asked.remove(done.token)
             self.completed[done.token] = done.index
-            if not done.index:
+            if not done.index:  # a leadership transfer writes no log entry
                 self.reached["transfer completed"] += 1
                 continue
 
@@ -635,7 +667,10 @@ class InvariantChecker:
     # --- Applied entries ---
 
     def _check_apply(self, member: Member, effects: Effects) -> None:
-        """Apply the entries that a step releases, which must be committed and durable, and settle their proposals."""
+        """Apply a step's entries to the node's state machine, and record the outcome of the proposals at their indexes.
+
+        Each entry must be the next in order, committed, and on the node's own disk.
+        """
         for entry in effects.apply:
             member.applied += 1
             if entry.index != member.applied or entry != self.committed[entry.index - 1]:

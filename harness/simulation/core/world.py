@@ -46,7 +46,7 @@ class World(Actions):
                     link.clear()
 
     def _complete_writes(self, nodes: Sequence[NodeId]) -> bool:
-        """Complete the log and snapshot writes that these nodes can, and return whether there were any."""
+        """Complete these nodes' pending log and snapshot writes where possible. Return whether any was completed."""
         has_written = False
         for node_id in nodes:
             member = self.members[node_id]
@@ -84,8 +84,10 @@ class World(Actions):
         raise Violation("liveness_leader", f"node {node_id} did not win an election: {self.describe()}")
 
     def win(self, node_id: NodeId, voters: Sequence[NodeId]) -> None:
-        """Elect a node with the votes of ``voters``. Its writes are flushed, but its first messages as leader are
-        dropped."""
+        """Elect a node with the votes of ``voters``, without letting any other node learn that it has won.
+
+        The new leader's writes are flushed, but its first messages are dropped.
+        """
         core = self.core(node_id)
         for _ in range(6 * self.election_ticks):
             self.tick(node_id)
@@ -126,7 +128,10 @@ class World(Actions):
         return leader is not None and all(member.core.leader_id == leader for member in self.named(leader))
 
     def converge(self, chance: random.Random, leader_ticks: int, progress_ticks: int) -> int:
-        """Heal all faults and check that the cluster recovers. Return the number of ticks it took to get a leader."""
+        """Heal all faults and check that the cluster recovers. Return the number of ticks it took to get a leader.
+
+        The cluster has ``leader_ticks`` to agree on a leader, and then ``progress_ticks`` to work off its backlog.
+        """
         self.heal()
         self.repair_disks()
         for member in self.members.values():
@@ -149,14 +154,14 @@ class World(Actions):
 
     def _require_progress(self, leader: NodeId, chance: random.Random) -> None:
         """Check that the leader serves a write and a read, and that all members then have the whole log."""
-        (token,) = self.propose(leader)
-        (reading,) = self.read(leader)
+        (write_token,) = self.propose(leader)
+        (read_token,) = self.read(leader)
         self.settle()
         self.tick_all(self.heartbeat_ticks, chance)
 
-        if token not in self.acknowledged:
+        if write_token not in self.acknowledged:
             raise Violation("liveness_progress", f"a proposal is not committed: {self.describe()}")
-        if reading not in self.released:
+        if read_token not in self.released:
             raise Violation("liveness_reads", f"a read is not answered: {self.describe()}")
         for member in self.named(leader):
             if member.written_entries != self.committed or member.applied != len(self.committed):
@@ -210,8 +215,8 @@ class World(Actions):
                 raise Violation("liveness_steady", f"leader and term changed from {before} to {now}: {self.describe()}")
             before = now
 
-            (token,) = self.propose(leader)
-            (reading,) = self.read(leader)
+            (write_token,) = self.propose(leader)
+            (read_token,) = self.read(leader)
             self.tick_all(1, chance)
-            if token not in self.acknowledged or reading not in self.released:
+            if write_token not in self.acknowledged or read_token not in self.released:
                 raise Violation("liveness_progress", f"leader {leader} does not commit or read: {self.describe()}")

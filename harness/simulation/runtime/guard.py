@@ -52,9 +52,11 @@ def _install_hook() -> None:
 
 @contextmanager
 def forbid_escapes(exempt: Collection[str] = ()) -> Iterator[None]:
-    """Raise ``Escape`` where this thread creates a real resource during the block, unless the caller is one of the
-    modules ``exempt``. Raise it again at the end, because the caller may have caught it. A thread that is not
-    trio's is reported only then."""
+    """Raise ``Escape`` if this thread creates a real socket, thread or child process during the block.
+
+    The modules named in ``exempt`` are allowed to. The exception is raised at the offending call, and again when the
+    block ends in case it was caught. A thread that trio did not start is reported only when the block ends.
+    """
     escapes: list[Escape] = []
 
     def guard(resource: str) -> None:
@@ -63,7 +65,8 @@ def forbid_escapes(exempt: Collection[str] = ()) -> Iterator[None]:
             escapes.append(Escape(f"{module}, line {line}, created a real {resource}: use a simulated one instead"))
             raise escapes[-1]
 
-    def on_new_thread(*_: object) -> None:  # not every Python has an audit event for threads
+    # Not every Python version has an audit event for new threads, so a profile hook detects them.
+    def on_new_thread(*_: object) -> None:
         sys.setprofile(None)
         escapes.append(Escape(f"the real thread {threading.current_thread().name} ran: use a simulated one instead"))
 

@@ -109,9 +109,10 @@ class Network(trio.abc.SocketFactory):
         """Drop a host's sockets without telling their peers, and hold traffic for it until ``power_on``."""
         self._powered_off.add(host)
         sockets = [sock for sock in (*self._open, *self._holding) if sock.process.host == host]
+        # Silence all sockets before closing any: a listener would otherwise reset its unaccepted connections.
         for sock in sockets:
             sock.forget()
-        for sock in sockets:  # a listener also closes the connections that it has not accepted
+        for sock in sockets:
             sock.close()
 
     def power_on(self, host: str) -> None:
@@ -222,6 +223,7 @@ class Socket(trio.socket.SocketType):
         return accepted, accepted.getpeername()
 
     async def connect(self, address: Any) -> None:
+        """Simulate the TCP handshake with ``address``. Wait while the route is cut, and fail if nothing listens."""
         network = self._network
         route = (self.process.host, address[0])
         self.route = route
@@ -256,13 +258,19 @@ class Socket(trio.socket.SocketType):
         return bool(self._has_fin or self._errno)
 
     def read(self, max_bytes: int, /) -> bytes:
+        """Return up to ``max_bytes`` of received data, or b"" at the end of the stream.
+
+        Raises ``BlockingIOError`` if no data has arrived yet, and another ``OSError`` if the connection has failed.
+        """
         if self._received and self.peer is not None:
             data = bytes(self._received[:max_bytes])
             del self._received[:max_bytes]
+            # Reading makes room in the peer's send window.
             self.peer.unread_bytes -= len(data)
             if self.peer._writer is not None:
                 self.peer._wake_writer()
             return data
+
         self._check_open()
         if self._has_fin:
             return b""
@@ -271,7 +279,10 @@ class Socket(trio.socket.SocketType):
         raise BlockingIOError
 
     def write(self, data: bytes, /) -> int:
-        """Send as much as the window allows, and return that number of bytes."""
+        """Send as much of ``data`` as the send window allows, and return the number of bytes sent.
+
+        Raises ``BlockingIOError`` if the window is full.
+        """
         if self._is_closed:
             raise _error(errno.EBADF)
         if self._errno or self.did_shutdown_SHUT_WR:
@@ -287,6 +298,7 @@ class Socket(trio.socket.SocketType):
         for observe in network.on_send:
             observe(self, data)
 
+        # TCP does not preserve write boundaries, so sometimes deliver the data in two segments.
         rest = data
         if network.conditions.split_rate and len(data) > 1:
             random = network._random(self.route)
@@ -365,11 +377,12 @@ class Socket(trio.socket.SocketType):
         clock.call_at(self._last_arrival_s, self._arrive, segment)
 
     def _arrive(self, segment: Segment) -> None:
-        """Hand one of this socket's segments to the peer, or hold it while the route is cut."""
+        """Deliver a segment that this socket has sent to its peer, or hold the segment while the route is cut."""
         network = self._network
         peer = self.peer
         assert peer is not None
 
+        # To keep the stream in order, a segment also waits behind any earlier one that is held or lost.
         is_cut = network.is_cut(self.route)
         if is_cut or self._held or self._has_lost_data:
             if self._is_forgotten:
@@ -401,7 +414,10 @@ class Socket(trio.socket.SocketType):
             self._arrive(segment)
 
     def _probe(self, missed: int) -> None:
-        """Send a keepalive probe, and fail the connection if the peer is gone."""
+        """Send a keepalive probe, and fail the connection if the peer is gone. Otherwise schedule the next probe.
+
+        ``missed`` is the number of consecutive probes that have gone unanswered so far.
+        """
         if self._is_closed or self._errno or self.peer is None:
             return
         network = self._network
@@ -445,12 +461,14 @@ class Socket(trio.socket.SocketType):
             self._send(FIN)
 
     def close(self) -> None:
+        """Close the socket, tell its peer, and wake the tasks that are waiting on it."""
         if self._is_closed:
             return
         self._is_closed = True
         del self._network._open[self]
 
         if self._backlog is not None:
+            # This is a listening socket. The connections that it has not accepted yet are reset.
             del self._network._listeners[self._address]
             for pending in self._backlog:
                 pending._resets_on_close = True

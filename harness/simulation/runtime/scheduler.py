@@ -55,10 +55,14 @@ class VirtualClock(trio.abc.Clock):
         heappush(self._events, (self.now + delay_s, next(self._numbers), function, arguments))
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
-        """Advance until a task can run. Trio calls this only when none can."""
+        """Run scheduled events, advancing virtual time, until a task becomes runnable or ``deadline`` is reached.
+
+        Trio calls this when all tasks are blocked. The result is the real time for which trio should sleep: 0 if there
+        is now work to do, and infinity otherwise.
+        """
         runner = _runner()
         events = self._events
-        if runner.waiting_for_idle:  # ``trio.testing.wait_all_tasks_blocked``
+        if runner.waiting_for_idle:  # a task in ``wait_all_tasks_blocked`` must wake before time advances
             return math.inf
 
         while events and events[0][0] <= deadline:
@@ -132,13 +136,14 @@ class Process:
         runner.runq.paused += 1
 
     def resume(self) -> None:
+        """Continue a paused process, like SIGCONT, and run the tasks and calls that were held back."""
         if not self.is_paused:
             return
         self.is_paused = False
         runner = _runner()
         runner.runq.paused -= 1
         if not runner.runq.paused:
-            runner.runq = deque(runner.runq)
+            runner.runq = deque(runner.runq)  # no process is paused any more, and a plain queue is faster
 
         held = self._held
         self._held = []
