@@ -103,8 +103,11 @@ def rules_version_of(command: Write) -> int:
 
 
 def with_step_limit(command: Write, step_limit: int, rules_version: int = 0) -> Write:
-    """Wrap the command in ``WriteInSteps`` if a limit or a version other than 0 can affect it: if its work depends on
-    the amount of data, or its rules on the version."""
+    """Return the command wrapped in ``WriteInSteps``, or unchanged if neither setting can affect it.
+
+    ``step_limit`` affects commands whose work grows with the amount of data, and ``rules_version`` those whose rules
+    have changed. The wrapper names the oldest rules that give the same result, so that older releases can apply it.
+    """
     session_id, request = in_session(command)
     is_deletion = type(request) is SendAbout and request.kind == "delete"
     is_ban = type(request) is Manage and request.kind == "ban"
@@ -155,6 +158,8 @@ def schema_of(command: Command) -> int:
     declared = DECLARATIONS.get(type(command))
     if declared is None:
         return UNKNOWN
+
+    # A field's value, such as a new ``kind``, may need a later version than the command's type.
     version = declared.since
     for field, values in declared.values.items():
         value = getattr(command, field)

@@ -140,16 +140,21 @@ class Rejected(msgspec.Struct, frozen=True, array_like=True, tag=8):
 
 
 def masks_stored_response(reply: object) -> bool:
-    """Return whether the reply, or any reply in a tuple, is a rejection for a missing or ended login session. Sessions
-    are checked before retries are recognized, so such a reply hides whether an earlier attempt was applied."""
+    """Return whether the reply, or any reply in a tuple, is a rejection for a missing or ended login session.
+
+    Sessions are checked before retries are recognized, so such a reply hides whether an earlier attempt was applied.
+    """
     if isinstance(reply, tuple):
         return any(map(masks_stored_response, reply))
     return isinstance(reply, Rejected) and reply.reason in ("session-ended", "session-needed")
 
 
 def hides_outcome(reply: object, *, has_txn_id: bool) -> bool:
-    """Return whether the reply to a retry leaves open if an earlier attempt was applied. A write without a transaction
-    id is executed again, so any rejection does: the cause may be its own effect, or a later write."""
+    """Return whether this reply to a retry leaves it unknown whether an earlier attempt was applied.
+
+    For a write without a transaction id, every rejection does. Such a write is executed again, and may be rejected
+    because of its own earlier effect or because of a later write.
+    """
     return masks_stored_response(reply) or (isinstance(reply, Rejected) and not has_txn_id)
 
 

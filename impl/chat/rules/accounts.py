@@ -89,7 +89,8 @@ def check_caller(
     session = load_session(state, session_id)
     if session is None or not is_unexpired(session, now_ms):
         return Rejected("session-ended", 0)
-    if getattr(request, "actor", session.user_id) != session.user_id:
+    actor = getattr(request, "actor", session.user_id)  # some requests name no user
+    if actor != session.user_id:
         return Rejected("session-ended", 0)
     if not permits(session, request):
         return Rejected("out-of-scope", 0)
@@ -115,7 +116,7 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
     if type(request) in NEED_WRITE_SCOPE and not _permits_write(session.scope, request):
         return False
 
-    # The token may be restricted to one chat.
+    # The token may be restricted to one chat. An ``only_chat`` of 0 permits all chats.
     if isinstance(request, commands.LookUpUsers | commands.FindUser):
         return True  # needed to display the authors of a chat's messages
     if isinstance(request, commands.CatchUp):
@@ -124,9 +125,11 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
 
 
 def _permits_write(scope: str, request: object) -> bool:
-    """Return whether a scope permits a write. ``post`` has an allow list, so later releases add nothing to it."""
+    """Return whether an API token with this scope may send the write ``request``."""
     if scope != "post":
         return scope == "write"
+
+    # The scope ``post`` has an allow list, so that existing tokens do not gain the commands of later releases.
     if type(request) is commands.SendAbout:
         return request.kind in ("reply", "react")
     return type(request) in (commands.Send, commands.MoveMarker)
@@ -142,6 +145,7 @@ def record_use(state: State, now_ms: int, session_id: int) -> None:
 
 
 def load_session(state: State, session_id: int) -> Session | None:
+    """Return the session with this id, even if it has expired, or None if there is none. The result is cached."""
     session = state.cache.sessions.get(session_id)
     if session is None:
         select = f"{SELECT_SESSION} WHERE session_id = ?"
@@ -163,10 +167,15 @@ def may_administer(state: State, user_id: int) -> bool:
 
 
 def load_auth_mode(state: State) -> AuthMode:
-    """Return the login mode. A handler that changes its tables must reset ``state.cache.auth``."""
+    """Return who administers the cluster and whether callers must log in.
+
+    The result is cached, so a handler that changes the administrators or the claims must reset ``state.cache.auth``.
+    """
     if state.cache.auth is None:
         connection = state.database.conn
         administrators = frozenset(user_id for (user_id,) in connection.execute("SELECT user_id FROM administrators"))
+
+        # A claim is the digest of a secret with which a user can become an administrator.
         (claim,) = connection.execute("SELECT claim FROM claims").fetchone() or ("",)
         offered = frozenset(claim for (claim,) in connection.execute("SELECT claim FROM offered_claims"))
         needs_sessions = bool(claim or offered or administrators)
@@ -182,6 +191,7 @@ def password_hash(state: State, user_id: int) -> str:
 
 
 def save_password(state: State, user_id: int, password: str) -> None:
+    """Store the user's new password hash, and invalidate any reset code of that user."""
     state.database.conn.execute(
         "INSERT OR REPLACE INTO passwords (user_id, password) VALUES (?, ?)", (user_id, password)
     )
@@ -193,21 +203,26 @@ def save_password(state: State, user_id: int, password: str) -> None:
 
 
 def log_in(state: State, progress: Progress, command: commands.LogIn, _session_id: int) -> Reply:
-    """Open a session, unless the password has changed since the API verified it. The command holds its hash."""
+    """Open a session for a user whose password the API has verified against the hash ``command.password``.
+
+    Reject the login if the password has changed since then. A retry returns the session of the first attempt.
+    """
     if not command.password or password_hash(state, command.user_id) != command.password:
         return Rejected("password-changed", 0)
     if existing := _existing_session(state, command.secret):
         return existing
 
+    # Make room by ending the least recently used logins. Sessions with a scope are API tokens, and do not count.
     unexpired = _drop_expired(state, progress.time_ms, command.user_id)
     logins = sorted((session.used_ms, session.session_id) for session in unexpired if not session.scope)
-    kept = MAX_SESSIONS - 1  # the most recently used, which leaves room for the new one
-    for _, session_id in logins[:-kept]:
+    keep_count = MAX_SESSIONS - 1
+    for _, session_id in logins[:-keep_count]:
         delete_sessions(state, "session_id = ?", session_id)
     return _open_session(state, progress, command, command.user_id)
 
 
 def make_token(state: State, progress: Progress, command: commands.MakeToken, _session_id: int) -> Reply:
+    """Create an API token, which is a session with a scope. A retry returns the token of the first attempt."""
     if existing := _existing_session(state, command.secret):
         return existing
     unexpired = _drop_expired(state, progress.time_ms, command.actor)
@@ -216,13 +231,14 @@ def make_token(state: State, progress: Progress, command: commands.MakeToken, _s
         return Rejected("too-many-tokens", 0)
 
     opened = _open_session(state, progress, command, command.actor)
+    # Both values must fit SQLite's 64 bits. An ``ends_ms`` of 0 means that the token never expires.
     ends_ms = min(progress.time_ms + command.lasts_ms, ID_MAX) if command.lasts_ms else 0
     only_chat = command.only_chat if abs(command.only_chat) <= ID_MAX else NO_CHAT
     state.database.conn.execute(
         "INSERT INTO programs (session_id, scope, only_chat, ends_ms) VALUES (?, ?, ?, ?)",
         (opened.session_id, "write" if command.may_write else "read", only_chat, ends_ms),
     )
-    if command.scope:
+    if command.scope:  # "post" or "webhook", which overrides the scope above
         state.database.conn.execute("INSERT INTO narrow_scopes VALUES (?, ?)", (opened.session_id, command.scope))
     update_user_version(state.database.conn)
     return opened
@@ -246,6 +262,7 @@ def _drop_expired(state: State, now_ms: int, user_id: int) -> tuple[Session, ...
 def _open_session(
     state: State, progress: Progress, command: commands.LogIn | commands.MakeToken, user_id: int
 ) -> SessionOpened:
+    """Store a new session for the user, and return the reply that holds its id."""
     new_id = progress.next_id(command.proposed_id)
     progress.last_id = new_id
     state.database.conn.execute(
@@ -256,6 +273,7 @@ def _open_session(
 
 
 def use_session(state: State, progress: Progress, command: commands.UseSession, _session_id: int) -> Done:
+    """Record a use of the session, to postpone its idle timeout. An expired session stays expired."""
     session = load_session(state, command.session_id)
     if session is not None and is_unexpired(session, progress.time_ms):
         record_use(state, progress.time_ms, command.session_id)
@@ -263,6 +281,7 @@ def use_session(state: State, progress: Progress, command: commands.UseSession, 
 
 
 def correct_clock(state: State, progress: Progress, command: commands.CorrectClock, _session_id: int) -> Done:
+    """Record how far the time in new ids is ahead of the true time, after a clock was set back."""
     progress.stamp_ms = max(progress.stamp_ms, min(command.skip_to_ms, TIME_MAX_MS))
     ahead_ms = min(max(command.ahead_ms, 0), progress.stamp_ms)
     progress.correction = Correction(progress.last_id, ahead_ms, progress.stamp_ms)
@@ -272,10 +291,11 @@ def correct_clock(state: State, progress: Progress, command: commands.CorrectClo
 
 
 def set_password(state: State, _progress: Progress, command: commands.SetPassword, session_id: int) -> Reply:
-    current = password_hash(state, command.actor)
-    if current == command.password:  # a retry
+    """Change the caller's password, and end the caller's other sessions."""
+    current_hash = password_hash(state, command.actor)
+    if current_hash == command.password:  # a retry
         return Done()
-    if current != command.before:
+    if current_hash != command.before:  # the hash against which the API verified the old password
         return Rejected("password-changed", 0)
     save_password(state, command.actor, command.password)
     end_sessions_except(state, command.actor, session_id)
@@ -283,6 +303,7 @@ def set_password(state: State, _progress: Progress, command: commands.SetPasswor
 
 
 def reset_password(state: State, _progress: Progress, command: commands.ResetPassword, _session_id: int) -> Reply:
+    """Set a user's password on behalf of an administrator, and end all of that user's sessions."""
     if not may_administer(state, command.actor):
         return Rejected("not-an-administrator", 0)
     if not user_exists(state, command.user_id):
@@ -293,6 +314,7 @@ def reset_password(state: State, _progress: Progress, command: commands.ResetPas
 
 
 def issue_reset_code(state: State, progress: Progress, command: commands.IssueResetCode, _session_id: int) -> Reply:
+    """Give a user a one-time code for setting a new password. Only administrators may do so."""
     if command.actor not in load_administrators(state):
         return Rejected("not-an-administrator", 0)
     if not user_exists(state, command.user_id):
@@ -303,6 +325,7 @@ def issue_reset_code(state: State, progress: Progress, command: commands.IssueRe
 
 
 def redeem_reset_code(state: State, progress: Progress, command: commands.RedeemResetCode, _session_id: int) -> Reply:
+    """Set a user's password if the reset code is valid, and end all of that user's sessions."""
     # A node's claim secret also serves as the reset code of an administrator who is locked out.
     if command.secret in load_auth_mode(state).offered_claims:
         account = find_account(state, commands.FindAccount(command.username))
@@ -313,7 +336,7 @@ def redeem_reset_code(state: State, progress: Progress, command: commands.Redeem
     user_id, ends_ms = reset_codes.find(state, command.username, command.secret)
     if user_id and password_hash(state, user_id) == command.password:  # a retry
         return Done()
-    if progress.time_ms >= ends_ms:  # also for an unknown code, which ends at 0
+    if progress.time_ms >= ends_ms:  # ``ends_ms`` is 0 if the code is unknown or revoked
         return Rejected("wrong-reset-code", 0)
     save_password(state, user_id, command.password)
     end_sessions_except(state, user_id, 0)
@@ -331,6 +354,7 @@ def end_other_sessions(state: State, _progress: Progress, command: commands.EndO
 
 
 def end_sessions_except(state: State, user_id: int, session_id: int) -> None:
+    """End all of the user's sessions and API tokens except ``session_id``. Pass 0 to keep none."""
     delete_sessions(state, "user_id = ? AND session_id != ?", user_id, session_id)
 
 
@@ -343,6 +367,7 @@ def delete_sessions(state: State, condition: str, *values: int) -> None:
 
 
 def set_administrator(state: State, _progress: Progress, command: commands.SetAdministrator, _session_id: int) -> Reply:
+    """Grant the administrator role to a user if ``command.is_one`` is true, and otherwise revoke it."""
     if not may_administer(state, command.actor):
         return Rejected("not-an-administrator", 0)
 
@@ -360,15 +385,18 @@ def set_administrator(state: State, _progress: Progress, command: commands.SetAd
 
 
 def demote(state: State, user_id: int) -> None:
-    """End the administrator role, if the user has it, and the reset codes that depend on it."""
+    """Revoke the user's administrator role, if any, and invalidate the reset codes that the user issued."""
     if state.database.conn.execute("DELETE FROM administrators WHERE user_id = ?", (storable(user_id),)).rowcount:
         state.cache.auth = None
         reset_codes.end_for_issuer(state, user_id)
 
 
 def set_registration(state: State, _progress: Progress, command: commands.SetRegistration, _session_id: int) -> Reply:
+    """Open or close the registration of new users. Only administrators may do so."""
     if command.actor not in load_administrators(state):
         return Rejected("not-an-administrator", 0)
+
+    # ``closed_names`` lists the usernames that cannot be registered, so a wildcard row closes registration.
     connection = state.database.conn
     if command.is_open:
         connection.execute("DELETE FROM closed_names WHERE name = ?", (EVERY_NAME,))
@@ -390,7 +418,11 @@ def is_registration_closed(state: State, session_id: int) -> bool:
 
 
 def ask_for_sessions(state: State, progress: Progress, command: commands.AskForSessions, _session_id: int) -> Reply:
-    """Make login mandatory in a new cluster, by storing its first claim. A retry with the same claim succeeds."""
+    """Make login mandatory in a new cluster, by storing its first claim.
+
+    A claim is the digest of a secret with which a user can become an administrator. A retry with the same claim
+    succeeds.
+    """
     connection = state.database.conn
     is_new_cluster = not progress.last_id
     if command.claim and is_new_cluster and not load_auth_mode(state).needs_sessions:
@@ -404,7 +436,11 @@ def ask_for_sessions(state: State, progress: Progress, command: commands.AskForS
 
 
 def offer_claim(state: State, _progress: Progress, command: commands.OfferClaim, _session_id: int) -> Reply:
-    """Add a node's claim secret to an unclaimed cluster. One that an operator has requested replaces all others."""
+    """Store a node's claim: the digest of a secret with which a user can become an administrator.
+
+    A claim that an operator has requested is accepted whenever login is required, and revokes all other claims. Any
+    other claim is accepted only while the cluster's first claim is still valid.
+    """
     auth = load_auth_mode(state)
     is_allowed = auth.needs_sessions if command.is_requested else bool(auth.claim)
     if not command.claim or not is_allowed:
@@ -427,6 +463,10 @@ def _end_claims(state: State) -> None:
 def claim_administration(
     state: State, _progress: Progress, command: commands.ClaimAdministration, _session_id: int
 ) -> Reply:
+    """Make the caller an administrator if ``command.claim`` is the digest of a node's claim secret.
+
+    Success revokes all claim secrets, so that none can be used afterward.
+    """
     auth = load_auth_mode(state)
     if not command.claim or command.claim not in (auth.claim, *auth.offered_claims):
         return Rejected("wrong-claim", 0)
@@ -440,6 +480,7 @@ def claim_administration(
 
 
 def find_account(state: State, query: commands.FindAccount) -> Rejected | commands.Account:
+    """Look up a user's id and password hash by username. The hash is empty if the user has no password."""
     row = state.database.conn.execute(
         "SELECT user_id, password FROM users LEFT JOIN passwords USING (user_id) WHERE username = ?",
         (query.username,),
@@ -475,6 +516,7 @@ def find_registration(state: State, _query: commands.FindRegistration) -> comman
 
 
 def may_operate(state: State, query: commands.MayOperate) -> Reply:
+    """Check that the caller may change the cluster's membership and take backups."""
     if not may_administer(state, query.actor):
         return Rejected("not-an-administrator", 0)
     return Done()

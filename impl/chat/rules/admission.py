@@ -32,13 +32,13 @@ def _has_row(state: State, table: str, chat_id: int, user_id: int) -> bool:
 
 
 def add_guest(state: State, chat_id: int, user_id: int) -> None:
-    """Make the user a guest of the chat, if it is private."""
+    """Make the user a guest, who may join the private chat. Do nothing if the chat is open."""
     insert = "INSERT OR IGNORE INTO guests (chat_id, user_id) SELECT chat_id, ? FROM private_chats WHERE chat_id = ?"
     state.database.conn.execute(insert, (user_id, chat_id))
 
 
 def add_invitation(state: State, chat_id: int, user_id: int, invited_by: int) -> None:
-    """Make this the user's pending invitation."""
+    """Store a pending invitation from ``invited_by``, which replaces any earlier one, and notify the user."""
     upsert = """
         INSERT INTO invitations (chat_id, user_id, invited_by) VALUES (?, ?, ?)
         ON CONFLICT DO UPDATE SET invited_by = excluded.invited_by
@@ -50,9 +50,16 @@ def add_invitation(state: State, chat_id: int, user_id: int, invited_by: int) ->
 
 
 def remember_admission(state: State, chat_id: int, user_id: int) -> None:
-    """Record why a non-member may join, so that this reason returns if a ban withdraws the next invitation."""
-    if not is_admitted(state, chat_id, user_id) or len(_replaced_inviters(state, chat_id, user_id)) >= MAX_REPLACED:
+    """Save a non-member's current right to join the chat, before a new invitation replaces it.
+
+    If the new inviter is banned later, ``withdraw_invitation`` restores the saved right.
+    """
+    if not is_admitted(state, chat_id, user_id):
         return
+    if len(_replaced_inviters(state, chat_id, user_id)) >= MAX_REPLACED:
+        return
+
+    # A guest without a pending invitation has no inviter, which ``OWN_RIGHT`` stands for.
     connection = state.database.conn
     select = "SELECT invited_by FROM invitations WHERE chat_id = ? AND user_id = ?"
     (inviter,) = connection.execute(select, (chat_id, user_id)).fetchone() or (OWN_RIGHT,)
@@ -60,6 +67,7 @@ def remember_admission(state: State, chat_id: int, user_id: int) -> None:
 
 
 def _replaced_inviters(state: State, chat_id: int, user_id: int) -> set[int]:
+    """Return the senders of the earlier invitations that the user's pending invitation has replaced."""
     select = "SELECT invited_by FROM replaced_invitations WHERE chat_id = ? AND user_id = ?"
     return {inviter for (inviter,) in state.database.conn.execute(select, (chat_id, user_id))}
 
@@ -70,7 +78,10 @@ def _forget_replaced(state: State, chat_id: int, user_id: int, inviter: int) -> 
 
 
 def invitees_of(state: State, chat_id: int, inviter: int, limit: int) -> list[int]:
-    """Return the first users, by id, who have a pending or replaced invitation from this inviter."""
+    """Return up to ``limit`` users whom ``inviter`` has invited to the chat, in order of id.
+
+    An invitation counts if it is pending, or if another user's invitation has replaced it.
+    """
     rows = state.database.conn.execute(
         """
         SELECT user_id FROM invitations INDEXED BY invitations_by_inviter
@@ -85,14 +96,17 @@ def invitees_of(state: State, chat_id: int, inviter: int, limit: int) -> list[in
 
 
 def withdraw_invitation(state: State, chat_id: int, user_id: int, inviter: int, *, is_owner: bool) -> None:
-    """Undo one inviter's invitation. The user keeps any other reason to be admitted."""
-    earlier = _replaced_inviters(state, chat_id, user_id)
-    other_inviters = earlier - {OWN_RIGHT}
-    if inviter in earlier:  # a later invitation has replaced this one, and stays
+    """Withdraw the invitation that ``inviter`` sent to the user, who keeps any other right to join the chat.
+
+    ``is_owner`` says whether the invited user owns the chat.
+    """
+    earlier_inviters = _replaced_inviters(state, chat_id, user_id)
+    other_inviters = earlier_inviters - {OWN_RIGHT}
+    if inviter in earlier_inviters:  # someone else has invited the user since, and that invitation stays
         _forget_replaced(state, chat_id, user_id, inviter)
-    elif other_inviters:  # an earlier invitation takes its place
+    elif other_inviters:  # an earlier invitation becomes pending again
         add_invitation(state, chat_id, user_id, min(other_inviters))
-    elif OWN_RIGHT in earlier or is_owner:  # the user needs no invitation, and stays a guest
+    elif OWN_RIGHT in earlier_inviters or is_owner:  # the user needs no invitation, and stays a guest
         end_invitation(state, chat_id, user_id)
     else:
         revoke(state, chat_id, user_id)
@@ -108,7 +122,7 @@ def end_invitation(state: State, chat_id: int, user_id: int) -> bool:
 
 
 def revoke(state: State, chat_id: int, user_id: int) -> None:
-    """Make a non-member neither invited nor a guest."""
+    """Take away a non-member's pending invitation and right to join the private chat."""
     end_invitation(state, chat_id, user_id)
     state.database.conn.execute("DELETE FROM guests WHERE chat_id = ? AND user_id = ?", (chat_id, user_id))
 
@@ -132,6 +146,7 @@ def announce(state: State, user_ids: Iterable[int]) -> None:
 def list_users(
     state: State, query: commands.ListBans | commands.ListInvited, membership: Membership
 ) -> commands.Members:
+    """Return a page of the chat's banned users for ``ListBans``, or of its invited users for ``ListInvited``."""
     table = "bans" if isinstance(query, commands.ListBans) else "invitations"
     rows = state.database.conn.execute(
         f"SELECT user_id FROM {table} WHERE chat_id = ? AND user_id > ? ORDER BY user_id LIMIT ?",
@@ -141,6 +156,7 @@ def list_users(
 
 
 def list_invitations(state: State, query: commands.ListInvitations) -> commands.Invitations:
+    """Return a page of the caller's pending invitations, in order of chat id."""
     rows = state.database.conn.execute(
         """
         SELECT chat_id, name, EXISTS (SELECT 1 FROM private_chats WHERE chat_id = chats.chat_id), invited_by

@@ -48,6 +48,7 @@ RANKS: Final = {"member": NO_ROLE, "moderator": MODERATOR, "owner": OWNER}
 
 
 def create_user(state: State, progress: Progress, command: commands.CreateUser, new_id: int) -> Reply:
+    """Create a user, unless the username is in use or belonged to an account that was closed."""
     connection = state.database.conn
     taken = connection.execute(
         "SELECT 1 FROM users WHERE username = ? UNION ALL SELECT 1 FROM closed_names WHERE name = ?",
@@ -63,6 +64,7 @@ def create_user(state: State, progress: Progress, command: commands.CreateUser, 
 
 
 def create_chat(state: State, progress: Progress, command: commands.CreateChat, new_id: int) -> Reply:
+    """Create a chat with the caller as its owner and only member."""
     if not user_exists(state, command.actor):
         return Rejected("unknown-user", progress.users)
     state.database.conn.execute("INSERT INTO chats (chat_id, name) VALUES (?, ?)", (new_id, command.name))
@@ -71,6 +73,8 @@ def create_chat(state: State, progress: Progress, command: commands.CreateChat, 
 
     if not command.private:
         return commands.ChatCreated(new_id, as_of=1)
+
+    # A private chat is created open, and its second message makes it private.
     second_message = commands.MakePrivate(command.actor, new_id, command.txn_id)
     creator = Membership(user_exists=True, as_of=1, is_member=True)
     make_private(state, progress, second_message, progress.next_id(new_id), creator)
@@ -78,6 +82,7 @@ def create_chat(state: State, progress: Progress, command: commands.CreateChat, 
 
 
 def open_direct(state: State, progress: Progress, command: commands.OpenDirect, new_id: int) -> Reply:
+    """Return the direct chat between the caller and another user, and create it if they have none."""
     if not user_exists(state, command.actor):
         return Rejected("unknown-user", progress.users)
     if not user_exists(state, command.user_id):
@@ -94,7 +99,7 @@ def open_direct(state: State, progress: Progress, command: commands.OpenDirect, 
     connection.execute("INSERT INTO private_chats (chat_id) VALUES (?)", (new_id,))
     _post_first(state, progress, command, new_id, kind="direct", text=str(command.user_id))
 
-    # The members come first, because a trigger on ``direct_chats`` marks their rows.
+    # Add the members first: the insert into ``direct_chats`` fires a trigger that sets ``is_direct`` in their rows.
     for user_id in dict.fromkeys(pair):  # both may be the same user
         _add_member(state, new_id, user_id)
     connection.execute("INSERT INTO direct_chats (chat_id, one, other) VALUES (?, ?, ?)", (new_id, *pair))
@@ -109,18 +114,21 @@ def send(state: State, progress: Progress, command: commands.Send, new_id: int, 
 def send_about(
     state: State, progress: Progress, command: commands.SendAbout, new_id: int, membership: Membership
 ) -> Reply:
-    """Reply to a message, react to it, edit it or delete it."""
+    """Reply to the message ``command.seq``, react to it, edit it or delete it.
+
+    Deleting a message with many edits takes several log entries. Each but the last returns ``DoneInPart``.
+    """
     state.cache.flush()
-    accepts_reaction = command.kind == "delete" and state.rules_version >= commands.RULES_V6
-    kinds = "('text', 'reply', 'react')" if accepts_reaction else "('text', 'reply')"
-    about = state.database.conn.execute(
+    may_target_reaction = command.kind == "delete" and state.rules_version >= commands.RULES_V6
+    kinds = "('text', 'reply', 'react')" if may_target_reaction else "('text', 'reply')"
+    target = state.database.conn.execute(
         f"SELECT author, {IS_EMPTY} FROM messages WHERE chat_id = ? AND seq = ? AND kind IN {kinds}",
         (command.chat_id, storable(command.seq)),
     ).fetchone()
-    if about is None:
+    if target is None:
         return Rejected("no-such-message", membership.as_of)
 
-    author, is_deleted = about
+    author, is_deleted = target
     is_own = author == command.actor
     if command.kind == "edit" and not is_own:
         return Rejected("not-the-author", membership.as_of)
@@ -131,11 +139,11 @@ def send_about(
 
     if command.kind == "delete":
         key = command.chat_id, command.seq
-        # The oldest edits go first, so the message reads the same until the last step.
-        last_id = steps.last_of_step(state, "message_id", f"{EDITS_OF} ORDER BY message_id", *key)
-        state.cache.erase_texts(f"{EDITS_OF} AND message_id <= ?", *key, last_id or ID_MAX)
-        if last_id:
-            steps.record_erasure(state, progress)  # the last step may never come
+        # Erase the oldest edits first, so that the displayed text stays the same until the last step.
+        stop_id = steps.last_of_step(state, "message_id", f"{EDITS_OF} ORDER BY message_id", *key)
+        state.cache.erase_texts(f"{EDITS_OF} AND message_id <= ?", *key, stop_id or ID_MAX)
+        if stop_id:  # more edits remain
+            steps.record_erasure(state, progress)  # the last step, which posts the deletion, may never come
             return commands.DoneInPart(0)
         state.cache.erase_texts("WHERE chat_id = ? AND seq = ?", *key)
     return _post(state, progress, command, membership, new_id, kind=command.kind, text=command.text)
@@ -195,17 +203,18 @@ def _post(
     kind: str,
     text: str,
 ) -> Posted:
-    """Append one message to an existing chat."""
+    """Append the caller's message to an existing chat, and return the reply with its sequence number and id."""
     seq = membership.as_of + 1
     state.cache.add_message((new_id, command.chat_id, seq, kind, command.actor, command.txn_id, text))
     progress.last_id = new_id
-    return Posted(seq, new_id, seq)
+    return Posted(seq, new_id, as_of=seq)
 
 
 # --- membership and permissions ---------------------------------------------------------------------------------
 
 
 def join(state: State, progress: Progress, command: commands.Join, new_id: int, membership: Membership) -> Reply:
+    """Add the caller to a chat, unless the caller is banned or lacks an invitation to a private chat."""
     if membership.is_member:
         return Unchanged(membership.as_of)
     chat_id = command.chat_id
@@ -217,7 +226,8 @@ def join(state: State, progress: Progress, command: commands.Join, new_id: int, 
 
     was_invited = admission.end_invitation(state, chat_id, user_id)
     if was_invited:
-        admission.add_guest(state, chat_id, user_id)  # the chat may have been open when the user was invited
+        # Only guests may rejoin a private chat, and an invitation sent while the chat was open added no guest.
+        admission.add_guest(state, chat_id, user_id)
     _add_member(state, chat_id, user_id)
     return _post(state, progress, command, membership, new_id, kind="join", text="")
 
@@ -229,6 +239,7 @@ def may_join(state: State, chat_id: int, user_id: int) -> bool:
 
 
 def decline(state: State, progress: Progress, command: commands.Decline, new_id: int, membership: Membership) -> Reply:
+    """Decline the caller's pending invitation to a chat, which gives up the right to join it if it is private."""
     was_invited = admission.end_invitation(state, command.chat_id, command.actor)
     if not was_invited:
         return Unchanged(membership.as_of)
@@ -238,13 +249,14 @@ def decline(state: State, progress: Progress, command: commands.Decline, new_id:
 
 
 def leave(state: State, progress: Progress, command: commands.Leave, new_id: int, membership: Membership) -> Reply:
+    """Remove the caller from a chat. A direct chat cannot be left."""
     if not membership.is_member:
         return Unchanged(membership.as_of)
     if is_direct(state, command.chat_id):
         return Rejected("not-allowed", membership.as_of)
 
     _end_membership(state, command.chat_id, command.actor)
-    # A member who was a guest only implicitly needs a row now, to be able to rejoin.
+    # Rejoining a private chat needs a row in ``guests``. Members of the chats in ``implicit_guests`` get it only now.
     state.database.conn.execute(
         "INSERT OR IGNORE INTO guests (chat_id, user_id) SELECT chat_id, ? FROM implicit_guests WHERE chat_id = ?",
         (command.actor, command.chat_id),
@@ -255,6 +267,7 @@ def leave(state: State, progress: Progress, command: commands.Leave, new_id: int
 def make_private(
     state: State, progress: Progress, command: commands.MakePrivate, new_id: int, membership: Membership
 ) -> Reply:
+    """Restrict a chat to its guests: the owner, the current members and invited users."""
     connection = state.database.conn
     chat_id = command.chat_id
     if _rank_of(state, chat_id, command.actor) < MODERATOR:
@@ -263,7 +276,7 @@ def make_private(
     if not was_open:
         return Unchanged(membership.as_of)
 
-    # The members become guests. If there are too many for one entry, a single row stands for all of them.
+    # If there are too many members to copy in one log entry, only mark the chat. ``leave`` then adds each guest.
     if steps.exceeds_limit(state, "members WHERE chat_id = ?", chat_id):
         connection.execute("INSERT INTO implicit_guests (chat_id) VALUES (?)", (chat_id,))
     else:
@@ -274,6 +287,7 @@ def make_private(
 
 
 def invite(state: State, progress: Progress, command: commands.Invite, new_id: int, membership: Membership) -> Reply:
+    """Invite a user to a chat, and post a message that says so."""
     if is_direct(state, command.chat_id):
         return Rejected("not-allowed", membership.as_of)
     chat_id = command.chat_id
@@ -281,11 +295,14 @@ def invite(state: State, progress: Progress, command: commands.Invite, new_id: i
     if admission.is_banned(state, chat_id, user_id):
         return Rejected("banned", membership.as_of)
 
+    # Earlier rules keep no pending invitations; they only add the user to the guests, who may join a private chat.
     if state.rules_version >= commands.RULES_V6 and user_id > 0 and not _is_member(state, chat_id, user_id):
         if state.rules_version >= commands.RULES_V7:
             admission.remember_admission(state, chat_id, user_id)
         admission.add_invitation(state, chat_id, user_id, command.actor)
-    if user_id == command.user_id:  # else the id is out of range, and cannot belong to a user
+
+    is_id_in_range = user_id == command.user_id  # ``storable`` replaces an id that exceeds 64 bits
+    if is_id_in_range:
         admission.add_guest(state, chat_id, user_id)
     return _post(state, progress, command, membership, new_id, kind="invite", text=str(command.user_id))
 
@@ -306,7 +323,8 @@ def manage(state: State, progress: Progress, command: commands.Manage, new_id: i
     is_member = _is_member(state, chat_id, user_id)
     if kind in commands.ROLES and not is_member:
         return Rejected("no-such-member", membership.as_of)
-    if user_id != command.user_id:  # an id out of range has no rows, but its stand-in may be a guest
+    # ``storable`` turns an id beyond 64 bits into 0. Stop here, or the command would act on the rows of id 0.
+    if user_id != command.user_id:
         return Unchanged(membership.as_of)
 
     if kind == "ban":
@@ -321,7 +339,10 @@ def manage(state: State, progress: Progress, command: commands.Manage, new_id: i
 
 
 def _change_user(state: State, kind: str, chat_id: int, user_id: int, *, rank: int, is_member: bool) -> bool:
-    """Apply an authorized ``Manage`` other than a ban. Return whether there was anything to change."""
+    """Remove, uninvite or unban the user, or assign a role, as ``kind`` says. Return whether anything changed.
+
+    ``rank`` and ``is_member`` describe that user. The caller has checked the permissions.
+    """
     match kind:
         case "remove" if is_member:
             _end_membership(state, chat_id, user_id)
@@ -338,28 +359,35 @@ def _change_user(state: State, kind: str, chat_id: int, user_id: int, *, rank: i
 
 
 def _ban(state: State, progress: Progress, command: commands.Manage, new_id: int, membership: Membership) -> Reply:
-    """Exclude a user at once, withdraw the user's invitations in steps, and post the ban with the last step."""
+    """Ban a user from a chat, and withdraw the invitations that the user has sent.
+
+    The ban takes effect at once, but the withdrawals may take several log entries. Each but the last returns
+    ``DoneInPart``, and the last posts the ban message.
+    """
     chat_id = command.chat_id
     user_id = command.user_id
-    count = steps.items_per_step(state, steps.WITHDRAWAL_UNITS)
+    step_size = steps.items_per_step(state, steps.WITHDRAWAL_UNITS)
     invitees = []
     if state.rules_version >= commands.RULES_V7:
-        invitees = admission.invitees_of(state, chat_id, user_id, count + 1)
-    if user_id <= 0 or (admission.is_banned(state, chat_id, user_id) and not invitees):
+        invitees = admission.invitees_of(state, chat_id, user_id, step_size + 1)  # one extra shows if more remain
+
+    if user_id <= 0:  # no user has such an id
+        return Unchanged(membership.as_of)
+    if admission.is_banned(state, chat_id, user_id) and not invitees:
         return Unchanged(membership.as_of)
 
     if _is_member(state, chat_id, user_id):
         removal = msgspec.structs.replace(command, kind="remove", txn_id="")
         manage(state, progress, removal, new_id, membership)
-        # The removal has posted a message, which the ban's follows.
+        # The removal has posted a message, so the ban message needs the next id and sequence number.
         new_id = progress.next_id(new_id)
         membership = Membership(user_exists=True, as_of=membership.as_of + 1, is_member=True)
     admission.ban(state, chat_id, user_id)
 
     owner = owner_of(state, chat_id)
-    for invitee in invitees[:count]:
+    for invitee in invitees[:step_size]:
         admission.withdraw_invitation(state, chat_id, invitee, user_id, is_owner=invitee == owner)
-    if len(invitees) > count:
+    if len(invitees) > step_size:
         return commands.DoneInPart(0)
     return _post(state, progress, command, membership, new_id, kind="ban", text=str(user_id))
 
@@ -376,6 +404,7 @@ def _add_member(state: State, chat_id: int, user_id: int) -> None:
 
 
 def _end_membership(state: State, chat_id: int, user_id: int) -> None:
+    """Remove the user from the chat's members. A moderator loses the role, but the owner keeps it."""
     row = (chat_id, user_id)
     connection = state.database.conn
     connection.execute("DELETE FROM members WHERE chat_id = ? AND user_id = ?", row)
@@ -384,6 +413,7 @@ def _end_membership(state: State, chat_id: int, user_id: int) -> None:
 
 
 def _give_role(state: State, chat_id: int, user_id: int, role: str) -> None:
+    """Set the user's role in the chat. A new owner replaces the previous one, and a plain member has no row."""
     connection = state.database.conn
     if role == "owner":
         connection.execute("DELETE FROM roles INDEXED BY owners WHERE chat_id = ? AND role = 'owner'", (chat_id,))
@@ -409,7 +439,7 @@ def is_direct(state: State, chat_id: int) -> bool:
 
 
 def owner_of(state: State, chat_id: int) -> int:
-    """Return the owner of an existing chat; 0 for a direct chat."""
+    """Return the id of a chat's owner: its creator, unless the role was transferred. Return 0 for a direct chat."""
     state.cache.flush()
     (owner,) = state.database.conn.execute(
         """
@@ -434,7 +464,7 @@ def successor_of(state: State, chat_id: int, owner: int) -> int:
 
 
 def _pending_successor(state: State, chat_id: int) -> int:
-    """Return the user to whom an existing chat has passed because its stored owner's account is closed, or else 0."""
+    """Return the user who inherits the chat if its stored owner's account is closed, and otherwise 0."""
     owner = owner_of(state, chat_id)
     if not owner or user_exists(state, owner):
         return 0
@@ -442,7 +472,10 @@ def _pending_successor(state: State, chat_id: int) -> int:
 
 
 def settle_succession(state: State, chat_id: int) -> None:
-    """Store the owner that queries already show, before a command depends on it or changes who the successor is."""
+    """If the account of the chat's owner is closed, store the successor as the new owner.
+
+    Queries compute the successor each time. Call this before a write that checks roles or changes the members.
+    """
     if successor := _pending_successor(state, chat_id):
         _give_role(state, chat_id, successor, "owner")
 
@@ -451,6 +484,7 @@ def settle_succession(state: State, chat_id: int) -> None:
 
 
 def list_chats(state: State, query: commands.ListChats) -> Reply:
+    """Return a page of the caller's chats, in order of chat id."""
     after, limit = bounds_of(query.page)
     rows = state.database.conn.execute(
         f"""
@@ -473,6 +507,10 @@ def list_members(state: State, query: commands.ListMembers, membership: Membersh
 
 
 def list_roles(state: State, query: commands.ListRoles, membership: Membership) -> commands.Roles:
+    """Return the chat's owner and a page of its moderators.
+
+    If the stored owner's account is closed, the user who inherits the chat is reported as the owner.
+    """
     owner = _pending_successor(state, query.chat_id) or owner_of(state, query.chat_id)
     moderators = state.database.conn.execute(
         """
@@ -485,6 +523,7 @@ def list_roles(state: State, query: commands.ListRoles, membership: Membership) 
 
 
 def read_messages(state: State, query: commands.ReadMessages, membership: Membership) -> commands.Messages:
+    """Return up to ``query.limit`` messages after the sequence number ``query.after``, oldest first."""
     # No sequence number exceeds as_of, so clamping both numbers changes nothing and keeps them within 64 bits.
     after = min(max(query.after, 0), membership.as_of)
     limit = min(max(query.limit, 0), membership.as_of - after)
@@ -505,6 +544,8 @@ def read_messages(state: State, query: commands.ReadMessages, membership: Member
 
 
 def catch_up(state: State, query: commands.CatchUp) -> Rejected | commands.Missed:
+    """Return the next messages that a subscriber has missed since the message id ``query.position``."""
+    # A restore from a backup invalidates the positions after that backup. ``ID_MAX`` asks only for new messages.
     if query.position != ID_MAX and not is_in_history(query.position, state.progress.epochs, state.progress.last_id):
         return Rejected("cluster-restored", 0)
 

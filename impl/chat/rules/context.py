@@ -79,9 +79,10 @@ def user_exists(state: State, user_id: int) -> bool:
 
 
 def membership_of(state: State, user_id: int, chat_id: int) -> Membership:
+    """Look up whether the user exists and is a member of the chat, and how many messages the chat has."""
     length = state.cache.length_for(chat_id, user_id)
-    if length:
-        return Membership(True, length, True)
+    if length:  # only members are cached
+        return Membership(user_exists=True, as_of=length, is_member=True)
 
     state.cache.flush()
     row = state.database.conn.execute(

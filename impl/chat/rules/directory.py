@@ -20,6 +20,7 @@ def find_user(state: State, query: commands.FindUser) -> commands.Users:
 
 
 def look_up_users(state: State, query: commands.LookUpUsers) -> commands.Users:
+    """Return the users with the given ids, in order of id. Unknown ids are omitted."""
     select = f"{SELECT_USERS} WHERE user_id = ?"
     rows: list[tuple[Any, ...]] = []
     for user_id in sorted(set(map(storable, query.user_ids))):
@@ -28,6 +29,7 @@ def look_up_users(state: State, query: commands.LookUpUsers) -> commands.Users:
 
 
 def list_users(state: State, query: commands.ListUsers) -> commands.Users:
+    """Return a page of the users whose names begin with ``query.prefix`` and sort after ``query.after``."""
     _, limit = bounds_of(commands.Page(0, query.limit))
 
     # No UTF-8 text has the byte 0xff, so the upper bound follows every name with the prefix.
@@ -53,6 +55,7 @@ def list_administrators(state: State, query: commands.ListAdministrators) -> com
 
 
 def list_open_chats(state: State, query: commands.ListOpenChats) -> commands.OpenChats:
+    """Return a page of the chats that need no invitation, and say for each whether the caller is a member."""
     rows = state.database.conn.execute(
         """
         SELECT open_chats.chat_id, name, coalesce(topic, ''),

@@ -74,8 +74,10 @@ class WithinBudget(msgspec.Struct, frozen=True, array_like=True, tag=41):
 
 
 def advance_time(progress: Progress, proposed_id: int) -> None:
-    """Advance the replicated clock by the time that has passed between the latest leader timestamp seen so far and the
-    timestamp in ``proposed_id``, but by at most ``LOG_TIME_STEP_MS``."""
+    """Advance the replicated clock by the time between the latest leader timestamp and that in ``proposed_id``.
+
+    The step is capped at ``LOG_TIME_STEP_MS``, which limits how much can expire if a leader's clock is wrong.
+    """
     stamp_ms = proposed_id >> TIME_SHIFT
     passed_ms = stamp_ms - progress.stamp_ms
     if passed_ms > 0:
@@ -84,8 +86,10 @@ def advance_time(progress: Progress, proposed_id: int) -> None:
 
 
 def execute(state: State, progress: Progress, command: Write, scope: bytes, proposed_id: int) -> Reply:
-    """Authorize and apply one write, and return its reply. ``scope`` is its idempotency key, and ``proposed_id`` is the
-    id that the leader proposed for its entry."""
+    """Authorize and apply one write, and return its reply.
+
+    ``scope`` is the write's idempotency key, and ``proposed_id`` is the id that the leader proposed for its log entry.
+    """
     session_id, request = in_session(command)
     state.step_limit = command.step_limit if type(command) is commands.WriteInSteps else 0
     state.rules_version = commands.rules_version_of(command)
@@ -94,6 +98,7 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
     if reply is None:
         if session_id:
             accounts.record_use(state, progress.time_ms, session_id)
+
         if isinstance(request, REGISTRATIONS) and _rejects_registration(state, progress, scope, session_id):
             reply = Rejected("registration-closed", 0)
         elif is_transaction(request):
@@ -105,7 +110,7 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
         else:
             reply = HANDLERS[type(request)](state, progress, request, session_id)
             if type(request) is commands.Register:
-                return reply  # ``_execute_once`` has counted it
+                return reply  # ``register`` has already counted any rejection
 
     if isinstance(reply, Rejected):
         progress.rejections += 1
@@ -125,23 +130,24 @@ def _rejects_registration(state: State, progress: Progress, scope: bytes, sessio
 
 def _execute_once(state: State, progress: Progress, command: Transaction, scope: bytes, proposed_id: int) -> Reply:
     """Return the response stored under the idempotency key ``scope``, or apply the command and store its response."""
-    body = body_of(command)
+    request_digest = body_of(command)
     stored = idempotency.stored_response(state, scope, idempotency.horizon_ms(progress))
     if stored is not None:
-        if stored.body != body:
+        if stored.body != request_digest:  # the same transaction id, but a different request
             progress.rejections += 1
-            length = progress.users
+            as_of = progress.users
             if is_on_chat(command):
-                length = membership_of(state, command.actor, command.chat_id).as_of
-            return Rejected("transaction-reused", length)
+                as_of = membership_of(state, command.actor, command.chat_id).as_of
+            return Rejected("transaction-reused", as_of)
         progress.repeated_answers += 1
         return decode_reply(stored.reply)
 
     reply = run_transaction(state, progress, command, progress.next_id(proposed_id))
     if isinstance(reply, Rejected):
         progress.rejections += 1
-    if type(reply) is not commands.DoneInPart:  # the next step repeats the transaction id
-        idempotency.store_response(state, progress, scope, body, reply)
+    # Unfinished work is continued under the same transaction id, and a stored response would prevent that.
+    if type(reply) is not commands.DoneInPart:
+        idempotency.store_response(state, progress, scope, request_digest, reply)
     return reply
 
 
@@ -152,19 +158,20 @@ def run_transaction(state: State, progress: Progress, command: Transaction, new_
         return handler(state, progress, command, new_id)
 
     membership = membership_of(state, command.actor, command.chat_id)
-    both_exist = membership.user_exists and membership.as_of > 0  # the user and the chat
-    if both_exist and state.rules_version >= commands.RULES_V6:
+    user_and_chat_exist = membership.user_exists and membership.as_of > 0  # every chat has at least one message
+    if user_and_chat_exist and state.rules_version >= commands.RULES_V6:
         chats.settle_succession(state, command.chat_id)
-    if membership.is_member or (both_exist and isinstance(command, OPEN_TO_ALL)):
+    if membership.is_member or (user_and_chat_exist and isinstance(command, OPEN_TO_ALL)):
         return handler(state, progress, command, new_id, membership)
     return _reject_outsider(membership)
 
 
 def register(state: State, progress: Progress, command: commands.Register, _session_id: int) -> Reply:
+    """Create a user with a password. A retry returns the stored response and leaves the password unchanged."""
     create = commands.CreateUser(command.txn_id, command.username, command.proposed_id)
-    last_id = progress.last_id
+    previous_id = progress.last_id
     reply = _execute_once(state, progress, create, scope_of(create), command.proposed_id)
-    if isinstance(reply, commands.UserCreated) and progress.last_id > last_id:  # not a retry
+    if isinstance(reply, commands.UserCreated) and progress.last_id > previous_id:  # a retry assigns no id
         accounts.save_password(state, reply.user_id, command.password)
     return reply
 
@@ -193,7 +200,7 @@ def query(state: State, query: commands.Query) -> Reply:
 
 
 def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMITS) -> bool:
-    """Return whether a query is cheap enough to run on the event loop. One that is not listed here is long."""
+    """Return whether a query is cheap enough to run on the event loop. Unlisted query types are not."""
     if isinstance(query, WithinBudget):
         query = query.query
     _, request = in_session(query)
@@ -214,7 +221,8 @@ def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMI
         case commands.LookUpUsers(user_ids=user_ids):
             return len(user_ids) <= limits.max_items_in_place
         case commands.CatchUp(cursor=cursor):
-            return cursor is None  # later steps take turns with those of all other subscribers
+            # Only a subscriber's first step, which has no cursor. Later steps take turns with other subscribers.
+            return cursor is None
         case _:
             return isinstance(
                 request, commands.FindUser | commands.FindOwnChat | commands.MaySearch | commands.AccountQuery
@@ -222,7 +230,7 @@ def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMI
 
 
 def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker | commands.SetMuted) -> Reply:
-    """Run the handler of a request whose reply is not stored for retries: a query or one of ``ON_MEMBERSHIP``."""
+    """Authorize and run a query, ``MoveMarker`` or ``SetMuted``, whose replies are not stored for retries."""
     handler = HANDLERS[type(query)]
     if not is_on_chat(query):
         if _lacks_actor(state, query):
@@ -258,11 +266,15 @@ def redact(state: State, command: commands.Command, reply: Reply) -> Reply:
 
 
 def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> int:
-    """Return how much of a chat's ``length`` a user may see: all for a member, the length at departure for a former
-    member or a user who declined an invitation, and otherwise 0."""
+    """Return the chat length that may be revealed to a user, given the true ``length``.
+
+    A member sees the true length. A user who left, was removed or declined an invitation sees the length at that
+    moment. Anyone else sees 0.
+    """
     state.cache.flush()
 
-    # Find the latest event that shows whether the user was a member: one by the user, or one about the user.
+    # The latest event that involves the user shows whether the user was a member. The first subquery finds the user's
+    # own last event. The second finds the last that names the user: a removal, or the start of a direct chat.
     row = state.database.conn.execute(
         """
         SELECT * FROM (
@@ -286,11 +298,15 @@ def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> in
 
 
 def send_one(state: State, progress: Progress, command: Write, scope: bytes, proposed_id: int) -> Posted | None:
-    """Fast path: apply a ``Send`` that is no retry and whose author is a cached chat member; else return None."""
+    """Apply a plain message on the fast path, or return None without any effect if the command does not qualify.
+
+    It qualifies if it is an authorized ``Send``, its idempotency key ``scope`` is new, and its author is cached as a
+    member of the chat.
+    """
     session_id, send = in_session(command)
     if type(send) is not commands.Send or not state.cache.is_new(scope):
         return None
-    length = state.cache.length_for(send.chat_id, send.actor)
+    length = state.cache.length_for(send.chat_id, send.actor)  # 0 unless the membership is cached
     if not length or accounts.check_caller(state, progress.time_ms, session_id, send) is not None:
         return None
 
@@ -309,9 +325,10 @@ def send_one(state: State, progress: Progress, command: Write, scope: bytes, pro
 def send_all(
     state: State, progress: Progress, writes: Sequence[Write], scopes: Sequence[bytes], proposed_id: int
 ) -> tuple[Posted, ...] | None:
-    """Fast path: apply a non-empty batch of plain messages at once, or return None without any effect.
+    """Apply a non-empty batch of plain messages on the fast path, or return None without any effect.
 
-    All must be new, and sent to one chat by one cached member in one session. Then they pass the same checks.
+    The idempotency keys in ``scopes`` must all be new, and the messages must be sent to one chat by one cached member
+    in one session. Authorizing the first message then authorizes them all.
     """
     session_id, first = in_session(writes[0])
     sends = _uniform_sends(writes, session_id)
@@ -320,7 +337,7 @@ def send_all(
 
     actor = sends[0].actor
     chat_id = sends[0].chat_id
-    length = state.cache.length_for(chat_id, actor)
+    length = state.cache.length_for(chat_id, actor)  # 0 unless the membership is cached
     first_id = progress.next_id(proposed_id)
     last_id = first_id + len(sends) - 1
     if not length or last_id > ID_MAX:
@@ -338,8 +355,9 @@ def send_all(
             for reply, send in zip(replies, sends, strict=True)
         ]
     )
-    bodies = [body_of_send(send.text) for send in sends]
-    state.cache.add_new_responses(scopes, bodies, [encode_reply(reply) for reply in replies], progress.time_ms)
+
+    digests = [body_of_send(send.text) for send in sends]
+    state.cache.add_new_responses(scopes, digests, [encode_reply(reply) for reply in replies], progress.time_ms)
     progress.last_id = last_id
     return replies
 

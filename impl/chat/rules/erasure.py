@@ -42,6 +42,10 @@ CHAT_TABLES: Final = ("chats", "private_chats", "roles", "topics")
 
 
 def close_account(state: State, progress: Progress, command: commands.CloseAccount, _session_id: int) -> Reply:
+    """Close the caller's own account, or another user's if the caller is an administrator.
+
+    A large account takes several log entries. Each but the last returns ``DoneInPart``.
+    """
     user_id = command.user_id
     if command.actor != user_id and not accounts.may_administer(state, command.actor):
         return Rejected("not-an-administrator", 0)
@@ -60,52 +64,60 @@ def close_account(state: State, progress: Progress, command: commands.CloseAccou
 
 
 def _remove_account(state: State, progress: Progress, user_id: int, proposed_id: int) -> bool:
-    """Do one step of closing an account, and return whether it was the last. The user's own row goes last, because the
-    command does nothing for a user who no longer exists."""
+    """Delete as much of a user's data as one log entry allows, and return whether the account is gone."""
     if not _leave_chats(state, progress, user_id, proposed_id):
         return False
     if not steps.delete_rows(state, "markers WHERE user_id = ?", "user_id, chat_id", user_id):
         return False
     if not steps.delete_rows(state, "invitations WHERE user_id = ?", "chat_id, user_id", user_id):
         return False
-    if not steps.delete_rows(state, "mutes WHERE user_id = ?", "user_id, chat_id", user_id):  # of direct chats
+    # Leaving a chat deletes its mute setting, so only those of direct chats remain.
+    if not steps.delete_rows(state, "mutes WHERE user_id = ?", "user_id, chat_id", user_id):
         return False
+
+    # Delete the user last, because the command cannot continue for a user who no longer exists.
     return delete_user(state, progress, user_id)
 
 
 def _leave_chats(state: State, progress: Progress, user_id: int, proposed_id: int) -> bool:
-    """Make a user leave one step's share of its chats. Return whether only direct chats are left."""
-    count = steps.items_per_step(state, steps.LEAVE_UNITS)
+    """Make the user leave as many chats as one log entry allows. Return whether only direct chats remain."""
+    step_size = steps.items_per_step(state, steps.LEAVE_UNITS)
+    # ``is_direct`` is unset in rows that earlier releases wrote, so ``direct_chats`` is checked too.
     rows = state.database.conn.execute(
         """
         SELECT chat_id FROM members INDEXED BY leavable
         WHERE user_id = ? AND NOT is_direct AND chat_id NOT IN (SELECT chat_id FROM direct_chats)
         ORDER BY chat_id LIMIT ?
         """,
-        (user_id, count + 1),
+        (user_id, step_size + 1),  # an extra row shows that more remain
     ).fetchall()
-    for (chat_id,) in rows[:count]:
-        for step in _exit_commands(state, chat_id, user_id):
+
+    for (chat_id,) in rows[:step_size]:
+        for command in _exit_commands(state, chat_id, user_id):
             new_id = progress.next_id(proposed_id)
-            handler = chats.HANDLERS[type(step)]
-            handler(state, progress, step, new_id, membership_of(state, user_id, chat_id))
-    return len(rows) <= count
+            handler = chats.HANDLERS[type(command)]
+            handler(state, progress, command, new_id, membership_of(state, user_id, chat_id))
+    return len(rows) <= step_size
 
 
 def _exit_commands(state: State, chat_id: int, user_id: int) -> tuple[commands.Manage | commands.Leave, ...]:
     """Return the commands that make a user leave a chat, first passing on its ownership."""
-    leave = commands.Leave(user_id, chat_id, "")
+    leave = commands.Leave(user_id, chat_id, txn_id="")
     if chats.owner_of(state, chat_id) != user_id:
         return (leave,)
     successor = chats.successor_of(state, chat_id, user_id)
     if not successor:
         return (leave,)
-    return (commands.Manage(user_id, chat_id, "", "owner", successor), leave)
+    transfer = commands.Manage(actor=user_id, chat_id=chat_id, txn_id="", kind="owner", user_id=successor)
+    return (transfer, leave)
 
 
 def delete_user(state: State, progress: Progress, user_id: int) -> bool:
-    """Delete a user who is only in direct chats. Return False if the step ended before that, within the responses that
-    are stored for the username: anybody can add to those, by trying to register it."""
+    """Delete a user who has left all but direct chats, and reserve the username. Return whether that is done.
+
+    The stored responses to attempts to register the name are deleted first. Anyone can cause more of them, so they may
+    take several log entries, and until then the result is False.
+    """
     connection = state.database.conn
     (name,) = connection.execute("SELECT username FROM users WHERE user_id = ?", (user_id,)).fetchone()
     if not _delete_responses(state, progress, name):
@@ -123,43 +135,56 @@ def delete_user(state: State, progress: Progress, user_id: int) -> bool:
     direct_chats = connection.execute(select, (user_id,)).fetchall()
     for (chat_id,) in direct_chats:
         state.cache.forget_member(chat_id, user_id)
-    if len(direct_chats) == MAX_FORGOTTEN_MEMBERSHIPS:
+    if len(direct_chats) == MAX_FORGOTTEN_MEMBERSHIPS:  # there may be more, so clear all cached memberships
         state.cache.forget_user(user_id)
     return True
 
 
 def _delete_responses(state: State, progress: Progress, name: str) -> bool:
-    """Delete one step's share of the responses to registrations of a username. Return whether no unexpired one is left:
-    replicas purge expired responses at different times, so those must not affect the result."""
+    """Delete stored responses to attempts to register ``name``, as many as one log entry allows.
+
+    Return whether all unexpired ones are gone. Replicas purge expired responses at different times, so those must not
+    affect the result.
+    """
     state.cache.flush()
     state.cache.forget_responses()
-    prefix = scope_of(commands.CreateUser("", name))[:-1]  # the scope up to the transaction id
-    scopes = (prefix, prefix + b"\xff")
+
+    # An idempotency key ends with the transaction id. Without the byte of an empty id, it is a prefix of all of them.
+    prefix = scope_of(commands.CreateUser("", name))[:-1]
+    key_range = (prefix, prefix + b"\xff")
     oldest_ms = max(horizon_ms(progress), 0)
     connection = state.database.conn
-    allowed = steps.items_per_step(state)
+    budget = steps.items_per_step(state)
     select = f"""
         SELECT log_index FROM answers INDEXED BY registrations
         WHERE {IS_REGISTRATION} AND time_ms >> {PERIOD_SHIFT} = ? AND scope BETWEEN ? AND ? AND time_ms >= ?
         ORDER BY scope LIMIT ?
     """
 
+    # The index is ordered by time period and then by key, so each unexpired period needs its own lookup.
     for period in range(oldest_ms >> PERIOD_SHIFT, (progress.time_ms >> PERIOD_SHIFT) + 1):
-        if rows := connection.execute(select, (period, *scopes, oldest_ms, allowed + 1)).fetchall():
-            connection.executemany("DELETE FROM answers WHERE log_index = ?", rows[:allowed])
-            allowed -= len(rows)
-            if allowed < 0:
+        rows = connection.execute(select, (period, *key_range, oldest_ms, budget + 1)).fetchall()
+        if rows:
+            connection.executemany("DELETE FROM answers WHERE log_index = ?", rows[:budget])
+            budget -= len(rows)
+            if budget < 0:
                 return False
-    steps.delete_rows(state, "answers WHERE scope BETWEEN ? AND ?", "scope", *scopes)  # the expired ones
+
+    # Only expired responses remain.
+    steps.delete_rows(state, "answers WHERE scope BETWEEN ? AND ?", "scope", *key_range)
     return True
 
 
 def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, _session_id: int) -> Reply:
+    """Delete a chat on behalf of its owner or an administrator.
+
+    A large chat takes several log entries. Each but the last returns ``DoneInPart``.
+    """
     connection = state.database.conn
     chat_id = storable(command.chat_id)
     state.cache.flush()
     (length,) = connection.execute("SELECT max(seq) FROM messages WHERE chat_id = ?", (chat_id,)).fetchone()
-    if length is None:
+    if length is None:  # the chat never existed or is already deleted
         return Done()
 
     if state.rules_version >= commands.RULES_V6:
@@ -167,48 +192,52 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
     if chats.owner_of(state, chat_id) != command.actor and command.actor not in accounts.load_administrators(state):
         return Rejected("not-allowed", 0)
 
-    # The members go first, so that nobody reads or extends a partly deleted chat.
-    is_deserted = _remove_members(state, chat_id)
-    if is_deserted:
-        is_deserted = steps.delete_rows(state, "markers WHERE chat_id = ?", "user_id, chat_id", chat_id)
-    if not is_deserted:
+    # Remove the members first, so that nobody reads or extends a partly deleted chat.
+    are_users_removed = _remove_members(state, chat_id)
+    if are_users_removed:
+        are_users_removed = steps.delete_rows(state, "markers WHERE chat_id = ?", "user_id, chat_id", chat_id)
+    if not are_users_removed:
         update_user_version(connection)
         return commands.DoneInPart(0)
 
-    # The newest messages go first, because the first one names the owner, whom each step authorizes.
+    # Delete from the newest message backward: every step checks the owner, whom the first message identifies.
     if state.step_limit:
         oldest_deleted = steps.last_of_step(state, "seq", "WHERE chat_id = ? ORDER BY seq DESC", chat_id) or 1
         remaining = oldest_deleted - 1
-    else:
+    else:  # an entry of an earlier release
         remaining = max(length - DELETE_LIMIT, 0)
     derived.truncate(connection, chat_id, remaining)
     connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     steps.record_erasure(state, progress)
     if remaining:
         return commands.DoneInPart(0)
+
     for table in CHAT_TABLES:
         connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
     return Done()
 
 
 def _remove_members(state: State, chat_id: int) -> bool:
-    """Make a chat private, and remove one step's share of its members, guests, invitations and bans. Return whether
-    none are left."""
+    """Remove as many of a chat's members, guests, invitations and bans as one log entry allows.
+
+    Return whether none remain.
+    """
     connection = state.database.conn
     first_kept = _first_kept_user(state, chat_id)
     last_removed = ID_MAX if first_kept is None else first_kept - 1
-    removed = "WHERE chat_id = ? AND user_id <= ?"
+    in_this_step = "WHERE chat_id = ? AND user_id <= ?"
     values = (chat_id, last_removed)
 
-    members = connection.execute(f"DELETE FROM members {removed} RETURNING user_id", values).fetchall()
+    members = connection.execute(f"DELETE FROM members {in_this_step} RETURNING user_id", values).fetchall()
     for (user_id,) in sorted(members):
         state.cache.forget_member(chat_id, user_id)
-    invited = connection.execute(f"DELETE FROM invitations {removed} RETURNING user_id", values).fetchall()
+    invited = connection.execute(f"DELETE FROM invitations {in_this_step} RETURNING user_id", values).fetchall()
     admission.announce(state, sorted(user_id for (user_id,) in invited))
     for table in ("guests", "bans"):
-        connection.execute(f"DELETE FROM {table} {removed}", values)
-    connection.execute(f"DELETE FROM roles {removed} AND role = 'moderator'", values)
+        connection.execute(f"DELETE FROM {table} {in_this_step}", values)
+    connection.execute(f"DELETE FROM roles {in_this_step} AND role = 'moderator'", values)
 
+    # Make the chat private, so that strangers cannot join while it is being deleted.
     was_open = connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,)).rowcount
     if was_open:
         connection.execute("INSERT INTO implicit_guests (chat_id) VALUES (?)", (chat_id,))
@@ -221,7 +250,10 @@ def _remove_members(state: State, chat_id: int) -> bool:
 
 
 def _first_kept_user(state: State, chat_id: int) -> int | None:
-    """Return the lowest user id that this step of a chat's deletion does not reach, or None if it reaches all."""
+    """Return the lowest user id that this step of deleting a chat leaves for later, or None if it removes all.
+
+    A step removes ``state.step_limit`` users, in order of id.
+    """
     if not state.step_limit or chats.is_direct(state, chat_id):  # both users leave a direct chat at once
         return None
     row = state.database.conn.execute(
@@ -237,6 +269,10 @@ def _first_kept_user(state: State, chat_id: int) -> int | None:
 
 
 def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts, _session_id: int) -> Reply:
+    """Erase a user's texts and reactions, on behalf of that user or an administrator.
+
+    If they do not fit into one log entry, return ``DoneInPart`` with the message id from which to continue.
+    """
     if command.actor != command.user_id and command.actor not in accounts.load_administrators(state):
         return Rejected("not-an-administrator", 0)
     state.cache.flush()
@@ -254,7 +290,7 @@ def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts
 
 
 def _erase_reactions(state: State, progress: Progress, user_id: int) -> bool:
-    """Erase one step's share of a user's reactions. Return whether none are left."""
+    """Erase as many of a user's reactions as one log entry allows. Return whether none remain."""
     reactions = f"INDEXED BY reactions_by_author WHERE {IS_REACTION} AND author = ?"
     last_id = steps.last_of_step(state, "message_id", f"{reactions} ORDER BY message_id", user_id)
     erased = state.cache.erase_texts(f"{reactions} AND message_id <= ?", user_id, last_id or ID_MAX)
@@ -264,16 +300,22 @@ def _erase_reactions(state: State, progress: Progress, user_id: int) -> bool:
 
 
 def _erase_texts(state: State, progress: Progress, user_id: int, *, after: int) -> int | None:
-    """Erase one step's share of a user's texts. Return the id after which the next step begins, or None at the end."""
+    """Erase the user's texts after the message id ``after``, as many as one log entry allows.
+
+    Return the id after which the next step must continue, or None if no texts remain.
+    """
     if state.step_limit:
         texts = f"INDEXED BY texts_by_author WHERE {HAS_TEXT} AND author = ? AND message_id > ?"
         last_id = steps.last_of_step(state, "message_id", f"{texts} ORDER BY message_id", user_id, after)
     else:
-        # Earlier releases scan a fixed number of everyone's messages. A second row shows that more follow.
+        # An entry of an earlier release covers a fixed number of messages by any author. Fetch the last of them and
+        # its successor, which exists only if another step is needed.
         texts = "WHERE kind IN ('text', 'reply', 'edit') AND author = ? AND message_id > ?"
         select = "SELECT message_id FROM messages WHERE message_id > ? ORDER BY message_id LIMIT 2 OFFSET ?"
-        ends = state.database.conn.execute(select, (after, ERASE_SCAN_LIMIT - 1)).fetchall()
-        last_id = ends[0][0] if len(ends) == 2 else None
+        boundary_rows = state.database.conn.execute(select, (after, ERASE_SCAN_LIMIT - 1)).fetchall()
+        last_id = None
+        if len(boundary_rows) == 2:
+            (last_id,) = boundary_rows[0]
 
     erased = state.cache.erase_texts(f"{texts} AND message_id <= ?", user_id, after, last_id or ID_MAX)
     if erased:

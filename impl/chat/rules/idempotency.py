@@ -42,10 +42,14 @@ _encoder = msgspec.msgpack.Encoder()
 
 
 def _begin_body(name: str, fields: int) -> hashlib.blake2b:
-    """Return a hash object that has consumed the fixed prefix of a command's encoding, for ``body_of`` to continue. The
-    encoding is a msgpack array of the name and the fields, or of the name and "" if there are no fields."""
+    """Return a hash object that has consumed the part of a command's encoding that precedes its field values.
+
+    ``fields`` is the number of those values. The encoding is the msgpack array ``[name, *values]``, or ``[name, ""]``
+    if there are none. ``body_of`` copies the hash object and adds the values.
+    """
     if fields:
-        placeholders = [None] * fields  # one byte each; they give the array's header its length
+        # The array's header includes its length, so encode one-byte placeholders and then cut them off.
+        placeholders = [None] * fields
         beginning = _encoder.encode((name, *placeholders))[:-fields]
     else:
         beginning = _encoder.encode((name, ""))
@@ -117,15 +121,17 @@ def store_response(state: State, progress: Progress, scope: bytes, body: bytes, 
 
 def purge_expired(state: State, progress: Progress, rows_max: int) -> None:
     """Delete the oldest expired responses: up to ``rows_max`` for single commands, and ``rows_max`` for batches."""
-    horizon = horizon_ms(progress)
-    for first in (0, BATCH_INDEX_BASE):
+    cutoff_ms = horizon_ms(progress)
+    # Single commands and batches have separate ranges of ``log_index``. Each range is ordered by age.
+    for range_start in (0, BATCH_INDEX_BASE):
         select = "SELECT log_index, time_ms FROM answers WHERE log_index >= ? ORDER BY log_index LIMIT ?"
-        oldest = state.database.conn.execute(select, (first, 1)).fetchone()
+        oldest = state.database.conn.execute(select, (range_start, 1)).fetchone()
         if oldest is None:
             continue
+
         _, oldest_ms = oldest
-        if oldest_ms < horizon:
+        if oldest_ms < cutoff_ms:
             state.database.conn.execute(
                 f"DELETE FROM answers WHERE log_index IN (SELECT log_index FROM ({select}) WHERE time_ms < ?)",
-                (first, rows_max, horizon),
+                (range_start, rows_max, cutoff_ms),
             )

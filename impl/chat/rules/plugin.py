@@ -48,6 +48,10 @@ ABBREVIATED_CHARACTERS: Final = 100
 def custom_command(
     state: State, progress: Progress, command: commands.CustomCommand, _new_id: int
 ) -> Rejected | commands.CustomReply | commands.CustomError:
+    """Have the plug-in state machine apply a command, and return its reply. An error reply undoes its changes.
+
+    Raises ``UnusableEntry`` if this node has no plug-in, or if the plug-in's process fails on every attempt.
+    """
     index = progress.applied_index
     if state.plugin is None:
         raise UnusableEntry(
@@ -73,9 +77,10 @@ def custom_command(
         error = f"the reply to a command may have {MAX_REPLY_BYTES:,} bytes"
     if error:
         connection.execute("ROLLBACK TO custom")
-        rows = Rows(connection, may_change=True)  # so that the digest covers no change
+        rows = Rows(connection, may_change=True)  # start afresh, so that the digest omits the undone changes
     connection.execute("RELEASE custom")
 
+    # Keep a digest of the effect in a ring buffer. Comparing it across nodes reveals a nondeterministic plug-in.
     connection.execute(
         "INSERT OR REPLACE INTO custom_digests (place, log_index, digest, command) VALUES (?, ?, ?, ?)",
         (index % DIGESTS_KEPT, index, rows.digest(error or reply), _abbreviate(command.command)),
@@ -87,6 +92,7 @@ def custom_command(
 
 
 def custom_query(state: State, query: commands.CustomQuery) -> Rejected | commands.CustomReply | commands.CustomError:
+    """Have the plug-in state machine answer a query. A failure of its process becomes an error reply."""
     if state.plugin is None:
         return Rejected("no-state-machine", 0)
     if query.actor and not user_exists(state, query.actor):
@@ -104,8 +110,11 @@ def custom_query(state: State, query: commands.CustomQuery) -> Rejected | comman
 def call_plugin(
     state: State, plugin: PluginProcess, request_line: bytes, *, may_change: bool
 ) -> tuple[Rows, Outcome | None, str]:
-    """Send a request to the plug-in process, with retries. Return the ``Rows`` object that served the plug-in's data
-    accesses, the request's outcome (None if every attempt failed) and the reason for any failure."""
+    """Send a request to the plug-in's process, and retry if the process fails.
+
+    Return the ``Rows`` through which the last attempt accessed the data, the outcome (None if every attempt failed),
+    and the reason for the failure. With ``may_change``, the caller must have opened the savepoint ``custom``.
+    """
     from impl.plugin.process import ProcessFailed, ProcessTimedOut
 
     connection = state.database.conn
@@ -118,7 +127,7 @@ def call_plugin(
             reason = str(error)
             if may_change:
                 connection.execute("ROLLBACK TO custom")
-            elif isinstance(error, ProcessTimedOut):  # committed entries would wait for another timeout
+            elif isinstance(error, ProcessTimedOut):  # retrying the query would block writes for another timeout
                 break
     return rows, None, reason
 

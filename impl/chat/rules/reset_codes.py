@@ -27,7 +27,7 @@ SELECT_CODE: Final = """
 
 
 def find(state: State, username: str, secret: str) -> tuple[int, int]:
-    """Return the user of a code and the log time at which the code ends; both are 0 if there is no such code."""
+    """Return the user id and the expiry time of a user's reset code, or ``(0, 0)`` if there is no such code."""
     select = f"{SELECT_CODE} WHERE user_id = (SELECT user_id FROM users WHERE username = ?) AND secret = ?"
     row = state.database.conn.execute(select, (username, secret)).fetchone()
     if row is None:
@@ -37,7 +37,10 @@ def find(state: State, username: str, secret: str) -> tuple[int, int]:
 
 
 def save(state: State, user_id: int, secret: str, ends_ms: int, issuer: int = UNKNOWN_ISSUER) -> None:
-    """Replace a user's code. A retry neither extends the code nor revives it."""
+    """Store a user's password reset code in place of any earlier one.
+
+    Saving the same code again has no effect, so a retry can neither extend nor revive it.
+    """
     connection = state.database.conn
     if connection.execute("SELECT 1 FROM reset_codes WHERE user_id = ? AND secret = ?", (user_id, secret)).fetchone():
         return
@@ -45,6 +48,7 @@ def save(state: State, user_id: int, secret: str, ends_ms: int, issuer: int = UN
     connection.execute("DELETE FROM reset_codes WHERE user_id = ?", (user_id,))  # a trigger deletes its issuer
     connection.execute("INSERT INTO reset_codes VALUES (?, ?, ?)", (user_id, secret, ends_ms))
 
+    # The tenure is a counter that a demotion of the issuer raises. The code is valid only while it stays the same.
     (tenure,) = connection.execute("SELECT tenure FROM tenures WHERE issuer = ?", (issuer,)).fetchone() or (0,)
     if issuer or tenure:  # a missing row means 0 for both
         connection.execute("INSERT INTO reset_code_issuers VALUES (?, ?, ?)", (user_id, issuer, tenure))
@@ -52,17 +56,23 @@ def save(state: State, user_id: int, secret: str, ends_ms: int, issuer: int = UN
 
 
 def end_for_user(state: State, user_id: int) -> None:
-    """End a user's code. Its row stays, so that retries are recognized."""
+    """Invalidate a user's reset code. Its row stays, so that retries are recognized."""
     state.database.conn.execute("UPDATE reset_codes SET ends_ms = 0 WHERE user_id = ?", (user_id,))
 
 
 def end_for_issuer(state: State, issuer: int) -> None:
-    """End the codes that an administrator issued or may have issued."""
+    """Invalidate the reset codes that a demoted administrator issued or may have issued.
+
+    Each code stores its issuer's *tenure*, a counter, so raising that counter invalidates all of them at once.
+    """
     connection = state.database.conn
     end_tenure = "INSERT INTO tenures VALUES (?, 1) ON CONFLICT DO UPDATE SET tenure = tenure + 1"
-    # This holds under any rules: a new leader that has not heard of a member's upgrade selects the earlier ones.
+
+    # Do this under any rules version: a new leader that has not yet learned of an upgrade uses the earlier rules.
     if connection.execute("SELECT 1 FROM reset_code_issuers LIMIT 1").fetchone():
         connection.execute(end_tenure, (issuer,))
+
+    # Codes from before these rules name no issuer, so any administrator may have issued them.
     if state.rules_version >= RULES_V7:
         connection.execute(end_tenure, (UNKNOWN_ISSUER,))
         update_user_version(connection)

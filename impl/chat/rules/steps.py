@@ -36,23 +36,24 @@ def items_per_step(state: State, units_each: int = 1) -> int:
 
 
 def last_of_step(state: State, key: str, selection: str, *values: int) -> int | None:
-    """Find where this step must stop erasing messages.
+    """Find where this log entry must stop erasing messages to stay within ``state.step_limit`` units of work.
 
-    Return the column ``key`` of the last message that fits into the step, or None if all fit. ``selection`` is the SQL
-    after ``FROM messages``, and must give an order that needs no sorting.
+    Return the column ``key`` of the last message to erase, or None if all can be erased. ``selection`` is the SQL after
+    ``FROM messages``, with the parameters ``values``. An index must provide its order, or SQLite would read every row.
     """
     if not state.step_limit:
         return None
 
     units = 0
-    last = None
+    last_key = None
     with closing(state.database.conn.execute(f"SELECT {key}, text FROM messages {selection}", values)) as rows:
         for row_key, text in rows:
             if units >= state.step_limit:
-                return last
+                return last_key
+            # A long text costs more to erase, and each mention may have a row to delete.
             mentions = min(text.count("@"), MAX_MENTIONS)
             units += 1 + len(text.encode()) // BYTES_PER_UNIT + mentions
-            last = row_key
+            last_key = row_key
     return None
 
 
@@ -65,8 +66,11 @@ def exceeds_limit(state: State, rows: str, *values: object) -> bool:
 
 
 def delete_rows(state: State, rows: str, key: str, *values: object) -> bool:
-    """Delete one step's share of ``rows``, the SQL after ``FROM``, in the order of the columns of the unique ``key``.
-    Return whether none are left."""
+    """Delete as many rows as one log entry allows, and return whether none remain.
+
+    ``rows`` has the form ``table WHERE condition``, with the parameters ``values``. ``key`` lists the columns of a
+    unique key. Deleting in its order makes all replicas delete the same rows.
+    """
     has_more = exceeds_limit(state, rows, *values)
     table = rows.split()[0]
     delete = f"DELETE FROM {table} WHERE ({key}) IN (SELECT {key} FROM {rows} ORDER BY {key} LIMIT ?)"
@@ -75,8 +79,11 @@ def delete_rows(state: State, rows: str, key: str, *values: object) -> bool:
 
 
 def record_erasure(state: State, progress: Progress) -> None:
-    """Record that this entry erased texts without a chat message. When the row in ``forgotten`` changes, each node
-    schedules the replacement of its search index, whose file still holds their words."""
+    """Record that this log entry has erased texts without posting a message about it.
+
+    The search index still holds their words. Each node schedules the replacement of its index when it sees the row in
+    ``forgotten`` change.
+    """
     state.cache.forget_pages()
     connection = state.database.conn
     connection.execute("DELETE FROM forgotten")

@@ -41,9 +41,12 @@ LAST_EDIT: Final = """(
 
 
 def read_timeline(state: State, query: commands.ReadTimeline, membership: Membership) -> Timeline:
+    """Return a page of a chat's timeline before, after or around the sequence number ``query.seq``."""
     length = membership.as_of
     limit = min(max(query.limit, 0), length)
-    boundary = query.seq if query.direction == "after" else query.seq - 1  # the last of the older entries
+
+    # Split the chat into older items, up to and including ``boundary``, and newer items.
+    boundary = query.seq if query.direction == "after" else query.seq - 1
     boundary = min(max(boundary, 0), length)
 
     # One more item on each side shows whether another page follows.
@@ -58,7 +61,7 @@ def read_timeline(state: State, query: commands.ReadTimeline, membership: Member
             page = older[max(len(older) - limit, 0) :]
         case "after":
             page = newer[:limit]
-        case _:  # centered, but shifted at either end of the chat so that the page is full
+        case _:  # "around": center the page, but shift it near either end of the chat so that it stays full
             centered = len(older) - limit // 2
             begin = max(min(centered, len(nearby) - limit), 0)
             page = nearby[begin : begin + limit]
@@ -74,8 +77,12 @@ def read_timeline(state: State, query: commands.ReadTimeline, membership: Member
 
 
 def find_items(state: State, query: commands.FindTimelineItems, membership: Membership) -> Timeline:
-    """Return the items with these numbers. The number of an edit, deletion or reaction stands for its target."""
-    # Recursive, because the target of a deletion may be a reaction, which has a target of its own.
+    """Return the timeline items with the sequence numbers ``query.seqs``.
+
+    The number of an edit, deletion or reaction selects the message that it changes.
+    """
+    # The text of a change begins with its target's sequence number, which the CAST extracts. The query is recursive
+    # because the target of a deletion may be a reaction, which has a target of its own.
     rows = state.database.conn.execute(
         f"""
         WITH RECURSIVE reached (seq) AS (
@@ -94,6 +101,10 @@ def find_items(state: State, query: commands.FindTimelineItems, membership: Memb
 def list_reactions(
     state: State, query: commands.ListReactions, membership: Membership
 ) -> commands.ReactionEntries | Rejected:
+    """Return a page of the entries that added or took back a reaction to the message ``query.seq``.
+
+    An entry is *active* if its author currently gives that reaction, in the same spelling.
+    """
     connection = state.database.conn
     select = f"SELECT 1 FROM messages WHERE chat_id = ? AND seq = ? AND kind IN {commands.TEXTS}"
     if not connection.execute(select, (query.chat_id, storable(query.seq))).fetchall():
@@ -116,7 +127,10 @@ def list_reactions(
 def _timeline_of(
     state: State, query: commands.ReadTimeline | commands.FindTimelineItems, length: int, seqs: list[int]
 ) -> Timeline:
-    """Return the items with these numbers, as the query's actor sees them."""
+    """Build the timeline of the messages ``seqs``, with edits, quotes and reactions, as the caller sees it.
+
+    ``length`` is the sequence number of the chat's last message.
+    """
     connection = state.database.conn
     items = _edited_items(connection, query.chat_id, seqs)
     undeleted = [item for item in items.values() if not item.deleted]
@@ -132,13 +146,17 @@ def _timeline_of(
         has_more = len(reactions) > MAX_REACTIONS
         items[seq] = replace(items[seq], reactions=tuple(reactions[:MAX_REACTIONS]), more_reactions=has_more)
 
+    # A client that subscribes from the id of the chat's last message receives exactly the later changes.
     select = "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?"
     (position,) = connection.execute(select, (query.chat_id, length)).fetchone()
     return Timeline(tuple([items[seq] for seq in seqs]), length, position)
 
 
 def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[int]) -> dict[int, TimelineItem]:
-    """Return items by their numbers, without quotes and reactions."""
+    """Load the messages ``seqs`` as timeline items, keyed by sequence number.
+
+    Each item has the text of its last edit, but no quote or reactions yet.
+    """
     rows = connection.execute(
         f"""
         SELECT seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}, {LAST_EDIT}
@@ -148,14 +166,16 @@ def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[i
     )
 
     items = {}
-    for seq, message_id, kind, author, txn_id, stored, id_ahead_ms, edit in rows:
+    for seq, message_id, kind, author, txn_id, stored_text, id_ahead_ms, last_edit in rows:
+        # Replies and edits are stored as the target's sequence number, a space, and the text.
         about = 0
-        text = stored
+        text = stored_text
         if kind == "reply":
-            number, _, text = stored.partition(" ")
-            about = int(number)
-        if text and edit:  # an erasure reaches a message before its edits
-            _, _, text = edit.partition(" ")
+            target_seq, _, text = stored_text.partition(" ")
+            about = int(target_seq)
+        if text and last_edit:  # an erased message stays empty, even if its edits are not erased yet
+            _, _, text = last_edit.partition(" ")
+
         items[seq] = TimelineItem(
             seq,
             message_id,
@@ -163,7 +183,7 @@ def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[i
             author,
             txn_id,
             text,
-            edited=bool(text and edit),
+            edited=bool(text and last_edit),
             deleted=not text and kind in commands.TEXTS,
             about=about,
             id_ahead_ms=id_ahead_ms,
@@ -174,9 +194,10 @@ def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[i
 def _reactions_to(
     connection: sqlite3.Connection, chat_id: int, reader: int, items: list[TimelineItem]
 ) -> dict[int, list[Reaction]]:
-    """Return the reactions to these items by sequence number, oldest first.
+    """Map the sequence number of each item that has reactions to a list of them, oldest first.
 
-    Each list holds up to one more than ``MAX_REACTIONS``, which shows the caller that there are more.
+    A list holds up to ``MAX_REACTIONS + 1`` reactions, so that the caller can tell whether there are too many to show.
+    Each reaction includes the spellings (variants of one emoji or text) that the user ``reader`` gives.
     """
     readers_spellings = f"""
         SELECT spelling FROM given_reactions WHERE {same_reaction("total")} AND author = :user
@@ -196,7 +217,7 @@ def _reactions_to(
     )
 
     reactions = defaultdict(list)
-    for about, _, text, count, users, own_spellings in sorted(rows):
+    for about, _, text, count, users, own_spellings in sorted(rows):  # by message, then by age
         user_ids = sorted(msgspec.json.decode(users))
         spellings = sorted(msgspec.json.decode(own_spellings))
         reactions[about].append(Reaction(text, count, tuple(user_ids), tuple(spellings)))

@@ -43,23 +43,25 @@ SELECT_UNREAD_MENTIONS: Final = f"SELECT 1 {FROM_MENTIONS} AND mentions.chat_id 
 
 
 def move_marker(state: State, command: commands.MoveMarker, membership: Membership) -> Rejected | commands.MarkerMoved:
+    """Mark the chat as read by the caller up to ``command.seq``. The marker never moves backward."""
     if command.seq > membership.as_of:
         return Rejected("no-such-message", membership.as_of)
     connection = state.database.conn
     key = (command.actor, command.chat_id)
     row = connection.execute("SELECT seq FROM markers WHERE user_id = ? AND chat_id = ?", key).fetchone()
-    before = 0 if row is None else int(row[0])
-    if command.seq <= before:
-        return commands.MarkerMoved(before, membership.as_of)
+    current_seq = 0 if row is None else int(row[0])
+    if command.seq <= current_seq:
+        return commands.MarkerMoved(current_seq, membership.as_of)
 
     upsert = "INSERT INTO markers (user_id, chat_id, seq) VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET seq = excluded.seq"
     connection.execute(upsert, (*key, command.seq))
-    if row is None:
+    if row is None:  # only a new row can raise the file's format version
         update_user_version(connection)
     return commands.MarkerMoved(command.seq, membership.as_of)
 
 
 def set_muted(state: State, command: commands.SetMuted, membership: Membership) -> commands.Granted:
+    """Mute or unmute a chat for the caller."""
     connection = state.database.conn
     key = (command.actor, command.chat_id)
     if command.is_muted:
@@ -71,6 +73,7 @@ def set_muted(state: State, command: commands.SetMuted, membership: Membership) 
 
 
 def set_profile(state: State, progress: Progress, command: commands.SetProfile, _session_id: int) -> Reply:
+    """Set the caller's display name and bio."""
     if not user_exists(state, command.actor):
         return Rejected("unknown-user", progress.users)
     state.database.conn.execute(
@@ -82,13 +85,17 @@ def set_profile(state: State, progress: Progress, command: commands.SetProfile, 
 
 
 def may_search(state: State, _query: commands.MaySearch) -> commands.Granted:
+    """Permit a search. The dispatcher has already checked the caller."""
     return commands.Granted(state.progress.users)
 
 
 def read_around(state: State, query: commands.ReadAround, membership: Membership) -> commands.Messages:
+    """Return up to ``query.limit`` messages centered on ``query.seq``, each with the text of its last edit."""
     limit = min(max(query.limit, 0), membership.as_of)
     centered = query.seq - 1 - limit // 2
-    begin = max(min(centered, membership.as_of - limit), 0)  # shifted at either end, so that the page is full
+    # Near either end of the chat, shift the page so that it stays full.
+    begin = max(min(centered, membership.as_of - limit), 0)
+
     rows = state.database.conn.execute(
         f"""
         SELECT {LAST_EDIT}, seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS}
@@ -101,10 +108,13 @@ def read_around(state: State, query: commands.ReadAround, membership: Membership
 
 
 def _with_last_edit(message: Message, edit: str | None) -> Message:
-    """Return the message with its text replaced by that of ``edit``, the latest edit, if there is one. A deleted
-    message stays empty, even if its edits have not been erased yet."""
-    if edit is None or message.kind not in ("text", "reply", "edit") or not message.remark:
+    """Return the message with the text of its last edit. ``edit`` is that edit's stored text, or None."""
+    if edit is None or message.kind not in ("text", "reply", "edit"):
         return message
+    if not message.remark:  # a deleted message stays empty, even if its edits are not erased yet
+        return message
+
+    # Replies and edits are stored as the target's sequence number, a space, and the text.
     _, _, text = edit.partition(" ")
     if message.about:
         text = f"{message.about} {text}"
@@ -112,7 +122,10 @@ def _with_last_edit(message: Message, edit: str | None) -> Message:
 
 
 def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnChats:
+    """Return a page of the caller's chats, each with its read marker, unread counts, settings and last activity."""
     after, limit = bounds_of(query.page)
+
+    # ``mine`` is the page of chats. Each count stops at ``UNREAD_WINDOW``, which bounds the work for one chat.
     rows = state.database.conn.execute(
         f"""
         WITH mine AS (
@@ -148,6 +161,7 @@ def find_own_chat(state: State, query: commands.FindOwnChat, _membership: Member
 
 
 def list_own_texts(state: State, query: commands.ListOwnTexts) -> commands.OwnTexts:
+    """Return a page of the caller's undeleted texts, replies, edits and reactions in all chats, oldest first."""
     after, limit = bounds_of(query.page)
     select = f"SELECT chat_id, seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS} FROM messages"
     rows = state.database.conn.execute(
@@ -162,6 +176,11 @@ def list_own_texts(state: State, query: commands.ListOwnTexts) -> commands.OwnTe
 
 
 def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundMessages:
+    """Return a page of the messages that mention the caller, newest first.
+
+    Mentions in chats of which the caller is not a member are skipped, but count toward ``MENTION_SCAN_LIMIT``. More
+    pages may therefore follow a short page.
+    """
     if query.limit <= 0:
         return commands.FoundMessages((), 0, state.progress.users)
 

@@ -128,7 +128,7 @@ class TableCache:
         self._new_messages: list[MessageRow] = []
         self._to_derive: list[MessageRow] = []  # the new messages that may have rows in derived tables
         self._buffered_bytes = 0
-        self._new_scopes: set[bytes] = set()  # those of ``_new_responses``
+        self._new_scopes: set[bytes] = set()  # the idempotency keys of ``_new_responses``
         self._new_responses: list[tuple[int, bytearray, bytearray, bytearray, int]] = []
 
     def statistics(self) -> CacheStatistics:
@@ -146,6 +146,7 @@ class TableCache:
         return self._lengths[chat_id] if (chat_id, user_id) in self._members else 0
 
     def remember_member(self, chat_id: int, user_id: int, length: int) -> None:
+        """Cache that the user is a member of the chat, and the chat's length. A full cache is emptied first."""
         if len(self._members) + len(self._lengths) >= self.limits.max_cached_members:
             self._members.clear()
             self._lengths.clear()
@@ -153,6 +154,7 @@ class TableCache:
         self._lengths[chat_id] = length
 
     def forget_member(self, chat_id: int, user_id: int) -> None:
+        """Remove a membership from the cache, and record its end for subscribers."""
         self._members.discard((chat_id, user_id))
         if self._changes.is_enabled:
             self._changes.current.left.append((chat_id, user_id))
@@ -197,8 +199,11 @@ class TableCache:
         return self._responses[scope]
 
     def begin_entry(self, index: int, *, is_batch: bool) -> None:
-        """Choose the row number from which the responses to this log entry are stored: the entry's index for a single
-        command, or, for a batch, a number above ``BATCH_INDEX_BASE`` that also grows with the index."""
+        """Choose the row number at which the stored responses to the log entry ``index`` begin.
+
+        A single command uses the index itself. A batch needs a number for each command, so it gets a range of its own
+        above ``BATCH_INDEX_BASE``.
+        """
         if is_batch:
             self._next_response = BATCH_INDEX_BASE + (index << BATCH_INDEX_SHIFT)
         else:
@@ -261,12 +266,12 @@ class TableCache:
         self._new_messages.append(row)
         if self._changes.is_enabled:
             self._changes.message(row)
-        if "@" in text or kind in CHANGES:
+        if "@" in text or kind in CHANGES:  # mentions, edits, deletions and reactions have rows in derived tables
             self._to_derive.append(row)
 
     def add_messages(self, rows: Sequence[MessageRow]) -> None:
-        """Buffer one or more texts as ``add_message`` does. All must belong to one chat whose length is cached."""
-        # Only subscribers and mentions need work for each row. The text is the last column.
+        """Buffer one or more plain messages for insertion. All must belong to one chat whose length is cached."""
+        # Handle the rows one by one only if there are subscribers, or if a text (the last column) may mention a user.
         if self._changes.is_enabled or any("@" in row[-1] for row in rows):
             for row in rows:
                 self.add_message(row)
@@ -277,8 +282,11 @@ class TableCache:
         self._new_messages += rows
 
     def erase_texts(self, selection: str, *values: int) -> int:
-        """Erase the texts of the messages that the SQL after ``FROM messages`` selects, and return their number.
-        References to other messages (sequence numbers) are kept."""
+        """Erase the texts of the selected messages, and return how many there were.
+
+        ``selection`` is the SQL after ``FROM messages``, with the parameters ``values``. A message that refers to
+        another keeps the sequence number at the start of its text.
+        """
         self.flush()
         derived.erase(self._connection, selection, values)
         erase = f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE rowid IN (SELECT rowid FROM messages {selection})"
@@ -312,8 +320,10 @@ class TableCache:
         return bool(self._new_messages or self._new_responses)
 
     def end_batch(self, size_bytes: int) -> None:
-        """Discard the loaded responses, and write the buffer if it is full. ``size_bytes`` is the batch's payload size.
-        Raises ``sqlite3.Error``."""
+        """Discard the responses that were loaded for a batch of entries, and flush the write buffer if it is full.
+
+        ``size_bytes`` is the total size of the entries' payloads. Raises ``sqlite3.Error``.
+        """
         self._buffered_bytes += size_bytes
         is_full = len(self._new_responses) >= self.limits.max_buffered_responses
         if is_full or self._buffered_bytes >= self.limits.max_buffered_bytes:

@@ -89,8 +89,11 @@ _WITH_SUCCESSOR: Final = f"""
 
 
 def read_missed(connection: sqlite3.Connection, progress: Progress, query: CatchUp, limits: Limits) -> Missed:
-    """Take one step toward the next ``query.limit`` messages that the user may see. A reply that has no events and is
-    not ``is_all`` asks for another step, from its position and cursor."""
+    """Look for the next ``query.limit`` messages that a subscriber has missed, with a bounded amount of work.
+
+    The reply may have no events although more exist. Unless its ``is_all`` is true, the caller continues with another
+    query from the reply's position and cursor.
+    """
     step = _Step(connection, progress, query, limits)
     cursor = query.cursor or Cursor()
     if cursor.phase == "search":
@@ -116,35 +119,43 @@ class _Step:
 
         After the last page, merge the chats from their heads, and scan the messages that follow.
         """
-        horizon = cursor.horizon or self._progress.last_id
+        horizon = cursor.horizon or self._progress.last_id  # the last id when the search began
         page = self._select(_HEADS, after=cursor.searched, count=self._limits.catch_up_chats)
         candidates = [head for _, head in page if head]
-        if not cursor.searched:
+        if not cursor.searched:  # on the first page, add the messages with which the user left or was removed
             candidates += [departure for (departure,) in self._select(_DEPARTURES, count=self._capacity)]
         new_heads = [head for head in candidates if head <= horizon]
         heads = sorted([*cursor.heads, *new_heads])[: self._capacity]
 
-        if len(page) == self._limits.catch_up_chats:
+        if len(page) == self._limits.catch_up_chats:  # more chats may follow, so continue in the next step
             last_chat, _ = page[-1]
-            return self._reply(self._position, Cursor("search", horizon, last_chat, tuple(heads)))
+            return self._reply(self._position, Cursor("search", horizon, searched=last_chat, heads=tuple(heads)))
 
-        if len(heads) == self._capacity:  # later heads may have been dropped, so nothing is known beyond these
+        if len(heads) == self._capacity:  # the list may have been cut off, so merge only up to its last id
             self._merge(heads, end=heads[-1])
             return self.scan(cursor, next_phase="scan")
         self._merge(heads, end=horizon)
         return self.scan(cursor, next_phase="tail")
 
     def _merge(self, heads: list[int], *, end: int) -> None:
-        """Collect the messages from these sorted heads up to the id ``end``, in log order."""
+        """Collect the missed messages of several chats in log order, up to the message id ``end``.
+
+        ``heads`` holds the id of each chat's first missed message. It must be sorted, and is used as a heap.
+        """
         self._position = end
         while heads and len(self._events) < self._capacity:
+            # The result is one row, or none if the user may not see the message.
             for successor, chat_id, *columns in self._select(_WITH_SUCCESSOR, id=heappop(heads)):
                 self._events.append(Event(chat_id, Message(*columns)))
                 if successor is not None and successor <= end:
                     heappush(heads, successor)
 
     def scan(self, cursor: Cursor, *, next_phase: Literal["scan", "tail"]) -> Missed:
-        """Collect the user's messages in the next window of all messages, and decide how the next step goes on."""
+        """Scan a bounded window of the messages of all chats, and return a reply with those that the user may see.
+
+        The reply's cursor selects the next step: "scan" reads the next window, "search" visits the user's chats one by
+        one, and "tail" scans the messages that arrived during a search. ``next_phase`` is the default.
+        """
         last_id = self._progress.last_id
         window_end = self._connection.execute(_SCAN_END, (self._position, self._limits.catch_up_rows - 1)).fetchone()
         (end,) = window_end or (last_id,)
@@ -152,15 +163,18 @@ class _Step:
         self._events += [Event(chat_id, Message(*columns)) for chat_id, *columns in rows]
 
         if len(self._events) == self._capacity:
-            self._events.pop()
+            self._events.pop()  # the extra message only shows that another page follows
             return self._reply(self._events[-1].message.message_id, Cursor("scan"))
         if end == last_id:
             return self._last_reply()
-        if cursor.phase == "scan":  # too few of the messages are the user's
+        if cursor.phase == "scan":  # the window did not fill a page, so searching the user's chats is cheaper
             self._events.clear()
             return self._reply(self._position, Cursor("search"))
 
-        is_falling_behind = end - self._position < last_id - cursor.horizon  # ids measure time
+        # Ids grow with time, so their differences compare the speed of the scan with that of new messages.
+        scanned_span = end - self._position
+        arrived_span = last_id - cursor.horizon
+        is_falling_behind = scanned_span < arrived_span
         if cursor.phase == "tail" and is_falling_behind:
             return self._reply(end, Cursor("search"))
         if next_phase == "tail":
@@ -169,15 +183,17 @@ class _Step:
 
     def _last_reply(self) -> Missed:
         """Return the reply for a subscriber that has caught up, with the next page of the chats to follow."""
-        listed = 0 if self._only_chat else self._query.listed  # an unlisted ``only_chat`` would mean "not a member"
+        # A subscription to one chat always lists it, because an empty list would be taken to mean "not a member".
+        after_chat = 0 if self._only_chat else self._query.listed
         page_size = self._limits.catch_up_rows
-        rows = self._select(f"SELECT chat_id {_CHATS}", after=listed, count=page_size + 1)
+        rows = self._select(f"SELECT chat_id {_CHATS}", after=after_chat, count=page_size + 1)
         chats = tuple([chat_id for (chat_id,) in rows[:page_size]])
 
         reply = self._reply(self._progress.last_id, Cursor())
         return msgspec.structs.replace(reply, is_all=True, chats=chats, has_more_chats=len(rows) > page_size)
 
     def _reply(self, position: int, cursor: Cursor) -> Missed:
+        """Return the events collected so far, with the position and cursor from which the next step continues."""
         return Missed(
             events=tuple(self._events),
             position=position,
@@ -188,6 +204,7 @@ class _Step:
         )
 
     def _select(self, statement: str, **values: int) -> list[Any]:
+        """Run a query with ``values`` and the parameters that describe the subscriber, and return all rows."""
         common = {
             "user": self._query.actor,
             "user_text": str(self._query.actor),

@@ -37,11 +37,15 @@ class ChangeLog:
         """The effects of the entry that is being applied. Add to them only if ``is_enabled``."""
 
     def message(self, row: MessageRow) -> None:
+        """Record a new message for delivery to subscribers."""
         message_id, chat_id, seq, kind, author, txn_id, text = row
         self.current.events.append(Event(chat_id, Message(seq, message_id, kind, author, txn_id, text)))
 
     def end_entry(self, index: int, id_ahead_ms: int = 0) -> None:
-        """Finish the record of the entry ``index``, and keep it unless it is empty."""
+        """Finish recording the effects of the log entry ``index``, and keep them if there are any.
+
+        ``id_ahead_ms`` is the current clock correction, which each message needs to compute its send time.
+        """
         current = self.current
         if id_ahead_ms:
             current.events = [

@@ -50,7 +50,11 @@ _RUN_AT: Final = "coalesce((SELECT max(first_seq) FROM change_runs WHERE chat_id
 
 
 def add(connection: sqlite3.Connection, changes: Iterable[MessageRow]) -> None:
-    """Record changes, in log order. Each extends its chat's last run or begins a new one."""
+    """Record edits, deletions and reactions, given in log order, as runs of consecutive sequence numbers.
+
+    A change that directly follows its chat's last run extends that run. Any other change begins a new run.
+    """
+    # The start of the chat's last run if it ends just before ``:seq``, and otherwise NULL.
     adjacent_run = """
         SELECT CASE last_seq WHEN :seq - 1 THEN first_seq END FROM change_runs
         WHERE chat_id = :chat ORDER BY first_seq DESC LIMIT 1
@@ -73,25 +77,32 @@ def truncate(connection: sqlite3.Connection, chat_id: int, length: int) -> None:
 
 
 def items_up_to(connection: sqlite3.Connection, chat_id: int, seq: int, limit: int) -> list[int]:
-    """Return the numbers of the last ``limit`` items up to and including the entry ``seq``, ascending."""
+    """Return the sequence numbers of the last ``limit`` timeline items up to and including ``seq``, ascending.
+
+    A timeline item is any message outside the stored runs of consecutive edits, deletions and reactions.
+    """
     # There is an item between any two runs, so ``limit + 1`` runs are enough.
     runs = connection.execute(
         "SELECT first_seq, last_seq FROM change_runs WHERE chat_id = ? AND first_seq <= ? ORDER BY 1 DESC LIMIT ?",
         (chat_id, seq, limit + 1),
     )
 
-    # The items are the gaps between the runs. A made-up run closes the gap at the chat's beginning.
+    # Walk backward through the gaps between the runs. A sentinel run closes the gap at the chat's beginning.
     seqs: list[int] = []
     before_chat = (0, 0)
     for first_seq, last_seq in (*runs, before_chat):
-        items = range(seq, last_seq, -1)
-        seqs += items[: limit - len(seqs)]
+        gap = range(seq, last_seq, -1)
+        seqs += gap[: limit - len(seqs)]
         seq = first_seq - 1
     return seqs[::-1]
 
 
 def items_after(connection: sqlite3.Connection, chat_id: int, seq: int, limit: int, length: int) -> list[int]:
-    """Return the numbers of the first ``limit`` items after the entry ``seq``, in a chat of ``length`` entries."""
+    """Return the sequence numbers of the first ``limit`` timeline items after ``seq``, ascending.
+
+    A timeline item is any message outside the stored runs of consecutive edits, deletions and reactions. ``length`` is
+    the sequence number of the chat's last message.
+    """
     runs = connection.execute(
         f"""
         SELECT first_seq, last_seq FROM change_runs WHERE chat_id = :chat AND first_seq >= {_RUN_AT}
@@ -100,11 +111,11 @@ def items_after(connection: sqlite3.Connection, chat_id: int, seq: int, limit: i
         {"chat": chat_id, "seq": seq + 1, "limit": limit + 1},
     )
 
-    # The items are the gaps between the runs. A made-up run closes the gap at the chat's end.
+    # Walk forward through the gaps between the runs. A sentinel run closes the gap at the chat's end.
     seqs: list[int] = []
     after_chat = (length + 1, length + 1)
     for first_seq, last_seq in (*runs, after_chat):
-        items = range(seq + 1, first_seq)
-        seqs += items[: limit - len(seqs)]
+        gap = range(seq + 1, first_seq)
+        seqs += gap[: limit - len(seqs)]
         seq = max(seq, last_seq)
     return seqs

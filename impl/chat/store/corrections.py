@@ -40,5 +40,5 @@ def read_last_correction(connection: sqlite3.Connection) -> Correction:
 
 
 def save_correction(connection: sqlite3.Connection, correction: Correction) -> None:
-    """Add a correction in the caller's transaction. It replaces one that no id has followed."""
+    """Store a correction in the caller's transaction, replacing the previous one if no id was assigned since."""
     connection.execute("INSERT OR REPLACE INTO clock_corrections VALUES (?, ?, ?)", correction)

@@ -329,8 +329,10 @@ class Origin(NamedTuple):
 
 
 def lock_database(disk: Disk, path: Path) -> DiskLock:
-    """Acquire and return the lock for the database at ``path``, which need not exist yet. Raises ``StateUnusable`` if
-    another process holds the lock."""
+    """Acquire and return the lock for the database at ``path``, which need not exist yet.
+
+    Raises ``StateUnusable`` if another process holds the lock or the lock file cannot be opened.
+    """
     lock = path.with_name(path.name + LOCK_SUFFIX)
     try:
         return disk.lock(lock)
@@ -408,11 +410,12 @@ def _uri(path: Path, mode: str) -> str:
 
 
 def open_reader(path: Path, mode: str = "rw") -> sqlite3.Connection:
-    """Open a second connection, whose read transaction keeps seeing the current state despite later writes. Use it from
-    one thread at a time. It never checkpoints while the writer is open.
+    """Open an additional connection that keeps seeing the current state despite later writes.
 
-    The last connection to close deletes the -wal file by name, even that of a database that has just replaced this one.
-    With ``mode`` "ro" it does not, but then another connection must be open already.
+    Use it from one thread at a time. It never checkpoints while the writer is open.
+
+    With ``mode`` "rw", the last connection to close deletes the -wal file by name, even if that file now belongs to a
+    database that has replaced this one. Mode "ro" avoids that, but requires another connection to be open already.
     """
     connection = sqlite3.connect(
         _uri(path, mode),  # a read-only connection that is the first of its process would map a -shm file
@@ -452,7 +455,7 @@ def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Conn
         closing(sqlite3.connect(_uri(path, "ro"), uri=True, timeout=LOCK_TIMEOUT_S)) as closed_last,
         closing(open_reader(path)) as connection,
     ):
-        closed_last.execute("SELECT applied_index FROM progress").fetchone()  # it counts only once it has read
+        closed_last.execute("SELECT applied_index FROM progress").fetchone()  # SQLite opens the -wal file lazily
         yield connection
 
 
@@ -467,8 +470,11 @@ def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
 
 
 def update_user_version(connection: sqlite3.Connection) -> None:
-    """Set the ``user_version`` that the file's rows need, in the caller's transaction. Call it after adding a row to
-    any table that format 1 lacks, so that a release which would ignore the row refuses the file."""
+    """Set the file's ``user_version`` to the format that its rows need, in the caller's transaction.
+
+    Call this after adding a row to any table that format 1 lacks, so that a release which would ignore the row refuses
+    the file.
+    """
     (version,) = connection.execute(_SELECT_VERSION).fetchone()
     connection.execute(f"PRAGMA user_version = {version}")
 
@@ -486,7 +492,10 @@ def check_structure(connection: sqlite3.Connection) -> None:
 
 
 def derived_data_problems(connection: sqlite3.Connection) -> list[str]:
-    """Describe the damage that the logical rows do not show: in the structure, in an index or in a derived table."""
+    """Check the file's structure, indexes and derived tables, and return a description of each problem.
+
+    The state's digest covers only the replicated rows, so it cannot reveal such damage.
+    """
     lines = connection.execute("PRAGMA integrity_check(10)").fetchall()
     problems = [f"SQLite reports {line}" for (line,) in lines if line != "ok"]
 
@@ -534,7 +543,7 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
     connection.execute("PRAGMA secure_delete = ON")  # overwrite deleted data in the file
     connection.execute("PRAGMA journal_size_limit = 0")
     connection.execute("PRAGMA wal_autocheckpoint = 0")
-    connection.execute("PRAGMA temp_store = FILE")  # creating an index sorts all of its keys
+    connection.execute("PRAGMA temp_store = FILE")  # a migration may sort more index keys than fit in memory
 
     with database.atomic():
         if is_empty:
@@ -542,7 +551,8 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
         else:
             for statement in (MOVES_INDEX, *FORMAT_2_SCHEMA, *mentions.TABLES, derived.SCHEMA, epochs.SCHEMA):
                 connection.execute(statement)
-    migrate(connection, Path(path).parent)  # with SQLite's small default cache, which limits the memory for sorting
+    # Migrate before enlarging the cache, because the cache size also limits the memory used for sorting.
+    migrate(connection, Path(path).parent)
     connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
     with database.atomic():
         derived.rebuild_if_stale(connection)
@@ -573,16 +583,17 @@ def read_pragma(connection: sqlite3.Connection, name: str) -> int:
 
 
 def is_corruption(error: BaseException) -> bool:
-    """Return whether the error means corrupt content, which needs a rebuild, rather than a disk, permission or lock
-    problem."""
+    """Return whether the error means corrupt content, as opposed to a disk, permission or lock problem."""
     if type(error) not in (sqlite3.DatabaseError, sqlite3.OperationalError):
         return False
     return _primary_code(error) in _NOT_A_DATABASE
 
 
 def _primary_code(error: BaseException) -> int:
-    """Return SQLite's result code without its extension. An error without a code means corruption: it comes from this
-    module's checks, or from a text that cannot be decoded."""
+    """Return SQLite's primary result code, which is the low byte of the extended code.
+
+    An error without a code counts as corruption: it comes from this module's checks or from an undecodable text.
+    """
     return getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT) & 0xFF
 
 
@@ -629,12 +640,12 @@ class Checkpoints:
         self._lock = threading.Lock()
         self._is_closed = False
         self._begun = 0  # the number of commits that have begun
-        self._committed = 0  # the number of the last one that succeeded
-        self._begun_before = 0  # the commits that had begun by the end of the last checkpoint
+        self._committed = 0  # the value of ``_begun`` at the last successful commit
+        self._begun_at_checkpoint = 0  # the value of ``_begun`` when the last checkpoint ended
 
     @property
     def has_run(self) -> bool:
-        return self._begun_before > 0
+        return self._begun_at_checkpoint > 0
 
     def commit_begins(self) -> None:
         self._begun += 1
@@ -643,20 +654,24 @@ class Checkpoints:
         self._committed = self._begun
 
     def is_due(self, wal_bytes: int, limits: Limits = DEFAULT_LIMITS) -> bool:
-        return wal_bytes >= limits.checkpoint_bytes and self._committed > self._begun_before
+        return wal_bytes >= limits.checkpoint_bytes and self._committed > self._begun_at_checkpoint
 
     def run(self) -> None:
         """Run a checkpoint if there is something to copy. Thread-safe. Raises ``sqlite3.Error``."""
         with self._lock:
-            if self._path is None or self._is_closed or self._committed <= self._begun_before:
+            if self._path is None or self._is_closed:
                 return
+            # Without a commit since the last checkpoint, this one could trigger SQLite's WAL-reset bug.
+            if self._committed <= self._begun_at_checkpoint:
+                return
+
             connection = open_reader(self._path)
             try:
                 connection.execute("COMMIT")  # ends the read transaction that ``open_reader`` began
                 connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
             finally:
                 connection.close()
-                self._begun_before = self._begun
+                self._begun_at_checkpoint = self._begun
 
     def close(self) -> None:
         """Wait for a running checkpoint and prevent further ones."""

@@ -37,7 +37,7 @@ _SELECT_MESSAGES: Final = "SELECT message_id, chat_id, seq, kind, author, txn_id
 
 
 def add(connection: sqlite3.Connection, messages: Sequence[MessageRow]) -> None:
-    """Derive the rows for these messages, which must come in log order."""
+    """Update the derived tables for these new messages, which must be in log order."""
     mentions.add(connection, messages)
     if changes := [row for row in messages if row[3] in CHANGES]:
         change_runs.add(connection, changes)
@@ -45,13 +45,16 @@ def add(connection: sqlite3.Connection, messages: Sequence[MessageRow]) -> None:
 
 
 def erase(connection: sqlite3.Connection, selection: str, values: Sequence[int]) -> None:
-    """Delete what stems from the texts that the SQL after ``FROM messages`` selects. Call it before erasing them."""
+    """Delete the mentions and reactions of the selected messages. Call this before erasing their texts.
+
+    ``selection`` is the SQL after ``FROM messages``, with the parameters ``values``.
+    """
     mentions.remove(connection, selection, values)
     reactions.remove(connection, selection, values)
 
 
 def truncate(connection: sqlite3.Connection, chat_id: int, length: int) -> None:
-    """Delete what stems from a chat's messages after the first ``length``. Call it before deleting them."""
+    """Delete the derived rows of a chat's messages after the first ``length``, before those messages are deleted."""
     erase(connection, "WHERE chat_id = ? AND seq > ?", (chat_id, length))
     change_runs.truncate(connection, chat_id, length)
 
@@ -63,17 +66,20 @@ def is_current(connection: sqlite3.Connection) -> bool:
 
 
 def mark_current(connection: sqlite3.Connection) -> None:
+    """Record that the derived tables reflect all entries up to the applied index."""
     connection.execute("DELETE FROM follows")
     connection.execute(f"INSERT INTO follows SELECT applied_index + {RULES_OFFSET} FROM progress")
 
 
 def rebuild_if_stale(connection: sqlite3.Connection) -> None:
-    """Rebuild the tables from all messages if they are out of date, in the caller's transaction."""
+    """Rebuild the derived tables from the messages if they are out of date, in the caller's transaction."""
     if is_current(connection):
         return
 
     for table in TABLES:
         connection.execute(f"DELETE FROM {table}")
+
+    # Only mentions, edits, deletions and reactions have derived rows.
     select = f"{_SELECT_MESSAGES} WHERE instr(text, '@') OR {change_runs.IS_CHANGE} ORDER BY message_id"
     messages = connection.execute(select)
     while rows := messages.fetchmany(REBUILD_ROWS):
@@ -82,14 +88,17 @@ def rebuild_if_stale(connection: sqlite3.Connection) -> None:
 
 
 def damaged_tables(connection: sqlite3.Connection) -> list[str]:
-    """Return the timeline's tables whose rows do not follow from the messages. Reads all rows, in constant memory."""
+    """Return the names of the derived timeline tables whose rows do not match the messages.
+
+    This reads all rows, but compares hashes, so it needs only constant memory.
+    """
     damaged = []
-    entries = reactions.entries_in(connection.execute(f"{_SELECT_MESSAGES} WHERE kind = 'react'"))
-    if _fingerprint(entries) != _fingerprint(connection.execute("SELECT * FROM reaction_entries")):
+    expected_entries = reactions.entries_in(connection.execute(f"{_SELECT_MESSAGES} WHERE kind = 'react'"))
+    if _fingerprint(expected_entries) != _fingerprint(connection.execute("SELECT * FROM reaction_entries")):
         damaged.append("reaction_entries")
 
-    for table, (stored, expected) in (change_runs.DEFINITIONS | reactions.DEFINITIONS).items():
-        if _fingerprint(connection.execute(stored)) != _fingerprint(connection.execute(expected)):
+    for table, (select_stored, select_expected) in (change_runs.DEFINITIONS | reactions.DEFINITIONS).items():
+        if _fingerprint(connection.execute(select_stored)) != _fingerprint(connection.execute(select_expected)):
             damaged.append(table)
     return damaged
 

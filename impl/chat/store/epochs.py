@@ -46,16 +46,18 @@ def current_epoch(epochs: Sequence[Epoch]) -> int:
 
 
 def is_in_history(position: int, epochs: Sequence[Epoch], last_id: int) -> bool:
-    """Return whether this cluster, or one that it was restored from before its backup, can have assigned the id.
+    """Return whether a subscriber's ``position`` belongs to this cluster's history, despite any restores.
 
-    The number just below such an id counts too: it is the position from which that message is delivered.
+    A position is a message id, or the number just below it. Each restore from a backup begins an epoch, and abandons
+    the ids that the source cluster assigned after that backup. ``last_id`` is the last id assigned so far.
     """
     for after_id, first_id in reversed(epochs):
         if position <= after_id:
             last_id = after_id  # where the previous epoch ends
             continue
 
-        # The position lies after this restore, so it must be within the epoch and have its group bits.
+        # The position lies after this backup, so it must be an id of this epoch. Those ids share their group bits,
+        # which are drawn anew at each restore. ``first_id`` is 0 while the epoch has no ids.
         group = decode(first_id).group
         candidates = [some_id for some_id in (position, position + 1) if 0 < first_id <= some_id <= last_id]
         return any(decode(candidate).group == group for candidate in candidates)

@@ -124,7 +124,10 @@ that adding a table does not change existing digests."""
 
 
 def tables_of(connection: sqlite3.Connection) -> tuple[LogicalTable, ...]:
-    """Return the tables that this database's digest and snapshots include. Unused newer tables are left out."""
+    """Return the tables that this database's digest and snapshots include.
+
+    Empty tables at the end of the list are left out, so that the result matches that of releases which lack them.
+    """
     last_used = 0
     for number, table in enumerate(ADDED_TABLES, start=1):
         if connection.execute(f"SELECT 1 FROM {table.name} LIMIT 1").fetchall():
@@ -206,8 +209,10 @@ class Progress(msgspec.Struct):
     installs: int = 0  # snapshots installed
 
     def next_id(self, proposed_id: int) -> int:
-        """Return the next id to assign: the proposed one, or the last one plus 1 if that is greater. Raises
-        ``UnusableEntry``."""
+        """Return the next id to assign: ``proposed_id``, or ``last_id + 1`` if that is greater.
+
+        Raises ``UnusableEntry`` if the ids are exhausted.
+        """
         new_id = max(self.last_id + 1, proposed_id)
         if new_id > ID_MAX:
             raise UnusableEntry(

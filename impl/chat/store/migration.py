@@ -182,7 +182,10 @@ log = structlog.get_logger()
 
 
 def migrate(connection: sqlite3.Connection, folder: Path) -> None:
-    """Add what the database in ``folder`` lacks. No transaction may be open. Raises ``sqlite3.Error``."""
+    """Create the tables and indexes that a database of an earlier format lacks, each in its own transaction.
+
+    ``folder`` holds the temporary files for sorting. No transaction may be open. Raises ``sqlite3.Error``.
+    """
     present = {name for (name,) in connection.execute("SELECT name FROM sqlite_schema")}
     for version, schema in ADDITIONS.items():
         missing = [name for name in schema if name not in present]

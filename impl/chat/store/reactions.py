@@ -34,7 +34,12 @@ def displayed_spelling(row: str) -> str:
 
 
 def _summary(row: str) -> str:
-    """Return SQL for the columns ``first_seq``, ``text`` and ``users``. One lookup skips all of a user's spellings."""
+    """Return SQL for the columns ``first_seq``, ``text`` and ``users`` of the reaction in the outer ``row``.
+
+    They hold the sequence number of its oldest entry, its displayed spelling, and a JSON array of the first
+    ``MAX_USERS`` users who give it.
+    """
+    # The recursion jumps from one author to the next, so its cost does not depend on how many rows each has.
     return f"""
         (SELECT min(seq) FROM reaction_entries INDEXED BY reaction_entries_by_age WHERE {same_reaction(row)}),
         {displayed_spelling(row)},
@@ -51,7 +56,11 @@ def _summary(row: str) -> str:
 
 
 def _toggle(row: str) -> str:
-    """Return the body of a trigger. The author is taken out of the count before the toggle, and counted again after."""
+    """Return the body of a trigger that adds the reaction in ``row``, or takes it back if it is already given.
+
+    ``row`` is "new" or "old". A user counts once, even with several spellings of a reaction, so the SQL has three
+    parts: subtract the author from the total, toggle the spelling, and count the author again if any spelling remains.
+    """
     key = f"{row}.chat_id, {row}.about, {row}.reaction"
     authors_rows = f"given_reactions WHERE {same_reaction(row)} AND author = {row}.author"
     return f"""
@@ -137,14 +146,16 @@ def entries_in(messages: Iterable[MessageRow]) -> Iterator[tuple[int | str, ...]
     """Yield the rows of ``reaction_entries`` for these rows of ``messages``."""
     for message_id, chat_id, seq, kind, author, _, text in messages:
         about, _, remark = text.partition(" ")
-        if kind != "react" or not about.isdecimal():  # the rows may be damaged ones that are yet to be checked
+        if kind != "react" or not about.isdecimal():  # a damaged row may lack its target's sequence number
             continue
-        if spelling := _spelling_of(remark):
-            selectors = spelling.count("\ufe0f")
+        spelling = _spelling_of(remark)
+        if spelling:  # empty if the reaction was erased
+            selectors = spelling.count("\ufe0f")  # U+FE0F selects the colored form of an emoji
             yield message_id, chat_id, int(about), reaction_key(spelling), seq, author, spelling, selectors
 
 
 def _spelling_of(text: str) -> str:
+    """Return a reaction's text, normalized and shortened to ``MAX_CHARACTERS``."""
     spelling = normalize_reaction(text)  # earlier releases stored any text
     if len(spelling) <= MAX_CHARACTERS:
         return spelling

@@ -189,6 +189,7 @@ def decode_footer(block: Block) -> Footer:
 
 @contextmanager
 def _decoding(problem: str) -> Iterator[None]:
+    """Convert a decoding error into ``SnapshotUnusable``, with ``problem`` at the start of its message."""
     try:
         yield
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -202,7 +203,7 @@ def read_blocks(chunks: Iterable[bytes]) -> Iterator[Block]:
     for chunk in chunks:
         buffer += chunk
         while len(buffer) >= _PREFIX.size:
-            length, _ = _PREFIX.unpack_from(buffer)
+            length, _checksum = _PREFIX.unpack_from(buffer)  # the enclosing file detects corruption
             if not 1 <= length <= MAX_BODY_BYTES:
                 raise SnapshotUnusable(f"block {number} of the snapshot has the length {length}: fetch it again")
             end = _PREFIX.size + length
@@ -211,15 +212,17 @@ def read_blocks(chunks: Iterable[bytes]) -> Iterator[Block]:
 
             body = bytes(memoryview(buffer)[_PREFIX.size : end])
             del buffer[:end]
-            yield Block(f"block {number}", body[0], memoryview(body)[1:])
+            yield Block(f"block {number}", kind=body[0], content=memoryview(body)[1:])
             number += 1
     if buffer:
         raise SnapshotUnusable(f"the snapshot ends within block {number}: fetch it again, or take an older one")
 
 
 def rename_cluster(chunks: Iterable[bytes], origin: Origin, cluster: str) -> Iterator[bytes]:
-    """Yield the blocks of a snapshot of ``origin`` as a node of ``cluster`` exports them. Raises
-    ``SnapshotUnusable``."""
+    """Yield the blocks of a snapshot with the cluster name in its header changed to ``cluster``.
+
+    Raises ``SnapshotUnusable`` if the snapshot is malformed or does not belong to ``origin``.
+    """
     stream = read_blocks(chunks)
     header = msgspec.structs.replace(_take_header(stream, origin), cluster=cluster)
     yield encode_block(HEADER, msgspec.msgpack.encode(header))
@@ -245,8 +248,11 @@ class StateSnapshot:
     """
 
     def __init__(self, connection: sqlite3.Connection, origin: Origin, horizon_ms: int, verify: bool = False) -> None:
-        """Take ownership of a connection that reads the state. Responses stored before ``horizon_ms`` are omitted.
-        With ``verify``, the export begins with a check of the indexes."""
+        """Take ownership of a connection that reads the state.
+
+        Responses stored before ``horizon_ms`` have expired and are omitted. With ``verify``, the export begins with a
+        check of the indexes and derived tables.
+        """
         self._must_verify = verify
         self._is_ending = False
         self._connection = connection
@@ -282,9 +288,11 @@ class StateSnapshot:
         self.end("it was closed")
 
     def end(self, reason: str) -> None:
-        """Close the snapshot once any running database read has finished. Further reads raise ``SnapshotAbandoned``
-        with this reason."""
-        self._is_ending = True
+        """Close the snapshot once any running database read has finished.
+
+        Further reads raise ``SnapshotAbandoned`` with this reason.
+        """
+        self._is_ending = True  # interrupts ``_verify``, which holds the lock
         with self._lock:
             if not self._end_reason:
                 self._end_reason = reason
@@ -310,16 +318,17 @@ class StateSnapshot:
             yield encode_block(HEADER, msgspec.msgpack.encode(header))
 
             digest = begin_digest(self.progress)
-            counts = []
-            for number, table in enumerate(self._tables):
+            row_counts = []
+            for table_number, table in enumerate(self._tables):
                 count = 0
                 for rows in self._row_blocks(table):
                     digest.update(rows.data)
                     count += rows.number
-                    yield encode_block(ROWS, bytes((number,)), _ARRAY.pack(_ARRAY_32, rows.number), rows.data)
+                    array_header = _ARRAY.pack(_ARRAY_32, rows.number)
+                    yield encode_block(ROWS, bytes((table_number,)), array_header, rows.data)
                 digest.update(END_OF_TABLE)
-                counts.append(count)
-            yield encode_block(FOOTER, msgspec.msgpack.encode(Footer(tuple(counts), digest.hexdigest())))
+                row_counts.append(count)
+            yield encode_block(FOOTER, msgspec.msgpack.encode(Footer(tuple(row_counts), digest.hexdigest())))
         finally:
             self.close()
 
@@ -332,7 +341,11 @@ class StateSnapshot:
         return total
 
     def _verify(self) -> None:
-        """Check the indexes and derived tables. ``end`` interrupts the check, so that it need not wait for the lock."""
+        """Check the indexes and derived tables, and raise ``sqlite3.DatabaseError`` if they are damaged.
+
+        The check holds the lock for a long time, so ``end`` interrupts it. This method then raises
+        ``SnapshotAbandoned``.
+        """
         with self._lock:
             try:
                 self._connection.set_progress_handler(lambda: self._is_ending, VERIFY_STEP_INSTRUCTIONS)
@@ -364,7 +377,8 @@ class StateSnapshot:
 
         if table is self._tables[-1]:
             self.is_complete = True
-            self.close()  # otherwise it could count as abandoned while its last blocks are written
+            # Close now, or the state machine could abandon the snapshot while its last blocks are being written.
+            self.close()
         if count:
             yield Rows(count, memoryview(b"".join(pending)))
 
@@ -454,49 +468,52 @@ def prepare_state(
     if str(path) == IN_MEMORY:
         return _prepare_in_memory(blocks, origin)
     disk = disk or RealDisk()
-    new = Path(f"{path}{NEW_SUFFIX}")
-    remove_database(disk, new)  # a crash may have left one
-    make_private(new)
+    new_path = Path(f"{path}{NEW_SUFFIX}")
+    remove_database(disk, new_path)  # a crash may have left an incomplete database
+    make_private(new_path)
 
     try:
-        with closing(disk.open_file(new)) as file:
-            with closing(connect(new, isolation_level=None)) as connection:
-                sort_in(connection, new.parent)
+        with closing(disk.open_file(new_path)) as file:
+            with closing(connect(new_path, isolation_level=None)) as connection:
+                sort_in(connection, new_path.parent)
                 if blocks is not None:
                     blocks = _writing_back(file, blocks)
                 progress, digest = _fill(connection, blocks, origin)
-                connection.execute("PRAGMA journal_mode = WAL")  # stored in the file
+                connection.execute("PRAGMA journal_mode = WAL")  # this mode persists in the file
             file.sync()
-        disk.sync_directory(new.parent)
+        disk.sync_directory(new_path.parent)
     except BaseException:
         with suppress(OSError):  # the next attempt removes it; report the first error
-            remove_database(disk, new)
+            remove_database(disk, new_path)
         raise
-    return PreparedState(origin, progress, digest, new)
+    return PreparedState(origin, progress, digest, new_path)
 
 
 def _writing_back(file: DiskFile, blocks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the blocks, and have the disk write the pages of each while the next is imported."""
+    """Yield the blocks, and start writing ``file`` to disk after each, so that the final sync has little to do."""
     for block in blocks:
         yield block
         file.write_back()
 
 
 def _prepare_in_memory(blocks: Iterable[bytes] | None, origin: Origin) -> PreparedState:
+    """Build an in-memory database from a snapshot, or with the initial state if ``blocks`` is None."""
     connection = sqlite3.connect(IN_MEMORY, isolation_level=None, check_same_thread=False)
     with ExitStack() as on_failure:
         on_failure.callback(connection.close)
         connection.execute("PRAGMA temp_store = MEMORY")
         progress, digest = _fill(connection, blocks, origin)
-        connection.execute("PRAGMA journal_mode = MEMORY")  # from now on a batch may be rolled back
+        connection.execute("PRAGMA journal_mode = MEMORY")  # ``_fill`` turned off the journal, which rollbacks need
         on_failure.pop_all()
     connection.isolation_level = "DEFERRED"  # required by sqlite-utils
     return PreparedState(origin, progress, digest, None, connection)
 
 
 def remove_leftovers(disk: Disk, path: Path) -> None:
-    """Remove the temporary databases that a killed process left next to ``path``, ignoring errors. No process may be
-    building one."""
+    """Remove the temporary databases that a killed process left next to ``path``, ignoring errors.
+
+    Call this only while no process is building such a database.
+    """
     for suffix in (NEW_SUFFIX, SCRATCH_SUFFIX + NEW_SUFFIX):
         with suppress(OSError):
             remove_database(disk, path.with_name(path.name + suffix))
@@ -554,7 +571,7 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
     connection.execute("BEGIN")
     create_tables(connection, origin)
     with _deferring_indexes(connection):
-        digest = digest_of(connection, 0) if blocks is None else _load(connection, blocks, origin)
+        digest = digest_of(connection, horizon_ms=0) if blocks is None else _load(connection, blocks, origin)
     progress = progress_of(connection)
     derived.mark_current(connection)
     connection.execute("COMMIT")
@@ -563,8 +580,10 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
 
 @contextmanager
 def _deferring_indexes(connection: sqlite3.Connection) -> Iterator[None]:
-    """Drop the indexes of an empty database, and create them again after the block. Sorting all keys at once is several
-    times faster than inserting them in random order, the more so once an index outgrows the cache."""
+    """Drop the large indexes of an empty database, and create them again after the ``with`` block.
+
+    Sorting all keys at once is several times faster than inserting them in random order.
+    """
     indexes = connection.execute("SELECT name, sql FROM sqlite_schema WHERE type = 'index' AND sql NOT NULL").fetchall()
     deferred = {name: statement for name, statement in indexes if name not in SPARSE_INDEXES}
     for name in deferred:
@@ -577,6 +596,7 @@ def _deferring_indexes(connection: sqlite3.Connection) -> Iterator[None]:
 
 @contextmanager
 def _storing(location: str) -> Iterator[None]:
+    """Convert an error for data that the database rejects into a ``SnapshotUnusable`` that names ``location``."""
     try:
         yield
     except (sqlite3.IntegrityError, OverflowError) as error:
@@ -620,7 +640,7 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
         rows = _decode_rows(block, table, after=last_row)
         with _storing(block.location):
             inserts[table_number](connection, rows)
-            if table.name == "messages":  # the users, whom they mention, come earlier
+            if table.name == "messages":  # mentions need the table ``users``, which is already loaded
                 derived.add(connection, rows)
 
         digest.update(block.content[1 + _ARRAY.size :])  # without the table's number and the array's header
@@ -632,10 +652,10 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
         raise SnapshotUnusable("the snapshot has no footer: fetch it again")
     _check_counts(footer, counts)
 
-    used = tables_of(connection)
-    if used != LOGICAL_TABLES:
+    used_tables = tables_of(connection)
+    if used_tables != LOGICAL_TABLES:
         update_user_version(connection)
-    digest.update(END_OF_TABLE * (len(used) - table_number))
+    digest.update(END_OF_TABLE * (len(used_tables) - table_number))  # ends this table and any empty ones after it
     if footer.digest != digest.hexdigest() or _has_expired_rows(connection, progress.time_ms - RETENTION_MS):
         raise SnapshotUnusable(
             f"the snapshot of entry {progress.applied_index} does not match the exported state, whose digest is "
@@ -662,6 +682,7 @@ def _decode_rows(block: Block, table: LogicalTable, *, after: tuple[Any, ...]) -
 
 
 def _check_counts(footer: Footer, counts: list[int]) -> None:
+    """Raise ``SnapshotUnusable`` unless the number of rows loaded into each table matches the footer."""
     later_tables = len(counts) - len(footer.rows)  # the snapshot may predate some tables
     if counts != list(footer.rows) + [0] * later_tables:
         raise SnapshotUnusable(
