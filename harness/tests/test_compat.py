@@ -76,3 +76,7 @@ def test_the_start_of_the_interpreter_imports_nothing_else(tmp_path: Path):
         "import telegraft.compat; telegraft.compat.install(); print(*sorted(set(sys.modules) - before))"
     )
     assert python(tmp_path, "-S", "-c", program).split() == ["telegraft", "telegraft.compat"]
+
+
+def test_submodule_of_an_alias_is_loaded_once_under_the_import_hook_of_pytest():
+    assert import_module("telegraft.spec.language") is import_module("spec.language")

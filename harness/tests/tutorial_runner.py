@@ -114,7 +114,8 @@ def open_session(folder):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
     with subprocess.Popen(["bash"], cwd=folder, env=environment, start_new_session=True, **pipes) as bash:
         # The shell outlives its jobs, so that waiting for it also waits until a cluster has stopped.
-        print("trap wait EXIT; trap exit TERM", file=bash.stdin, flush=True)
+        # The signal can interrupt the first wait.
+        print("trap 'wait; wait' EXIT; trap : TERM", file=bash.stdin, flush=True)
         try:
             yield Session(bash)
         finally:

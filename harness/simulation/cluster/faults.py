@@ -56,8 +56,6 @@ class Injection:
     def target_name(self) -> str:
         return f"node {self.target.node_id}"
 
-    name = target_name  # an alias, for compatibility
-
     def others(self) -> list[Machine]:
         """Return the machines other than the target, in random order."""
         others = [machine for machine in self.cluster.machines.values() if machine is not self.target]

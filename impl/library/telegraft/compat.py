@@ -63,9 +63,10 @@ def install() -> None:
     bundled = os.path.join(_HERE, "_bundled")
     if _IS_WHEEL and bundled not in sys.path:
         sys.path.append(bundled)  # last, so that a separately installed copy takes precedence
-    if not any(type(finder).__module__ == __name__ for finder in sys.meta_path):
-        # Ahead of the path finder, which would load a second copy of each submodule of an aliased package.
-        sys.meta_path.insert(0, _AliasFinder())
+
+    # Ahead of the path finder and of pytest's hook, which would load a second copy of an aliased package's submodules.
+    others = [finder for finder in sys.meta_path if type(finder).__module__ != __name__]
+    sys.meta_path[:] = [_AliasFinder(), *others]
 
 
 class _AliasFinder:

@@ -214,7 +214,7 @@ def test_every_branch_is_taken_without_the_random_walks():
 
 @pytest.mark.long
 def test_the_command_prints_a_difference_as_json_and_exits_with_1(edit):
-    edit(chats.create_chat, "ChatCreated(new_id, 1)", "ChatCreated(new_id, 0)")
+    edit(chats.create_chat, "ChatCreated(new_id, as_of=1)", "ChatCreated(new_id, as_of=0)")
     done = CliRunner().invoke(model_app, ["chat", "--json", "--no-shrink"])
     result = json.loads(done.stdout)
     assert (done.exit_code, result["verdict"]) == (1, "invalid")
