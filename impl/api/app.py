@@ -141,6 +141,7 @@ class _OperationHandler:
         self._takes_user = any(parameter["name"] == USER_HEADER for parameter in operation.parameters)
 
     async def respond(self, request: Request) -> Response:
+        """Authorize and validate a request, call its endpoint, and return the response. Raises ``Problem``."""
         operation = self._operation
         caller = await self._authorize(request)
 
@@ -215,11 +216,13 @@ class _OperationHandler:
                 if not operation.cost.is_write:
                     turn.charge(costs.response_cost(result, operation.cost))
                 return result
-            finally:  # or requests that never wait would never be in flight together
+            finally:
+                # Let other tasks run before leaving the quota. Otherwise requests that never block would never overlap,
+                # and would escape the limit on work in flight.
                 await trio.lowlevel.cancel_shielded_checkpoint()
 
     def _client_of(self, request: Request, caller: Caller | None) -> Key:
-        """Return whose quota a request uses."""
+        """Return the key of the quota that a request is charged to: its session's, its user's or its address's."""
         if caller is not None:
             if self._operation.cost.per_session and not caller.scope:
                 return f"session {caller.service.session_id}"

@@ -75,7 +75,7 @@ def catch_up_cost(limits: Limits) -> Cost:
 
 
 def response_cost(body: bytes, cost: Cost) -> int:
-    """Return the cost of the response to a read."""
+    """Return the cost of a read's response: ``cost.per_kib`` per KiB up to a cap, but at least one unit per KiB."""
     units = len(body) // BYTES_PER_UNIT
     return max(units, min(units * cost.per_kib, MAX_SURCHARGED_UNITS))
 

@@ -112,13 +112,13 @@ class ParsedHeaders:
     def __init__(self, fields: Fields) -> None:
         headers = dict(fields.headers)
         has_precondition = IF_MATCH in headers or headers.get(IF_NONE_MATCH) == ANY
-        has_repetition = len(headers) < len(fields.headers)
-        self.is_unusual = has_repetition or has_precondition or b"origin" in headers
+        has_repeated_header = len(headers) < len(fields.headers)
+        self.is_unusual = has_repeated_header or has_precondition or b"origin" in headers
 
         self.is_from_browser = b"sec-fetch-site" in headers
         self.is_forwarded = is_forwarded(headers)
         self.authorization = headers.get(_AUTHORIZATION)
-        self.user = _id(headers.get(_USER, b""))
+        self.user = _parse_id(headers.get(_USER, b""))
         self.quota_key = None if self.user is None else quota_key(self.user, has_token=False)
         self.request_id = client_request_id(fields.headers)
         self.if_none_match = headers.get(IF_NONE_MATCH, b"")
@@ -153,10 +153,12 @@ class FastPath:
         }
 
     async def __call__(self, head: Head, body: bytes) -> CompleteResponse | None:
+        """Serve a request and return its response, or return None to leave the request to the full application."""
         if head.method not in self._routes:
             return None
         operation, serve = self._routes[head.method]
 
+        # Requests with identical headers can share one ``Fields`` object, so the parsed form is cached on it.
         headers = head.fields.fast_path_cache
         if type(headers) is not ParsedHeaders:
             headers = ParsedHeaders(head.fields)
@@ -181,7 +183,7 @@ class FastPath:
             client = headers.quota_key
             service = self._service
         else:
-            return None
+            return None  # no caller is named, so the application sends the 401
 
         request_id = headers.request_id or self._make_id().encode("ascii")
         try:
@@ -208,14 +210,17 @@ class FastPath:
             problem.kind.status, header_lines(headers) + self._common.lines(request_id), problem.body()
         )
 
-    # --- the three operations: see ``Handler``. The first two are too frequent to afford a ``Turn`` ------------------
+    # --- the handlers of the three operations ------------------------------------------------------------------------
 
     async def _send(self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes) -> bytes | None:
-        """Take the same steps as ``ChatEndpoints.send``."""
+        """Send one message as ``ChatEndpoints.send`` does, and return the response body.
+
+        Return None, without side effects, unless the target is well-formed and the body has only a valid ``text``.
+        """
         route = _SEND_TARGET.fullmatch(target)
         if route is None:
             return None
-        chat = _id(route["chat"])
+        chat = _parse_id(route["chat"])
         if chat is None or _count_strings(content) != 2:  # the key "text" and its value
             return None
         try:
@@ -224,10 +229,12 @@ class FastPath:
             return None
 
         command = commands.Send(actor, chat, route["txn_id"].decode("ascii"), text)
-        cost = 1  # of nearly all messages, which are spared the call
+        # A short text without mentions costs one unit. That is the usual case, so it avoids a function call.
+        cost = 1
         if "@" in text or len(text) >= costs.BYTES_PER_UNIT:
             cost = costs.text_cost(text)
 
+        # Use the quota directly, because creating a ``Turn`` for each request would be too slow.
         quota = self._quotas.writes
         timeout_s = self._timeout_s
         if not quota.try_enter(client, cost, cost):
@@ -242,11 +249,15 @@ class FastPath:
         return schemas.sent(reply)
 
     async def _read(self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes) -> bytes | None:
-        """Take the same steps as ``ChatEndpoints.read``."""
+        """Read a page of messages as ``ChatEndpoints.read`` does, and return the response body.
+
+        Return None, without side effects, if the request is invalid or has parameters that the fast path does not
+        handle.
+        """
         route = _READ_TARGET.fullmatch(target)
         if route is None or content:
             return None
-        chat = _id(route["chat"])
+        chat = _parse_id(route["chat"])
         limit = int(route["limit"] or PAGE_DEFAULT_ITEMS)
         if chat is None or not 1 <= limit <= PAGE_MAX_ITEMS:
             return None
@@ -256,6 +267,7 @@ class FastPath:
 
         units = costs.MESSAGE_PAGE.units
         weight = 1 + costs.MESSAGE_PAGE.weight * limit // PAGE_MAX_ITEMS
+        # Use the quota directly, because creating a ``Turn`` for each request would be too slow.
         quota = self._quotas.reads
         timeout_s = self._timeout_s
         if not quota.try_enter(client, units, weight):
@@ -266,10 +278,12 @@ class FastPath:
             if type(reply) is not Messages:
                 reply = expect(query, reply, Messages)
             page = schemas.message_page(reply)
+
+            # The size of the page is known only now, so it is charged as a debt that delays the client's next reads.
             if len(page) >= costs.BYTES_PER_UNIT:
                 quota.rate.take(client, len(page) // costs.BYTES_PER_UNIT, on_credit=True)
                 if len(page) >= LARGE_PAGE_BYTES:
-                    await trio.lowlevel.checkpoint()
+                    await trio.lowlevel.checkpoint()  # lets other tasks run while this read counts as in flight
         finally:
             quota.leave(client, weight)
         return page
@@ -277,6 +291,7 @@ class FastPath:
     async def _send_many(
         self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes
     ) -> bytes | None:
+        """Send a batch of messages and return the response body, or None to leave the request to the application."""
         if target != b"/v1/messages":
             return None
         units = costs.body_cost(content)
@@ -285,24 +300,26 @@ class FastPath:
             raise refusal
 
         async with Turn(self._quotas, client, costs.WRITE, units) as turn:
-            body = _plain_batch(content)
+            body = _parse_plain_batch(content)
             if body is None:
-                turn.charge(-turn.units)  # the application charges it
+                turn.charge(-turn.units)  # a refund, because the application will charge the request again
                 return None
             return await ChatEndpoints(service, self._context, turn).send_many(actor, body)
 
 
 @lru_cache(ID_CACHE_SIZE)
-def _id(text: bytes) -> int | None:
+def _parse_id(text: bytes) -> int | None:
     return schemas.parse_id(text.decode("latin-1"))
 
 
-def _plain_batch(content: bytes) -> schemas.NewMessages | None:
+def _parse_plain_batch(content: bytes) -> schemas.NewMessages | None:
+    """Parse the body of a batch request. Return None if it is invalid or may contain duplicate JSON keys."""
     try:
         body = schemas.NewMessages.__pydantic_validator__.validate_json(content)  # twice as fast as the public API
     except ValidationError:
         return None
-    expected_strings = 1 + 6 * len(body.messages)  # the key "messages", and three keys and values for each
+    # The body has the key "messages", and three keys and three values per message. A duplicate key adds strings.
+    expected_strings = 1 + 6 * len(body.messages)
     return body if _count_strings(content) == expected_strings else None
 
 
@@ -311,5 +328,5 @@ def _count_strings(body: bytes) -> int:
     if b"\\" not in body:
         return body.count(b'"') // 2
     if b"\\\\" in body:
-        return -1
+        return -1  # a quotation mark after an escaped backslash would look escaped itself
     return (body.count(b'"') - body.count(b'\\"')) // 2

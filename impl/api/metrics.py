@@ -44,6 +44,7 @@ DAY_S = 24 * 60 * 60
 
 
 def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
+    """Yield the metrics of this node's Raft core, storage, state machine and subscriptions."""
     raft = node.raft
     driver = node.driver
     applier = node.applier
@@ -144,6 +145,7 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
 
 
 def _info(status: NodeStatus) -> Iterator[Metric]:
+    """Yield the constant metrics whose labels give the node's version and identity."""
     build = {"version": status.version, "python_version": platform.python_version()}
     identity = {"cluster_name": status.cluster, "node_id": str(status.node_id)}
     for name, help_text, labels in (
@@ -178,6 +180,7 @@ def _syncs(node: ChatStatistics) -> Metric:
 
 
 def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]:
+    """Yield the connection and replication metrics of each peer."""
     members = node.raft.peers.items()
     links = network.links.items()
     sent = {peer: link.sent_bytes for peer, link in links}
@@ -220,6 +223,7 @@ def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]
 
 
 def _clients(http: HttpCounters) -> Iterator[Metric]:
+    """Yield the metrics of the HTTP server's connections and responses."""
     counters = {
         "telegraft_http_connections": ("Connections accepted.", http.connections),
         "telegraft_http_refused_connections": ("Connections refused at the limit.", http.refused_connections),

@@ -144,6 +144,7 @@ def _with_integer_formats(part: Any) -> Any:
 
 
 def _describe(operation: Operation) -> dict[str, Any]:
+    """Return the OpenAPI operation object for an operation."""
     described: dict[str, Any] = {
         "operationId": operation.endpoint,
         "summary": operation.summary,
@@ -167,7 +168,9 @@ def _describe(operation: Operation) -> dict[str, Any]:
 
 
 def _success_schema(operation: Operation) -> dict[str, Any]:
-    # A generated client takes the first alternative that fits, so a list before its page would hide the cursor.
+    """Return the JSON schema of an operation's successful response."""
+    # Put the model with the most fields first. A generated client takes the first that fits, and would otherwise parse
+    # a page as a plain list and lose its cursor.
     models = sorted(operation.responses, key=lambda model: -len(model.model_fields))
     if len(models) > 1:
         return {"anyOf": [_ref(model) for model in models]}
@@ -181,6 +184,7 @@ def _success_schema(operation: Operation) -> dict[str, Any]:
 
 
 def _responses(operation: Operation) -> dict[str, Any]:
+    """Return the OpenAPI response objects of an operation, by status code."""
     etag = ["ETag"] if operation.has_etag else []
     success: dict[str, Any] = {"description": "Success."}
     if operation.status >= 200:

@@ -192,6 +192,7 @@ def _header_txn_id(request: Request) -> str:
 
 
 def _checked_txn_id(text: str, field: str) -> str:
+    """Return the text if it is a valid transaction id. Otherwise raise ``Problem`` (422), naming the flaw."""
     if _TXN_ID.fullmatch(text):
         return text
 
@@ -254,6 +255,7 @@ def _sequence_number(name: str, excludes: set[str], advice: str) -> Parameter:
 
 
 def _timeline_page(request: Request) -> tuple[str, int, int]:
+    """Return the direction, sequence number and limit of the requested timeline page; by default the newest."""
     selectors = [name for name in ("before", "after", "around", "seqs") if name in request.query_params]
     conflicts = [(name, "send only one of before, after, around and seqs") for name in selectors[1:]]
     direction = next((name for name in selectors if name != "seqs"), "before")

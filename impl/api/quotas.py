@@ -61,7 +61,11 @@ class Quota:
     """Limits the rate and the work in flight of each client, for one kind of request."""
 
     def __init__(self, rate: RateLimiter, max_in_flight: float, *, is_paced: bool) -> None:
-        """With ``is_paced``, a request over the rate limit waits instead of being rejected at once."""
+        """Limit each client to ``rate``, and admit its requests only while their total weight is below
+        ``max_in_flight``.
+
+        With ``is_paced``, a request over the rate limit waits instead of being rejected at once.
+        """
         self.rate = rate
         self.max_in_flight = max_in_flight
         self._is_paced = is_paced
@@ -83,19 +87,26 @@ class Quota:
         return client in self._waiting or client in self.paced
 
     def try_enter(self, client: Key, units: int, weight: int) -> bool:
-        """Admit a request if it need not wait, and return whether it was admitted. If so, call ``leave`` later."""
-        held = self._in_flight.get(client, 0)
-        if held >= self.max_in_flight or client in self._waiting:
+        """Admit a request if it need not wait, and return whether it was admitted.
+
+        Admission charges ``units`` to the client's rate limit, and adds ``weight`` to its work in flight until the
+        caller calls ``leave``.
+        """
+        in_flight = self._in_flight.get(client, 0)
+        if in_flight >= self.max_in_flight or client in self._waiting:
             return False
-        over_s = self.rate.take(client, units)
-        if over_s:
+        wait_s = self.rate.take(client, units)
+        if wait_s:
             return False
-        self._in_flight[client] = held + weight
+        self._in_flight[client] = in_flight + weight
         return True
 
     async def enter(self, client: Key, units: int, weight: int, timeout_s: float) -> float:
-        """Admit a request when its turn comes, and return the seconds that it waited. Call ``leave`` later. Raises
-        ``Problem`` (429), or ``NotDone`` after ``timeout_s``."""
+        """Wait behind the client's earlier requests, admit this request, and return the seconds waited.
+
+        Admission charges ``units`` to the client's rate limit, and adds ``weight`` to its work in flight until the
+        caller calls ``leave``. Raises ``Problem`` (429) over the rate limit, or ``NotDone`` after ``timeout_s``.
+        """
         if self.try_enter(client, units, weight):
             return 0.0
 
@@ -103,7 +114,8 @@ class Quota:
         deadline = began_s + timeout_s
         await self._take_turn(client, weight, deadline)
 
-        # Only a part is paid in advance and the rest on credit, or cheaper requests could starve this one.
+        # Only part of the cost must be available now; the rest becomes a debt. Otherwise a stream of cheap requests
+        # could keep the token bucket too low for an expensive one.
         advance = 1 if self._is_paced else min(units, BATCH_MAX_MESSAGES)
         try:
             await self._pay(client, advance, deadline)
@@ -111,28 +123,37 @@ class Quota:
             self.leave(client, weight)
             raise
 
-        if self._is_paced:  # a declared cost, such as that of a backup, may be out of proportion to a low rate
+        # Cap a read's debt at one burst. Under a low rate, a costly read such as a backup would otherwise block the
+        # client for too long.
+        if self._is_paced:
             units = min(units, self.rate.burst)
         self.rate.take(client, units - advance, on_credit=True)
         return current_time() - began_s
 
     async def _pay(self, client: Key, units: int, deadline: float) -> None:
-        """Take units from the rate limiter. Only a paced quota waits for them. Raises ``Problem`` (429)."""
+        """Charge ``units`` to the client's rate limit.
+
+        If they are not available, a paced quota waits for them, but not past ``deadline``. Raises ``Problem`` (429) if
+        waiting is not possible.
+        """
         self.paced[client] += 1
         try:
-            while over_s := self.rate.take(client, units):
-                can_wait = self._is_paced and current_time() + over_s <= deadline
+            while wait_s := self.rate.take(client, units):
+                can_wait = self._is_paced and current_time() + wait_s <= deadline
                 if not can_wait:
                     await trio.sleep(REJECTION_PAUSE_S)  # slows down a client that ignores rejections
-                    raise self.rate.problem(over_s)
-                await trio.sleep(max(over_s, MIN_PAUSE_S))
+                    raise self.rate.problem(wait_s)
+                await trio.sleep(max(wait_s, MIN_PAUSE_S))
         finally:
             self.paced[client] -= 1
             if not self.paced[client]:
                 del self.paced[client]
 
     async def _take_turn(self, client: Key, weight: int, deadline: float) -> None:
-        """Wait until this request is the client's next and there is room, and add it to the work in flight."""
+        """Wait until this request is first in the client's queue and the client is below ``max_in_flight``.
+
+        Then add ``weight`` to the client's work in flight. Raises ``NotDone`` at the deadline.
+        """
         queue = self._waiting.setdefault(client, deque())
         waiter = Waiter[bool]()
         queue.append(waiter)
@@ -150,14 +171,14 @@ class Quota:
             queue.remove(waiter)
             if not queue:
                 del self._waiting[client]
-            self.leave(client, 0)  # wakes the next one
+            self.leave(client, 0)  # releases no weight, but wakes the next request in the queue
 
     def leave(self, client: Key, weight: int) -> None:
         """Subtract a weight from the client's work in flight, and wake its next request if there is room."""
-        held = self._in_flight.pop(client, 0) - weight
-        if held:
-            self._in_flight[client] = held
-        if client in self._waiting and held < self.max_in_flight:
+        in_flight = self._in_flight.pop(client, 0) - weight
+        if in_flight:
+            self._in_flight[client] = in_flight
+        if client in self._waiting and in_flight < self.max_in_flight:
             self._waiting[client][0].wake(True)
 
 
@@ -165,8 +186,10 @@ class Quotas:
     """The quotas of one node, shared by the application, the fast path and WebSockets."""
 
     def __init__(self, writes_per_s: int = 0, limits: Limits = DEFAULT_LIMITS) -> None:
-        """``writes_per_s`` is the option ``user_writes_per_s``; 0 disables the quotas. Above its default, the other
-        limits grow in proportion."""
+        """Create the write and read quotas for a limit of ``writes_per_s`` per user, where 0 means unlimited.
+
+        If that rate is above its default, the read rate and the limits on work in flight grow in proportion.
+        """
         if writes_per_s:
             scale = max(writes_per_s / DEFAULT_WRITES_PER_S, 1)
             reads_per_s = limits.read_cost_per_s * scale
@@ -201,8 +224,11 @@ class Turn:
         timeout_s: float = 0.0,
         has_ended: Callable[[], bool] = lambda: False,
     ) -> None:
-        """``units`` is the estimated cost, if above the declared one, and ``timeout_s`` replaces the usual wait.
-        ``has_ended`` returns whether the client has closed the connection."""
+        """Prepare to admit one request of ``client`` under the read or the write quota, as ``cost`` specifies.
+
+        ``units`` is an estimate for this request, and is charged if it exceeds ``cost.units``. A nonzero ``timeout_s``
+        replaces the default limit on waiting. ``has_ended`` returns whether the client has closed the connection.
+        """
         self.client = client
         self.has_ended = has_ended
         self._is_write = cost.is_write
@@ -217,6 +243,7 @@ class Turn:
         self._timeout_s = timeout_s or quotas.wait_s
 
     async def __aenter__(self) -> Self:
+        """Wait until the quota admits the request. Raises ``NotDone`` for a read whose client has given up."""
         if not self._weight or self._quota.try_enter(self.client, self.units, self._weight):
             return self
 
@@ -233,13 +260,13 @@ class Turn:
             self._quota.leave(self.client, self._weight)
 
     def charge(self, units: int) -> None:
-        """Add to the request's cost, or refund a part of it."""
+        """Charge more units to the client's rate limit, or refund them if negative. A free request stays free."""
         if self.units:
             self._quota.rate.take(self.client, units, on_credit=True)
             self.units += units
 
     def raise_to(self, units: int) -> None:
-        """Raise the cost and the weight to what parsing the request has shown."""
+        """Increase the request's cost and weight to ``units``, once its real cost is known. Neither is ever lowered."""
         self.charge(max(units - self.units, 0))
         weight = min(units, self._max_weight)
         if 0 < self._weight < weight:
@@ -247,6 +274,6 @@ class Turn:
             self._weight = weight
 
     def release(self) -> None:
-        """End the turn early, because the request now waits, or takes a turn for each of its steps."""
+        """Stop counting the request as in flight, before it begins a long wait or has each step admitted separately."""
         self._quota.leave(self.client, self._weight)
         self._weight = 0

@@ -33,8 +33,11 @@ class RateLimiter:
             raise self.problem(over_s)
 
     def take(self, key: Key, tokens: int, *, on_credit: bool = False) -> float:
-        """Take tokens from the key's bucket and return 0. If it has too few, take none and return the seconds until it
-        has enough, unless ``on_credit`` allows a debt."""
+        """Take tokens from the key's bucket. Return 0 on success, or else the seconds until it has enough.
+
+        A failed call takes nothing. With ``on_credit`` the call always succeeds, and may leave the bucket in debt. A
+        negative number of tokens is a refund.
+        """
         if not self._refill_s:
             return 0.0
 
@@ -43,15 +46,17 @@ class RateLimiter:
         if full_at < now:
             full_at = now
 
-        over_s = full_at - now + (tokens - self.burst) * self._refill_s  # exact if the bucket is full
-        if on_credit or over_s <= 0:
+        # A bucket is stored as the time at which it will be full. It holds enough tokens ``burst - tokens`` refills
+        # before that time. Subtracting ``now`` first avoids a rounding error if the bucket is full.
+        wait_s = full_at - now + (tokens - self.burst) * self._refill_s
+        if on_credit or wait_s <= 0:
             full_at += tokens * self._refill_s
-            over_s = 0.0
+            wait_s = 0.0
 
         self._full_at[key] = full_at
         if len(self._full_at) > MAX_KEYS:
-            del self._full_at[next(iter(self._full_at))]
-        return over_s
+            del self._full_at[next(iter(self._full_at))]  # the least recently used key
+        return wait_s
 
     def problem(self, over_s: float) -> Problem:
         """Return the 429 problem for a client that must wait ``over_s`` seconds."""

@@ -94,6 +94,7 @@ class WebSocket:
     # --- from the client ---------------------------------------------------------------------------------------------
 
     async def _receive_frames(self, stream: ClientStream) -> None:
+        """Handle the client's frames until the connection ends. Messages that arrive together form one batch."""
         while data := await stream.receive():
             try:
                 for frame in self._frames.read(data):
@@ -108,7 +109,10 @@ class WebSocket:
             await self._execute_batch(stream)
 
     async def _take_frame(self, stream: ClientStream, frame: Frame) -> None:
-        """Handle any frame but a complete, plain text. Raises ``ParseFailed`` with a code and a reason to close."""
+        """Handle a control frame, a binary frame or a piece of a text message.
+
+        Raises ``ParseFailed``, with the close code and reason, if the connection must be closed.
+        """
         if frame.opcode is Opcode.TEXT:
             assert isinstance(frame.payload, str)
             self._text += frame.payload
@@ -156,12 +160,13 @@ class WebSocket:
             await self._execute(stream, requests)
 
     async def _execute(self, stream: ClientStream, requests: Sequence[schemas.NewMessages]) -> None:
-        """Execute requests as one, and write the response that each would have had by itself."""
+        """Send the messages of several requests as one batch, and write a separate response for each request."""
         messages = tuple([message for request in requests for message in request.messages])
         try:
             response = await self._send(requests[0].model_copy(update={"messages": messages}))
         except (Problem, NotDone, OutcomeUnknown) as error:
-            if isinstance(error, Problem) and len(requests) > 1:  # such as the rate limit, which may admit some
+            # If the batch was rejected as a whole, for example by the rate limit, single requests may still succeed.
+            if isinstance(error, Problem) and len(requests) > 1:
                 for request in requests:
                     await self._execute(stream, [request])
                 return

@@ -83,7 +83,8 @@ class _TooComplex(Exception):
 
 def parse(text: str) -> tuple[list[MarkdownNode], int]:
     """Return a text's blocks, and the number of steps that parsing took. Call it on a worker thread."""
-    # The parser reads a run of delimiters or of empty list items in one step, but then handles each by itself.
+    # Charge for delimiters and line breaks in advance: the parser counts a run of them as one step, but does work for
+    # each.
     delimiters = sum(map(text.count, "*_~\n\r"))
     environment = {"steps": min(2 * delimiters, MAX_STEPS)}
 
@@ -222,8 +223,11 @@ def _link(state: StateInline, silent: bool) -> bool:
 
 
 def _misread_blocks(tokens: Sequence[Token], lines: Sequence[str]) -> Iterator[str]:
-    """Yield the name of the rule for each block that is empty, or whose marker may be part of the content."""
-    numbers: dict[int, int] = {}  # that the next item would show, by its level
+    """Yield the name of the parser rule behind each block that the writer probably did not mean as Markdown.
+
+    Such a block is empty, or its marker is part of the content, as in "> 5".
+    """
+    numbers: dict[int, int] = {}  # nesting level -> the number that its next list item would display
     for at, token in enumerate(tokens):
         first, end = token.map or (0, 0)
         is_empty = token.nesting > 0 and tokens[at + 1].nesting < 0

@@ -185,6 +185,7 @@ class SearchIndex:
             raise
 
     def _open(self, state: sqlite3.Connection) -> None:
+        """Open the index file. On first use, discard it if all messages fit into one batch."""
         if self._is_first_step:
             select = "SELECT 1 FROM messages LIMIT 1 OFFSET ?"
             exceeds_one_batch = state.execute(select, (self._limits.search_index_batch,)).fetchall()
@@ -218,7 +219,10 @@ class SearchIndex:
             raise
 
     def _find(self, index: sqlite3.Connection, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages:
-        """Search one window after another, newest first, until the page is full or its time is up."""
+        """Return one page of the messages that match the query, newest first, with the id from which to continue.
+
+        The index is searched in windows of consecutive messages, so that the search can stop when its time is up.
+        """
         deadline = self._timer_s() + self._limits.search_page_time_s
         (users,) = state.execute("SELECT users FROM progress").fetchone()
         items: list[Found] = []
@@ -345,7 +349,8 @@ class _IndexFile:
                 for statement in (*TABLES, f"PRAGMA user_version = {VERSION}"):
                     index.execute(statement)
                 index.execute("INSERT INTO progress VALUES (?, ?, ?, 0, 0, NULL)", (origin, last_id, erasure))
-            # After a power loss the state may be behind. What it replays is indexed again; what it lacks is erased.
+            # After a power loss the state may be behind the index. Rewind, so that replayed messages are indexed again,
+            # and record a deletion, so that the words of messages that never return are erased.
             index.execute("DELETE FROM windows WHERE first_id > ?", (last_id,))
             index.execute(
                 "UPDATE progress SET last_id = :last, began_id = min(began_id, :last),"
@@ -379,7 +384,7 @@ class _IndexFile:
                 self._path.with_name(self._path.name + suffix).unlink(missing_ok=True)
 
     def replace_with(self, other: _IndexFile) -> None:
-        """Give this file's name to the other one, and close both."""
+        """Close both files, and rename ``other`` to replace this one."""
         other.connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()  # ``close`` would hide a failure
         other.close()
         self.remove()
@@ -389,16 +394,17 @@ class _IndexFile:
             other._path.rename(self._path)
 
     def extend(self, state: sqlite3.Connection, *, keeps_view: bool = False) -> IndexStatus:
-        """Index the next batch.
+        """Add the next batch of messages to the index, and return the new status.
 
-        The read transaction of ``state`` ends first, so that it does not pin the -wal file while the index is written.
-        With ``keeps_view``, it stays open if no messages remain.
+        The read transaction of ``state`` is ended before the index is written, so that it does not pin the -wal file.
+        With ``keeps_view``, it stays open if no messages remain to be indexed.
         """
         began_id, erasure, after, indexed, deleted_ms = self.connection.execute(
             "SELECT began_id, erasure, last_id, indexed, deleted_ms FROM progress"
         ).fetchone()
         batch = _read_batch(state, after, self._limits)
         _, stamp_ms, last_erasure = state.execute(_STATE_PROGRESS).fetchone()
+        # A deletion or erasure since the file was created may have left deleted words in it.
         has_deletion = last_erasure != erasure or batch.last_deletion_id > began_id
         if deleted_ms is None and has_deletion:
             deleted_ms = stamp_ms

@@ -200,7 +200,7 @@ def terms_in(text: str) -> frozenset[str]:
 
 
 def indexed_text(text: str) -> str:
-    """Return a text in which FTS5's ``ascii`` tokenizer finds the terms of this one."""
+    """Return the form of a text that is indexed: FTS5's ``ascii`` tokenizer splits it into the search terms."""
     if text.isascii():
         return text.replace("\0", " ")
     folded = _folded(text)
@@ -219,7 +219,10 @@ def indexed_text(text: str) -> str:
 
 
 def _folded(text: str) -> str:
-    """Return a text's words, with ASCII separators. A call per character would keep the GIL for long."""
+    """Return a text's words without case and accents, separated by ASCII characters.
+
+    Each step handles the whole string, because a Python loop over the characters would hold the GIL for too long.
+    """
     separators = _separators()
     spaced = " ".join(_SIGNS.split(_IGNORED.sub("", text)))
     known = separators.sub(" ", spaced)

@@ -88,6 +88,7 @@ def _hash(password: str, salt: bytes, cost: Cost) -> str:
 
 
 def _verify(password: str, hashed: str, cost: Cost) -> bool:
+    """Return whether any Unicode form of the password matches the hash. An empty hash takes equally long to fail."""
     from argon2.exceptions import Argon2Error, InvalidHashError
 
     hasher = _hasher(cost)

@@ -92,7 +92,7 @@ class Authenticator:
         return caller
 
     async def authenticate_webhook(self, token: str) -> Caller:
-        """Like ``authenticate``, for a token in a URL. URLs leak easily, so no token with more rights works in one."""
+        """Return the caller for the token in a webhook URL. URLs leak easily, so other kinds of token are rejected."""
         authorization = f"Bearer {token}".encode(errors="replace")
         if not _BEARER.fullmatch(authorization):
             raise _session_ended()
@@ -115,11 +115,11 @@ class Authenticator:
         """
         status = self._service.status()
         if caller is None and status.membership == "waiting":
-            if changes:  # now, because the node may be a member by the time the body has arrived
+            if changes:  # reject at once, because the node may be a member by the time the body has arrived
                 raise NotDone(
                     reasons.NO_PLACE, f"node {status.node_id} is waiting, not a member: ask a member of the cluster"
                 )
-            return  # it has no state to show
+            return  # a node that is waiting to join has no state to protect
 
         timeout_s = self._request_timeout_s
         if caller is not None:
@@ -133,6 +133,7 @@ class Authenticator:
             raise rejection(reply, None)
 
     async def _authenticate(self, token: str) -> Caller:
+        """Look up a token in the replicated state and return its caller. Raises ``Problem`` (401) if it is invalid."""
         try:
             session_id, secret = read_token(token)
         except ValueError:
@@ -145,7 +146,9 @@ class Authenticator:
             raise _session_ended()
 
         if reply.time_ms - session.used_ms > USE_STEP_MS:
-            with suppress(NotDone, OutcomeUnknown):  # not the request's own outcome; the next lookup tries again
+            # Record the use, so that the session does not expire as idle. A failure must not be reported as the outcome
+            # of the caller's request, and the next lookup tries again.
+            with suppress(NotDone, OutcomeUnknown):
                 await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
         return Caller(
             user_id=session.user_id,

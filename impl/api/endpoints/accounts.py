@@ -30,7 +30,8 @@ class AccountEndpoints(EndpointGroup):
     async def create_user(self, address: ClientAddress, txn_id: HeaderTxnId, body: schemas.NewUser) -> schemas.User:
         """Create a user."""
         command: commands.CreateUser | commands.Register = commands.CreateUser(txn_id, body.username)
-        # With neither a password nor a session, this succeeds only in a cluster that trusts every caller.
+        # A request with neither a password nor a session is not counted, because it can succeed only in a cluster that
+        # trusts every caller.
         if body.password is not None or session_id_of(self._service):
             self._context.address_logins.count(address)
         if body.password is not None:
@@ -60,7 +61,7 @@ class AccountEndpoints(EndpointGroup):
 
         account = await self._service.execute(commands.FindAccount(body.username), timeout_s=self._request_timeout_s)
         if not isinstance(account, commands.Account):
-            account = commands.Account(0, "")  # is checked all the same, so that the delay reveals nothing
+            account = commands.Account(0, "")  # verify anyway, so that the delay does not reveal an unknown name
         if not await self._context.passwords.is_right(body.password, account.password):
             raise Problem(problems.WRONG_CREDENTIALS, "The username or password is wrong.")
 
@@ -121,10 +122,10 @@ class AccountEndpoints(EndpointGroup):
     )
     async def set_password(self, actor: Caller, body: schemas.NewPassword) -> schemas.Done:
         """Set or change the caller's password."""
-        username, before = await self._reauthenticate(actor, body.old)
+        username, old_hash = await self._reauthenticate(actor, body.old)
         reject_weak_password(body.new, "new", username)
         hashed = await self._context.passwords.hashed(body.new)
-        return await self._done(commands.SetPassword(actor, before, hashed))
+        return await self._done(commands.SetPassword(actor, old_hash, hashed))
 
     async def _reauthenticate(self, actor: int, password: str) -> tuple[str, str]:
         """Verify the caller's password and return the username and hash (empty if none is set). Raises ``Problem``."""

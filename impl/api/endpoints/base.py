@@ -72,7 +72,10 @@ class EndpointGroup:
         self._request_timeout_s = context.request_timeout_s - self._turn.waited_s
 
     def _step(self, cost: Cost, units: int = 0, timeout_s: float = 0.0) -> Turn:
-        """Return a turn for one step of a request that has released its own. See ``Turn`` for the arguments."""
+        """Return a context manager that admits one step of a long request under the client's quota.
+
+        The request must have released its own ``Turn``. The arguments are those of ``Turn``.
+        """
         return Turn(self._context.quotas, self._turn.client, cost, units, timeout_s, self._turn.has_ended)
 
     def _warn_if_grants_stay(self, user_id: int, remedy: str) -> None:
@@ -100,17 +103,18 @@ class EndpointGroup:
         return expect(command, reply, expected)
 
     async def _finish(self, command: Command, reply: Reply) -> Reply:
-        """Repeat a command that runs in steps until it is done, and return the last reply.
+        """Repeat a command for as long as its reply is ``DoneInPart``, and return the final reply.
 
-        Stop if the client disconnects. Otherwise this request could end the session that the client's retry needs.
+        Raises ``OutcomeUnknown`` if the work stops partway.
         """
         try:
             while isinstance(reply, DoneInPart):
+                # Stop if the client has disconnected. Finishing could end the session that its retry needs.
                 if self._turn.has_ended():
                     raise NotDone(reasons.OVERLOADED, "the client closed the connection")
                 if isinstance(command, ForgetTexts):
                     command = msgspec.structs.replace(command, after=reply.next)
-                self._turn.release()
+                self._turn.release()  # each further step is admitted separately
                 async with self._step(JOB_STEP, timeout_s=self._context.request_timeout_s):
                     reply = await self._service.execute(command, timeout_s=self._context.request_timeout_s)
         except (NotDone, Problem) as error:
@@ -118,7 +122,10 @@ class EndpointGroup:
         return reply
 
     async def _encode_list(self, empty: schemas.Body, items: Sequence[Item], encode: Callable[[Item], bytes]) -> bytes:
-        """Encode a response with a long list, in steps. ``empty`` is the response with its only list still empty."""
+        """Encode a response with a long list as JSON, and let other tasks run between batches of items.
+
+        ``empty`` is the response with its only list left empty. The encoded ``items`` are spliced into that list.
+        """
         steps = in_steps(items, self._context.environment.limits.encode_batch)
         pieces = [b",".join(map(encode, step)) async for step in steps]
         before, after = empty.model_dump_json().encode().split(b"[]")

@@ -105,7 +105,9 @@ class ChatEndpoints(EndpointGroup):
         command = commands.CreateChat(actor, txn_id, body.name, private=private)
         created = await self._execute(command, commands.ChatCreated)
         as_of = created.as_of
-        if private and as_of == 1:  # an earlier attempt created it open, on a node of an earlier release
+        # A private chat begins with two messages. If it has one, this is the stored reply to an earlier attempt, in
+        # which a node of an earlier release created the chat as public.
+        if private and as_of == 1:
             try:
                 as_of = (await self._change(commands.MakePrivate(actor, created.chat_id, txn_id))).as_of
             except NotDone as error:
@@ -204,6 +206,8 @@ class ChatEndpoints(EndpointGroup):
         page: commands.Page,
         consistency: Consistency,
     ) -> schemas.MemberPage:
+        """Return one page of the ids of a chat's banned or invited users, depending on ``kind``."""
+        # Ask for one extra item, which shows whether another page follows.
         query = kind(actor, chat, commands.Page(page.after, page.limit + 1))
         reply = await self._execute(query, commands.Members, consistency)
         shown, cursor = cut(reply.user_ids, page, int)
@@ -253,6 +257,7 @@ class ChatEndpoints(EndpointGroup):
         return await self._change_chat(commands.Manage(actor, chat, txn_id, body.role, user_id))
 
     async def _change_chat(self, command: commands.WriteOnChat) -> ChatChange:
+        """Execute a write on a chat, and return a response that says whether it changed anything."""
         posted = await self._change(command)
         if isinstance(posted, commands.Unchanged):
             return schemas.MembershipUnchanged(as_of=posted.as_of)
@@ -373,25 +378,27 @@ class ChatEndpoints(EndpointGroup):
         return schemas.sent_batch(map(_outcome, sends, outcomes))
 
     async def _execute_in_slices(self, sends: Sequence[commands.Send]) -> list[Outcome]:
-        """Execute a batch as a series of log entries of bounded cost, so that other users' writes get in between.
+        """Execute a batch as several log entries of bounded cost, and return the outcome of each message.
 
-        After a failure, the remaining messages are not done: they must not overtake one that may still commit. Nor
-        does a slice begin so late that the client may give up before it learns of the progress.
+        Splitting the batch lets other users' writes run in between.
         """
         quotas = self._context.quotas
         began_s = current_time() - self._turn.waited_s
-        totals = list(accumulate([costs.text_cost(send.text) for send in sends], initial=0))
+        # ``cost_before[i]`` is the total cost of ``sends[:i]``.
+        cost_before = list(accumulate([costs.text_cost(send.text) for send in sends], initial=0))
         outcomes: list[Outcome] = []
         timeout_s = self._request_timeout_s
 
         while len(outcomes) < len(sends):
             begin = len(outcomes)
-            affordable_end = bisect_right(totals, totals[begin] + quotas.max_entry_cost) - 1
+            affordable_end = bisect_right(cost_before, cost_before[begin] + quotas.max_entry_cost) - 1
             end = max(affordable_end, begin + 1)  # a single message may exceed the limit
             outcomes += await execute_many(self._service, sends[begin:end], timeout_s=timeout_s)
             if end == len(sends):
                 break
 
+            # Give up after a failure, because later messages must not overtake one that may still commit. Also give up
+            # when time is short, so that the client learns of the progress before it times out.
             taken_s = current_time() - began_s
             timeout_s = self._context.request_timeout_s - taken_s
             failure = next((outcome for outcome in outcomes[begin:] if isinstance(outcome, Exception)), None)

@@ -114,7 +114,8 @@ class _Download(Response):
                 header_formats.SNAPSHOT_CONFIRMED_HEADER: "true" if snapshot.view.is_confirmed else "false",
                 header_formats.CLUSTER_HEADER: snapshot.view.cluster,
             }
-            piece = await snapshot.read(0, SNAPSHOT_PIECE_BYTES)  # while a failure can still get a 503
+            # Read the first piece before sending the headers, so that a failure can still be reported as a 503.
+            piece = await snapshot.read(0, SNAPSHOT_PIECE_BYTES)
             await send({"type": "http.response.start", "status": 200, "headers": list(encoded(headers.items()))})
             if scope["method"] == "HEAD":
                 await send({"type": "http.response.body", "body": b"", "more_body": False})

@@ -80,7 +80,8 @@ class SubscriptionEndpoints(EndpointGroup):
         subscriber = self._subscribe(
             actor, position, only_chat, skips=False, wants_presence=wants_presence, wants_invitations=wants_invitations
         )
-        if position == ID_MAX:  # the stream begins now, not with the first frame
+        # ``ID_MAX`` means "from now". Read at once to fix that position, before the client grants its first credits.
+        if position == ID_MAX:
             await _or_close(subscriber, subscriber.read())
         elif wants_invitations or self._dispatcher().is_restored:  # reject the caller or a lost position at once
             await _or_close(subscriber, subscriber.check())
@@ -134,7 +135,8 @@ class SubscriptionEndpoints(EndpointGroup):
         wants_presence: bool = False,
         wants_invitations: bool = False,
     ) -> Subscriber:
-        self._turn.release()  # the request stays open, so each of its queries takes its own turn
+        """Create a subscriber whose queries count against the user's quota. The caller must close it."""
+        self._turn.release()  # the request stays open, so each of its queries is admitted separately
         subscriber = self._dispatcher().subscribe(
             actor,
             session_id=session_id_of(self._service),
@@ -152,7 +154,8 @@ class SubscriptionEndpoints(EndpointGroup):
         cost = costs.catch_up_cost(self._context.environment.limits)
         try:
             async with self._step(cost, timeout_s=self._context.request_timeout_s) as turn:
-                await trio.lowlevel.checkpoint()  # or queries that never wait would never be in flight together
+                # Without this, queries that never block would escape the limit on work in flight.
+                await trio.lowlevel.checkpoint()
                 reply = await self._dispatcher().query(query, session_id, is_linearizable)
                 if isinstance(reply, Missed):
                     characters = sum([len(event.message.text) for event in reply.events])

@@ -49,7 +49,10 @@ class WebhookEndpoints(EndpointGroup):
         return b"ok"  # senders compare it with Slack's response
 
     async def _translate(self, payload: SlackPayload) -> str:
-        """Translate on a thread, because dense markup takes tens of milliseconds. That counts toward the timeout."""
+        """Convert a Slack payload to a message text, and deduct the time taken from the request's timeout.
+
+        This runs on a thread, because dense markup takes tens of milliseconds. Raises ``NotDone`` on timeout.
+        """
         began_s = trio.current_time()
         with trio.move_on_after(self._request_timeout_s):
             text: str = await self._context.markdown_thread(message_text, payload)

@@ -152,6 +152,7 @@ def sent_batch_item(reply: commands.Posted) -> bytes:
 
 def message_page(reply: commands.Messages) -> bytes:
     """Encode a page of one chat's messages as JSON (schema ``MessagePage``)."""
+    # The state machine gives all readers of a page the same tuple, so the tuple's identity is the cache key.
     cached = _pages.get(id(reply.items))
     if cached is not None:
         cached_reply, cached_page = cached
@@ -192,6 +193,7 @@ def _message_item(message: commands.Message) -> bytes:
     """Encode one message as JSON (schema ``MessageItem``)."""
     text = message.text
     about = b""
+    # A message that refers to another is stored as "<sequence number> <text>".
     if message.kind in commands.ABOUT:
         number, _, text = text.partition(" ")
         about = b'"about":%b,' % number.encode("ascii")

@@ -75,6 +75,7 @@ class _Reader:
         return _joined("\n\n", [main, *map(self._attachment, self._elements(payload.attachments))])
 
     def _attachment(self, attachment: Element) -> str:
+        """Translate a Slack attachment to Markdown. Its ``fallback`` is used only if it has no other main content."""
         get = attachment.get
         head = [self._mrkdwn(get("pretext")), self._link(get("author_name"), get("author_link"))]
         content = [

@@ -49,7 +49,7 @@ def code_block(code: str) -> str:
 
 
 def link(label: str, url: str) -> str:
-    """Return a link, or as much of it as there is. A URL that clients would not open stays text."""
+    """Return a Markdown link; the label or the URL may be empty. A URL that clients would not open stays text."""
     if not SAFE_URL.match(url):
         if label and url:
             return f"{label} ({url})"
@@ -76,7 +76,8 @@ def _reference(reference: re.Match[str]) -> str:
     target = reference["target"] or ""
     label = reference["label"] or ""
     if SAFE_URL.match(target):
-        needs_space = reference.string.endswith(("!", "\\"), 0, reference.start())  # or it is an image, or escaped
+        # Directly after "!" a link would be read as an image, and after a backslash it would be escaped.
+        needs_space = reference.string.endswith(("!", "\\"), 0, reference.start())
         return (" " if needs_space else "") + link(label, target)
     if target.startswith(("@", "#")):
         sigil = target[0]

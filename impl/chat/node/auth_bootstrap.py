@@ -70,6 +70,7 @@ log = structlog.get_logger()
 
 
 def _may_require_login(entry: Entry) -> bool:
+    """Return whether applying this log entry could make login mandatory."""
     try:
         command = decode_command(entry.payload)
     except (UnknownSchema, ValueError, msgspec.MsgspecError):  # such as a batch or a configuration
@@ -91,9 +92,10 @@ class AuthBootstrap:
         self.is_reachable: Final = is_reachable(node.config)
         self._may_be_new = self.is_reachable
 
+        # Find out whether an entry that has yet to be replayed could make login mandatory.
         raft_log = node.driver.core.log
         commit_index = node.driver.core.commit_index
-        may_require_login = True  # if the entries to replay are not all in memory
+        may_require_login = True  # the safe assumption if the entries are not all in memory
         if commit_index >= raft_log.evicted:
             to_replay = raft_log.slice(commit_index + 1, raft_log.last_index)
             may_require_login = any(map(_may_require_login, to_replay))
@@ -102,7 +104,7 @@ class AuthBootstrap:
         """Whether stale reads without a session must use ``stale_index``. On loopback that is only until the log is
         replayed, if a crash may have rolled the database back to before login became mandatory."""
         self._confirmed_index = ANY_INDEX  # the last read index
-        self._confirmed_at = -math.inf  # when it was requested
+        self._confirmed_at = -math.inf  # when that index was requested
 
     @property
     def has_accounts(self) -> bool:
@@ -153,7 +155,8 @@ class AuthBootstrap:
             return False
         if self._is_new or not self._machine.applied_index:
             return if_empty
-        return self._snapshots.has_accounts  # an older cluster keeps serving its clients
+        # A cluster created before accounts existed is exempt, because its clients may be unable to log in.
+        return self._snapshots.has_accounts
 
     @property
     def _is_new(self) -> bool:
@@ -163,11 +166,14 @@ class AuthBootstrap:
         return self._may_be_new
 
     async def run(self) -> None:
-        """Background task: make login mandatory if this node leads a new cluster, log whether it is required, and then
-        keep the node's claim secret."""
+        """Background task: make login mandatory if this node leads a new cluster, and report if login stays optional.
+
+        Afterward, maintain the secret with which an operator becomes an administrator (see ``Claims``).
+        """
         core = self._node.driver.core
         recovered_index = core.log.last_index
-        while self._is_new or not self._has_applied(recovered_index):  # a crash rolls the database back
+        # A crash may have rolled the database back, so its login setting is reliable only once the log is replayed.
+        while self._is_new or not self._has_applied(recovered_index):
             if self._is_new and core.role == "leader" and self._has_applied(core.log.last_index):
                 await self._require_login()
             await trio.sleep(POLL_S)
@@ -184,10 +190,12 @@ class AuthBootstrap:
         return self._node.applier.applied_index >= min(index, self._node.driver.core.log.last_index)
 
     async def _require_login(self) -> None:
+        """Try once to commit the command that makes login mandatory and registers this node's claim secret."""
         secret = await self._node.run_blocking(self._claims.bootstrap_secret)
         try:
             await self._node.execute(AskForSessions(digest_of(secret)), trio.current_time() + BOOTSTRAP_TIMEOUT_S)
         except NotDone as refused:
+            # Stop trying if a member runs a release that does not know the command.
             self._may_be_new = refused.reason != reasons.EARLIER_RELEASE
         except OutcomeUnknown:
             pass  # the next attempt has the same secret, so it changes nothing if this one succeeds

@@ -43,14 +43,14 @@ class Claims:
     """The claim secret of one node. Methods raise ``StorageError``."""
 
     def __init__(self, node: Node[AnyMachine], environment: Environment, supports: Callable[[int], bool]) -> None:
-        """``supports`` returns whether every member knows a schema version."""
+        """Manage the node's claim file. ``supports`` returns whether every member knows a schema version."""
         self._node = node
         self._environment = environment
         self._supports = supports
         self._file = node.config.data_dir / CLAIM_FILE
         self._request_file = node.config.data_dir / CLAIM_REQUEST_FILE
-        self._first_secret = ""  # kept across attempts, so that they add one claim
-        self._announced = ""
+        self._first_secret = ""  # reused by retries, so that they register only one secret
+        self._announced_secret = ""
 
     def bootstrap_secret(self) -> str:
         """Return the secret for ``AskForSessions``, creating its file if needed. An existing secret is reused, because
@@ -62,17 +62,20 @@ class Claims:
         return secret
 
     async def run(self) -> None:
-        """Background task: hold a secret while the cluster is unclaimed, and create one on request."""
+        """Background task: provide a claim secret until the first one is used, and later at an operator's request."""
         await self._until_login_is_required()
         while True:
             if await self._environment.detached_thread(self._is_requested):
                 await self._answer_request()
             elif self._node.machine.claim:
-                await self._hold_first_claim()
+                await self._ensure_first_secret()
             await trio.sleep(POLL_S)
 
     async def _until_login_is_required(self) -> None:
-        """Wait without a timer, which would wake an idle development cluster for nothing."""
+        """Wait until the cluster requires login.
+
+        This uses the cluster clock's checks, because a timer of its own would wake an idle node more often.
+        """
         is_required = trio.Event()
 
         def check() -> None:
@@ -84,7 +87,7 @@ class Claims:
         await is_required.wait()
         self._node.clock.on_check.remove(check)
 
-    async def _hold_first_claim(self) -> None:
+    async def _ensure_first_secret(self) -> None:
         """Ensure that this node's file has a secret that the cluster accepts, and tell the operator once."""
         machine = self._node.machine
         secret = await self._node.run_blocking(self._read)
@@ -95,8 +98,8 @@ class Claims:
             if not await self._offer(secret, is_requested=False):
                 return
 
-        if secret != self._announced:
-            self._announced = secret
+        if secret != self._announced_secret:
+            self._announced_secret = secret
             log.warning(
                 "login is required; create the first administrator",
                 do="telegraft auth register NAME; export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
@@ -104,13 +107,15 @@ class Claims:
             )
 
     async def _answer_request(self) -> None:
-        # Each attempt has its own secret, because one of unknown outcome may still commit after the claim was used.
+        """Try to register a new claim secret, and on success delete the file with which the operator requested it."""
+        # Each attempt draws a new secret. An attempt with an unknown outcome may commit late, and would otherwise make
+        # a secret valid again after it was used.
         if await self._offer(new_secret(self._environment.entropy), is_requested=True):
             log.warning("created a claim secret at an operator's request", file=str(self._file))
             await self._wait_for_space(self._remove_request)
 
     async def _offer(self, secret: str, *, is_requested: bool) -> bool:
-        """Make one attempt to commit a claim. If it succeeds, store the secret and return True."""
+        """Try once to register a secret with the cluster, and return whether it was accepted and saved to the file."""
         if not self._supports(DECLARATIONS[OfferClaim].since):
             return False
         command = OfferClaim(digest_of(secret), is_requested)
@@ -125,6 +130,7 @@ class Claims:
         return True
 
     async def _wait_for_space(self, write: Callable[[], None]) -> None:
+        """Run ``write`` on a worker thread, and retry for as long as the disk is full."""
         while True:
             with suppress(DiskFull):
                 return await self._node.run_blocking(write)

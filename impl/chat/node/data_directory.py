@@ -85,6 +85,7 @@ def open_chat_directory(
     def open_machine(
         identity: Identity, base: Base, entries: list[Entry], read_snapshot: Callable[[], Iterable[bytes] | None]
     ) -> ChatStateMachine:
+        """Open the database, rebuild it if it does not match the log, and start the plug-in, if any."""
         extent = LogExtent(base.index, last_index(base, entries), partial(term_at, base, entries))
         machine, reason = open_or_rebuild(
             ChatStateMachine, database, origin_of(identity), extent, read_snapshot, connect=connect
@@ -124,7 +125,11 @@ def open_chat_directory(
 def _check_database(
     disk: Disk, config: NodeConfig, opened: OpenDirectory[ChatStateMachine], limits: Limits
 ) -> list[str]:
-    """Return how the database differs from the log. If the snapshot is damaged, leave the check to the peers."""
+    """Return the differences between the database and the state that the snapshot and the log produce.
+
+    A damaged snapshot prevents the comparison. Then return no differences, and mark the state as unverified if there
+    are other voters to compare it with.
+    """
     try:
         return differences(opened, limits.startup_check_bytes)
     except SnapshotDamaged:

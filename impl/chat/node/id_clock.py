@@ -1,10 +1,10 @@
 """Provides the time in ids, which must keep advancing when the cluster's clock is set back.
 
-*Id time* is the cluster time (``impl.node.cluster_clock``) plus a replicated amount, normally 0. Log time, and with it
+*Id time* is the cluster time (``impl.node.cluster_clock``) plus a replicated offset, normally 0. Log time, and with it
 all expiry, advances only while id time does. So if the log is ahead of the id time, the leader commits a
-``CorrectClock`` that raises the amount, and stamps nothing else meanwhile. Messages are dated without the amount.
+``CorrectClock`` that raises the offset, and stamps nothing else meanwhile. Messages are dated without the offset.
 
-When the clock jumps forward, the leader lowers the amount again, as far as it can. Otherwise a clock that goes back and
+When the clock jumps forward, the leader lowers the offset again, as far as it can. Otherwise a clock that goes back and
 forth would use up the range of ids. Id time *skips* the rest of the jump: log time does not count it, so that stored
 responses and tokens do not expire early.
 
@@ -59,7 +59,7 @@ def unapplied_commands(node: Node[AnyMachine], applied_index: int) -> list[Entry
 
 
 class IdClock:
-    """The id time of one node. On the leader, it also corrects the replicated amount."""
+    """Provides the timestamps for ids: the cluster time plus a replicated offset, which the leader corrects."""
 
     def __init__(self, node: Node[AnyMachine], versions: VersionGate, monotonic_ms: Callable[[], int]) -> None:
         self._node = node
@@ -67,46 +67,57 @@ class IdClock:
         self._clock = node.clock
         self._versions = versions
         self._monotonic_ms = monotonic_ms
-        self._needs_correction = trio.Event()  # set until the attempt has ended
+        self._needs_correction = trio.Event()  # stays set until ``run`` has attempted the correction
 
         self._proposed_at_ms: int | None = None  # the monotonic time of a correction, until the log is read again
-        self._term = 0  # in which the following were read from the log
-        self._ahead_ms = 0  # as of the end of the log
+        self._term = 0  # the term in which the next two fields were read from the log
+        self._ahead_ms = 0  # the offset of id time from cluster time, as of the end of the log
         self._latest_ms = 0  # the latest id time in the log or in a stamp
         self._base_ms: int | None = None  # id time minus monotonic time, at the last check that found no jump
         self._checked_at_ms = -math.inf  # the cluster time of that check
         node.clock.on_check.append(self._check_while_idle)
 
     def applied_ms(self) -> int:
-        """Return the id time according to the applied state. Any node may ask."""
+        """Return the current time for ids, using the offset in the applied state. This works on followers too."""
         return self._clock.now_ms() - EPOCH_MS + self._node.machine.progress.correction.ahead_ms
 
     def stamp_ms(self) -> int:
-        """Return the id time for a new entry. Raises ``NotDone`` while it is unknown or being corrected."""
+        """Return the timestamp for the ids of a new log entry: the cluster time plus the replicated offset.
+
+        Raises ``NotDone`` while the time is unknown or a clock jump is being corrected.
+        """
         now_ms = self._clock.now_ms() - EPOCH_MS
         is_check_recent = 0 <= now_ms - self._checked_at_ms < CHECK_INTERVAL_MS
         if self._term != self._core.term or not is_check_recent:
             now_ms = self._check()
 
         stamp_ms = now_ms + self._ahead_ms
-        if stamp_ms > LAST_MS:  # a correction must not use up the last ids
+        if stamp_ms > LAST_MS:  # the offset alone must not push ids to the end of their range
             return max(now_ms, LAST_MS)
         if stamp_ms > self._latest_ms:
             self._latest_ms = stamp_ms
         return stamp_ms
 
     def _check_while_idle(self) -> None:
-        """Correct without waiting for a write, because the time until then would not count toward expiry."""
+        """On the leader, check for a clock jump. On other nodes, tell the cluster clock the latest time in the log.
+
+        This runs periodically. If a jump were corrected only at the next write, the time until then would not count
+        toward the expiry of sessions.
+        """
         if self._core.role == "leader":
             with suppress(NotDone):
-                self._check(may_skip=False)  # a skip is irreversible, and the clock may return before the next write
+                # Skipping forward cannot be undone, and the clock may jump back before the next write.
+                self._check(may_skip=False)
         else:
             progress = self._node.machine.progress
             self._clock.note_logged(EPOCH_MS + progress.stamp_ms - progress.correction.ahead_ms)
 
     def _check(self, *, may_skip: bool = True) -> int:
-        """Return the cluster time if it needs no correction. Otherwise have one made, and raise ``NotDone``."""
-        self._checked_at_ms = -math.inf
+        """Return the cluster time if the clock has not jumped. Otherwise request a correction and raise ``NotDone``.
+
+        Without ``may_skip``, a correction that would skip the time in ids forward is not requested.
+        """
+        self._checked_at_ms = -math.inf  # if this check fails, the next write must check again
         if not self._needs_correction.is_set():
             now_ms = self._leader_now_ms()
             correction = self._correction(now_ms)
@@ -125,16 +136,20 @@ class IdClock:
             self._read_log(latest_ms=0)
             self._base_ms = None
         elif self._proposed_at_ms is not None:  # this leader has proposed a correction, which may have failed
-            self._read_log(self._latest_ms)  # within a term, ids also follow the stamps that reached no log
+            self._read_log(self._latest_ms)  # keeps this term's timestamps, even those never logged
             self._base_ms = self._latest_ms - self._proposed_at_ms
         self._proposed_at_ms = None
 
         logged_unix_ms = EPOCH_MS + self._latest_ms - self._ahead_ms
-        self._clock.note_logged(logged_unix_ms)  # first, because it helps to decide between clocks that disagree
+        # Report the log's time before reading the clock, which uses it to choose between nodes' clocks that disagree.
+        self._clock.note_logged(logged_unix_ms)
         return self._clock.now_ms() - EPOCH_MS
 
     def _read_log(self, latest_ms: int) -> None:
-        """Set ``_ahead_ms`` and ``_latest_ms`` as of the end of the log. The latter is at least ``latest_ms``."""
+        """Load the clock offset and the latest timestamp from the applied state and the entries not yet applied.
+
+        ``latest_ms`` is a lower bound for that timestamp.
+        """
         progress = self._node.machine.progress
         entries = unapplied_commands(self._node, progress.applied_index)
         self._term = self._core.term
@@ -145,16 +160,23 @@ class IdClock:
 
         self._ahead_ms = progress.correction.ahead_ms
         for entry in entries:
-            if entry.payload[0] == CORRECTIONS_SINCE:  # the schema version; decoding all entries could take long
+            # The first byte is the schema version. Filtering by it avoids decoding every entry, which could take long.
+            if entry.payload[0] == CORRECTIONS_SINCE:
                 (command,) = writes_of(entry).commands
                 if isinstance(command, CorrectClock):
                     self._ahead_ms = command.ahead_ms
                     self._latest_ms = max(self._latest_ms, command.skip_to_ms)
 
     def _correction(self, now_ms: int) -> CorrectClock | None:
-        """Return the command with which log time continues where it was, or None unless the clock has jumped."""
+        """Return the command that compensates for a jump of the clock, or None if none is needed or possible.
+
+        ``now_ms`` is the cluster time. The command adjusts the offset that ids add to it, so that the jump neither
+        delays nor hastens the expiry of sessions and stored responses.
+        """
         # Earlier releases could log a stamp below the previous one, so the last entry may not have had the latest.
         self._latest_ms = max(self._latest_ms, self._node.machine.progress.stamp_ms)
+
+        # Estimate the time that ids would have now without a jump.
         if self._base_ms is None:  # a new leader cannot tell a short jump from idle time
             expected_ms = self._latest_ms
             max_gain_ms = LOG_TIME_STEP_MS - TOLERANCE_MS
@@ -168,12 +190,13 @@ class IdClock:
         if not has_jumped_back and not has_jumped_forward:
             return None
 
-        expected_ms = min(expected_ms, self._latest_ms + LOG_TIME_STEP_MS)  # log time would not count more
-        fits_ids = 0 <= now_ms < LAST_MS and expected_ms < LAST_MS
-        if not fits_ids or not self._versions.supports(CORRECTIONS_SINCE):
+        # The state machine counts at most ``LOG_TIME_STEP_MS`` between two entries.
+        expected_ms = min(expected_ms, self._latest_ms + LOG_TIME_STEP_MS)
+        is_in_id_range = 0 <= now_ms < LAST_MS and expected_ms < LAST_MS
+        if not is_in_id_range or not self._versions.supports(CORRECTIONS_SINCE):
             return None
 
-        if now_ms <= expected_ms:  # id time must run ahead of the clock
+        if now_ms <= expected_ms:  # the clock is behind the ids, so the offset makes up the difference
             return CorrectClock(expected_ms - now_ms, proposed_id=expected_ms << TIME_SHIFT)
         if self._base_ms is not None:  # this leader saw the clock jump forward
             return CorrectClock(0, skip_to_ms=now_ms, proposed_id=expected_ms << TIME_SHIFT)
@@ -197,7 +220,8 @@ class IdClock:
         self._latest_ms = command.proposed_id >> TIME_SHIFT
         self._proposed_at_ms = self._monotonic_ms()
 
-        # Whatever the outcome, the command is afterward in this node's log or never will be.
+        # When this call ends, even with an error, the command is either in this node's log or never will be. So the
+        # next check can learn the offset by rereading the log.
         await self._node.writes.write(command, trio.current_time() + CORRECTION_TIMEOUT_S)
 
         skipped_ms = max(command.skip_to_ms - self._latest_ms, 0)

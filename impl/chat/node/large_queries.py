@@ -54,15 +54,20 @@ class LargeQueries:
     async def query(
         self, query: Query, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
     ) -> Reply:
-        """Answer a query as ``Node.query`` does. Raises ``NotDone``."""
+        """Answer a query as ``Node.query`` does, but rerun it on a thread if it needs too many SQLite instructions.
+
+        Raises ``NotDone`` if the rerun fails or misses the deadline.
+        """
         limited = WithinBudget(query, self._raft.limits.max_query_instructions)
         reply: Reply = await self._raft.query(limited, consistency, deadline, stale_index)
         if reply != OVER_BUDGET:
             return reply
 
         with trio.move_on_at(deadline), suppress(sqlite3.Error, OSError):
-            async with self._lock:  # so that the -wal file can restart between two views
-                commit_error = await self._raft.applier.between_batches(try_commit)  # a view shows only commits
+            # Run one query at a time, because overlapping readers would keep SQLite from resetting its -wal file.
+            async with self._lock:
+                # The thread has its own connection, which sees only committed data.
+                commit_error = await self._raft.applier.between_batches(try_commit)
                 if commit_error is None:
                     return await self._run_blocking(_query, self._raft.machine, query)
         raise NotDone(
@@ -71,6 +76,7 @@ class LargeQueries:
 
 
 def _query(machine: AnyMachine, query: Query) -> Reply:
+    """Run a query on a separate read connection, in the process that holds the state. Blocks."""
     if not isinstance(machine, ChatStateMachine):
         return machine.large_query(query)
     with closing(machine.open_reader()) as state:

@@ -80,7 +80,10 @@ def awaits_epoch(machine: AnyMachine) -> bool:
 
 
 async def begin_epoch(node: Node[AnyMachine]) -> None:
-    """Have a restored cluster commit a no-op, which gives its epoch a number. Raises ``NotDone`` after a timeout."""
+    """Propose no-ops until this node has applied its first command since the cluster was restored from a backup.
+
+    That command's id becomes the epoch number, by which clients detect the restore. Raises ``NotDone`` on timeout.
+    """
     with trio.move_on_after(PROPOSAL_TIMEOUT_S):
         while awaits_epoch(node.machine):
             with suppress(NotDone, OutcomeUnknown):
@@ -111,14 +114,19 @@ class LogEraser:
     """
 
     def __init__(self, node: Node[AnyMachine], id_time_ms: Callable[[], int], on_check: Callable[[int], None]) -> None:
-        """Each check passes ``on_check`` the leader timestamp before which other files must be erased too."""
+        """Derive the schedule of erasures from the option ``erase_hours``.
+
+        ``id_time_ms`` returns the current time on the clock that dates log entries. Each check calls ``on_check`` with
+        the time before which deleted data must be erased, so that other files can be cleaned too.
+        """
         self._node = node
         self._on_check = on_check
         self._limit_s = min(node.config.erase_hours * HOUR_MS / 1000, node.limits.max_erase_s)  # 0: no limit
         self._interval_s = min(self._limit_s / 16, HOUR_MS / 1000)
         self._id_time_ms = id_time_ms
         self.age_ms: Final = int(self._limit_s * 1000) * 6 // 16
-        """Twice this age plus four check intervals is within the limit."""
+        """The age at which an entry is erased. Erasure takes up to twice this age (12/16 of the limit) plus four check
+        intervals (4/16)."""
 
     async def run(self) -> None:
         """Background task: periodically erase old entries. Raises ``StorageError``."""
@@ -146,7 +154,8 @@ class LogEraser:
         """Return the leader timestamp before which deleted data must be erased now."""
         now_ms = self._id_time_ms()
         progress = self._node.machine.progress
-        if progress.stamp_ms > now_ms + self._interval_s * 1000:  # stamps in the future give no age
+        # An entry dated in the future, or before a clock correction, has an unknown age and counts as expired.
+        if progress.stamp_ms > now_ms + self._interval_s * 1000:
             return progress.stamp_ms + 1
         return max(now_ms - self.age_ms, progress.correction.stamp_ms + 1)
 
@@ -168,18 +177,21 @@ class LogEraser:
         return expired
 
     async def _stamp(self, index: int, applied: range) -> int:
-        """Return the time-based id of the command at ``index``, or else of the nearest earlier (then later) command.
+        """Return the time-based id that dates the log entry at ``index``, or 0 if the entry counts as expired.
 
-        A log without commands counts as expired if it spans segments, since the first may hold compacted commands."""
+        Only commands carry an id. For any other entry, use the nearest earlier command within ``applied``, or else the
+        nearest later one.
+        """
         earlier = range(index, applied.start - 1, -1)
         later = range(index + 1, applied.stop)
-        for near in chain(earlier, later):
-            entries = await self._node.log_reader.read(near, near)
+        for candidate in chain(earlier, later):
+            entries = await self._node.log_reader.read(candidate, candidate)
             if not entries:
                 return 0  # compacted meanwhile
             entry = entries[0]
             if entry.payload and entry.kind == NORMAL:
                 return writes_of(entry).proposed_id
 
+        # The log has no commands. If it has several segment files, the first may still hold compacted commands.
         spans_segments = self._node.persistence.statistics().log.segments > 1
         return 0 if spans_segments else self._id_time_ms() << TIME_SHIFT

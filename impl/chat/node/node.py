@@ -110,7 +110,7 @@ class ChatNode:
         opened = open_configured(disk, config, database, limits, environment.connect_database, environment.process)
         self._startup_rebuilds = int(opened.was_state_replaced)
         machine = opened.machine
-        machine.auto_checkpoint = False  # see ``run_checkpoints``
+        machine.auto_checkpoint = False  # ``run_checkpoints`` does them on a worker thread
         self.config = config
         self.subscriptions = Dispatcher(machine, self._query_for_subscriber, limits)
         self.certificate_days: Callable[[], int | None] = lambda: None
@@ -130,7 +130,7 @@ class ChatNode:
             storage_errors=(sqlite3.Error,),
             is_disk_full=partial(is_disk_full, database=machine.path),
             missing_file=machine.missing_file,
-            can_be_rescued=config.chat_process == "none",  # a process is reached through a socket in the directory
+            can_be_rescued=config.chat_process == "none",  # a separate process needs its socket in the directory
             is_damage=is_corruption,
             has_subscribers=self.subscriptions.has_subscribers,
             announce=lambda hello: msgspec.structs.replace(
@@ -199,7 +199,7 @@ class ChatNode:
         try:
             await raft.run(network, tasks, task_status=task_status)
         except* sqlite3.DatabaseError as errors:
-            # The rules violate no constraint in an intact database.
+            # A violated constraint also means corruption, because no command causes one in an intact database.
             if errors.subgroup(is_corruption) or errors.subgroup(sqlite3.IntegrityError):
                 log.error("the state is corrupt; the next start rebuilds it from the snapshot and the log")
                 raft.machine.mark_corrupt()
@@ -210,7 +210,7 @@ class ChatNode:
 
     def _on_alarms_changed(self) -> None:
         if self.raft.alarms.blocking is not None:
-            self.subscriptions.end_all("no-leader")  # at this reason, clients of every release use another node
+            self.subscriptions.end_all("no-leader")  # this reason makes clients of every release switch nodes
 
     def _on_restored(self) -> None:
         self.subscriptions.resync()
@@ -232,7 +232,10 @@ class ChatNode:
     def execute(
         self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable"
     ) -> Coroutine[Any, Any, Reply]:
-        """Execute a write or a query; see ``impl.chat.service.ChatService``."""
+        """Return a coroutine that executes a write on the leader, or a query on this node, and returns the reply.
+
+        This method is not ``async``, which saves a coroutine per request. ``ChatService.execute`` lists the errors.
+        """
         deadline = current_time() + timeout_s
         if is_write(command):
             return self.raft.execute(command, deadline)
@@ -241,12 +244,18 @@ class ChatNode:
         in_session = isinstance(query, QueryInSession)
         request = query.command if in_session else query
         source = self._large_queries if type(request) in MAY_BE_LARGE else self.raft
+
+        # A stale read without a session trusts the caller's user id, so it must not use a state that is too old to
+        # know that login has become mandatory.
         if consistency == "stale" and self._auth.confirms_trust and not in_session:
             return source.query(query, consistency, deadline, self._auth.stale_index)
         return source.query(query, consistency, deadline)
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
-        """Execute writes in one log entry if all members support that; see ``impl.chat.service.execute_many``."""
+        """Execute several writes, and return each one's reply or exception, in order.
+
+        The writes share one log entry, unless they cannot be batched or a member runs a release without batches.
+        """
         if not can_batch(commands):
             return await execute_each(self, commands, timeout_s=timeout_s)
 
@@ -301,6 +310,7 @@ class ChatNode:
         proposed_id = self._stamper.stamp(command)
 
         if not isinstance(command, BatchEntry):
+            # The entry records the work limit and the version of the rules, so that all nodes apply it identically.
             if type(command) is not Send and self._versions.supports(STEPS_SINCE):
                 command = with_step_limit(command, self.raft.limits.step_units, self._versions.rules_version())
             return encode_command(stamped(command, proposed_id))
@@ -313,6 +323,7 @@ class ChatNode:
         return payload
 
     def _decode_forwarded(self, payload: bytes) -> Write:
+        """Decode a write that another node forwarded. Raises ``NotDone`` if this release does not know the command."""
         try:
             command = decode_command(payload)
         except UnknownSchema:
@@ -325,21 +336,26 @@ class ChatNode:
     async def _query_for_subscriber(
         self, query: CatchUp | ListMembers, session_id: int, is_linearizable: bool
     ) -> Reply:
+        """Run a subscriber's query in its login session (0 for none), and return the reply."""
         reply = await self.execute(
             QueryInSession(session_id, query) if session_id else query,
             timeout_s=self.raft.limits.request_timeout_s,
             consistency="linearizable" if is_linearizable else "stale",
         )
-        if awaits_epoch(self.raft.machine):  # a stream reports the epoch, which must not change later
+        # A stream tells its client the cluster's epoch only once. After a restore, the epoch has no number until the
+        # first command is applied, so wait for that.
+        if awaits_epoch(self.raft.machine):
             await begin_epoch(self.raft)
         return reply
 
 
 def _may_repeat(write: Write) -> bool:
+    """Return whether applying the write a second time is harmless, even after other writes."""
     command = write.command if isinstance(write, WriteInSession) else write
     return hasattr(command, "txn_id") or isinstance(command, IRREVERSIBLE)
 
 
 def _hides_outcome(write: Write, reply: Reply) -> bool:
+    """Return whether this reply to a retried write leaves it unknown if an earlier attempt took effect."""
     command = write.command if isinstance(write, WriteInSession) else write
     return hides_outcome(reply, has_txn_id=hasattr(command, "txn_id"))

@@ -41,7 +41,7 @@ class SearchWorker:
         self._index = SearchIndex(applier.machine.path, self._limits, environment.connect_database, environment.timer_s)
         self._lock = trio.Lock()
         self._changed = trio.Event()
-        self._expired_ms = 0  # of the last ``erase_before``, until that is done
+        self._expired_ms = 0  # the cutoff of the pending ``erase_before`` request; 0 if there is none
         self._must_reopen = False
         self.status = IndexStatus()
         """The status after the last step."""
@@ -56,7 +56,7 @@ class SearchWorker:
         self.notify()
 
     def erase_before(self, expired_ms: int) -> None:
-        """Have the words of the texts that were deleted before this leader timestamp erased from the index's file."""
+        """Ask the background task to erase from the index all texts that were deleted before ``expired_ms``."""
         self._expired_ms = expired_ms
         if self.status.has_expired(expired_ms):
             self.notify()
@@ -82,12 +82,15 @@ class SearchWorker:
                 continue
 
             pause_s = period_s
-            self._expired_ms = 0  # while stamps stand still, later deletions would count too
+            # The erasure is done. If the cutoff stayed while the log's timestamps stand still, each later deletion
+            # would fall before it and cause another rebuild.
+            self._expired_ms = 0
             await self._changed.wait()
 
     async def search(self, query: SearchQuery, deadline: float) -> FoundMessages:
         """Return a page of search results that reflects all entries applied before the call. Raises ``NotDone``."""
         with trio.move_on_at(deadline):
+            # The index reads through its own connection, which sees only committed data.
             if error := await self._applier.between_batches(try_commit):
                 raise NotDone(reasons.SEARCH_FAILED, f"cannot open the state for searching: {error}")
             while True:
@@ -95,7 +98,7 @@ class SearchWorker:
                 if page is not None:
                     return page
                 if self.status.backlog > self._limits.search_max_backlog:
-                    break
+                    break  # the index is too far behind to wait for
 
         if backlog := self.status.backlog:
             progress = f"{self.status.percent}% done, about {backlog:,} messages to go"
@@ -103,18 +106,23 @@ class SearchWorker:
         raise NotDone(reasons.INDEXING, "the search timed out behind other searches; try again")
 
     async def _step(self, query: SearchQuery | None) -> FoundMessages | None:
+        """Index one batch of messages on the worker thread, and run ``query`` if the index has caught up.
+
+        Return the query's results, or None if no query was run. Raises ``NotDone`` if the index fails.
+        """
         async with self._lock:
             try:
                 page, self.status = await self._run_blocking(self._step_on_thread, query, self._expired_ms)
-            except Exception as error:  # nothing in a derived file may stop the node
+            except Exception as error:  # the index can be rebuilt, so its failure must not stop the node
                 if not isinstance(error, sqlite3.Error | OSError):
                     log.exception("the search index failed; delete its file while the node is stopped")
                 raise NotDone(reasons.SEARCH_FAILED, f"the search index cannot be used now: {error}") from error
         if self.status.is_old:
-            self.notify()  # a node that only serves searches must replace its index too
+            self.notify()  # without writes, nothing else would wake the task that replaces an old index
         return page
 
     def _step_on_thread(self, query: SearchQuery | None, expired_ms: int) -> tuple[FoundMessages | None, IndexStatus]:
+        """Do the blocking part of ``_step``, and return the query's results, if any, and the status of the index."""
         machine = self._applier.machine
         if not isinstance(machine, ChatStateMachine):
             return machine.search_step(query, expired_ms)  # the process that has the state has the index, too

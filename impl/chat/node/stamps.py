@@ -34,56 +34,61 @@ class Stamper:
         self._clock = clock
         self._entropy = entropy
         self._time_ms = 0  # the id time of the stamp that is being made
-        self._snowflakes: Snowflakes  # of one term: a stamp that was never committed must not hold back later ones
-        self._term = 0  # of the last stamp
+        self._snowflakes: Snowflakes  # replaced in each term, so that uncommitted ids do not affect later terms
+        self._term = 0  # the term in which the last id was generated
 
     def stamp(self, command: Write | BatchEntry) -> int:
         """Reserve the ids that an entry may assign, and return the first. Raises ``NotDone``."""
         if type(command) is CorrectClock:
-            self._time_ms = command.proposed_id >> TIME_SHIFT
+            self._time_ms = command.proposed_id >> TIME_SHIFT  # the clock is unavailable during a correction
         else:
             self._time_ms = self._clock.stamp_ms()
 
         term = self._core.term
-        after = 0
+        after_id = 0
         if term != self._term:
-            after = self._begin_term()
+            after_id = self._begin_term()
 
-        count = 1 if type(command) is Send else _most_ids(command)  # spares a plain message the call
+        count = 1 if type(command) is Send else _max_ids_assigned(command)  # avoids a call in the common case
         try:
-            stamp = self._snowflakes.next(after, count)
+            stamp = self._snowflakes.next(after_id, count)
         except SnowflakeOutOfRange as error:
             raise NotDone(reasons.WRONG_CLOCK, f"the leader cannot generate an id: {error}") from error
         self._term = term
         return stamp
 
     def _begin_term(self) -> int:
-        """Choose the group bits of this term's stamps, and return an id that the first stamp must exceed."""
+        """Create the id generator for a new term, and return an id that all of the term's ids must exceed."""
         greatest_id = self._greatest_id()
         group = self._node.identity.group
-        if epochs := self._node.machine.progress.epochs:
+
+        # Each restore from a backup begins an epoch, whose ids get a new group number to tell them from the source
+        # cluster's. The first leader draws that number, and later leaders take it from the greatest id.
+        epochs = self._node.machine.progress.epochs
+        if epochs:
             group = decode(greatest_id).group
             if greatest_id <= epochs[-1].after_id:  # this is the first leader since the restore
                 group = self._entropy.choice([other for other in range(1, GROUP_MAX + 1) if other != group])
+
         self._snowflakes = Snowflakes(lambda: EPOCH_MS + self._time_ms, group)
         return greatest_id | SEQUENCE_MAX  # the last entry may assign more ids of its millisecond
 
     def _greatest_id(self) -> int:
-        """Return an id from the last millisecond that earlier leaders have used."""
+        """Return the greater of the last assigned id and the id proposed by the last unapplied entry."""
         progress = self._node.machine.progress
         if entries := unapplied_commands(self._node, progress.applied_index):
             return max(writes_of(entries[-1]).proposed_id, progress.last_id)
         return progress.last_id
 
 
-def _most_ids(command: Write | BatchEntry) -> int:
-    """Return the most ids that a command can assign. Closing an account posts a message to each of its chats."""
+def _max_ids_assigned(command: Write | BatchEntry) -> int:
+    """Return the maximum number of ids that applying the command can assign."""
     if isinstance(command, BatchEntry):
         return max(len(command.commands), 1)
     _, request = in_session(command)
     match request:
         case CloseAccount():
-            return SEQUENCE_MAX + 1
+            return SEQUENCE_MAX + 1  # all ids of a millisecond: closing posts a message to each of the user's chats
         case CreateChat(private=True) | Manage(kind="ban"):
             return 2  # each may post a second message
     return 1

@@ -20,30 +20,31 @@ from impl.storage.wal import Wal
 
 
 def differences(opened: OpenDirectory[ChatStateMachine], limit_bytes: int) -> list[str]:
-    """Describe how the database differs from the snapshot and the log. Return nothing if it cannot be compared.
+    """Rebuild the state from the snapshot and the log, and return a description of each way the database differs.
 
-    A database that is older than the snapshot, as after a power loss, is replaced by it. Raises ``SnapshotDamaged``.
+    The list is also empty if no comparison is possible, or if the data exceeds ``limit_bytes``. A database that is
+    older than the snapshot, as after a power loss, is restored from the snapshot instead. Raises ``SnapshotDamaged``.
     """
     machine = opened.machine
-    newest = opened.newest if machine.applied_index else None  # an empty database must equal the initial state
-    first = newest.base.index + 1 if newest else 1
+    snapshot = opened.newest if machine.applied_index else None  # an empty database must equal the initial state
+    first_index = snapshot.base.index + 1 if snapshot else 1
     if machine.path is None:
         return []
     if machine.plugin is not None:
-        return []  # its program may have changed since it applied the entries
+        return []  # the plug-in may have changed since it applied the entries
 
-    log_bytes = opened.wal.bytes_between(first, machine.applied_index)
-    snapshot_bytes = newest.size_bytes if newest else 0
+    log_bytes = opened.wal.bytes_between(first_index, machine.applied_index)
+    snapshot_bytes = snapshot.size_bytes if snapshot else 0
     if max(size_bytes(machine.database.conn), snapshot_bytes, log_bytes) > limit_bytes:
         return []
 
     try:
-        blocks = list(opened.snapshots.open(newest.base)) if newest else None
-        is_behind_snapshot = machine.applied_index < first - 1
+        blocks = list(opened.snapshots.open(snapshot.base)) if snapshot else None
+        is_behind_snapshot = machine.applied_index < first_index - 1
         if blocks is not None and is_behind_snapshot:
             machine.restore(blocks)
             return []
-        entries = _entries(opened.wal, first, machine.applied_index)
+        entries = _entries(opened.wal, first_index, machine.applied_index)
         return verify(machine.database.conn, machine.origin, blocks, entries)
     except (LogDamaged, SnapshotUnusable, UnusableEntry, ValueError, OSError, sqlite3.Error):
         return []  # the state cannot be rebuilt either, so the database is the best copy that this node has

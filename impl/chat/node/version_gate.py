@@ -25,9 +25,9 @@ class VersionGate:
     def check(self, command: Write | BatchEntry) -> None:
         """Raise ``NotDone`` if some member cannot apply the command."""
         if type(command) is Send:
-            return  # every release knows it
+            return  # every release can apply a plain message
         if isinstance(command, BatchEntry):
-            if not self.supports(SCHEMA_VERSION):  # only an upgrade needs a look at each command
+            if not self.supports(SCHEMA_VERSION):  # if all members are up to date, no command needs checking
                 self.check_schema(max([BATCH_SCHEMA, *map(schema_of, command.commands)]))
             return
 
@@ -37,6 +37,7 @@ class VersionGate:
             self._check_plugins()
 
     def _check_plugins(self) -> None:
+        """Raise ``NotDone`` unless every member has a state-machine plug-in."""
         lacking = [member.node_id for member in self._versions.members() if not member.has_program]
         if not self._has_program:
             lacking.append(self._node_id)

@@ -238,6 +238,7 @@ class Channel(Generic[T]):
         return self._decoder.decode(self._next(length))
 
     def _next(self, size: int) -> bytes:
+        """Read exactly ``size`` bytes. Raises ``Disconnected``."""
         received = self._received
         while len(received) < size:
             try:

@@ -97,7 +97,7 @@ class Process:
             status = self._child.poll()
             if status is None:
                 return
-            if status > 0:  # one that a signal ended is restarted
+            if status > 0:  # a negative status means that a signal killed the child, which is then restarted
                 raise StateUnusable(f"the state machine process exited with status {status}; see the log")
 
         # A new session, so that Ctrl-C reaches only the node, which then stops the process.
@@ -196,7 +196,7 @@ class StateMachineProxy(BaseStateMachine):
                 if not self._is_open:
                     request = protocol.Open(protocol.VERSION, self.origin, str(self._program or ""))
                     self._resume(channel.call(request))
-                self._send(channel, self._replied)  # what a restart of the process has lost
+                self._send(channel, self._replied)  # resends the entries that a restarted process has lost
                 return work(channel)
             except Disconnected:
                 self._disconnect()
@@ -262,7 +262,7 @@ class StateMachineProxy(BaseStateMachine):
     def apply(self, entries: Sequence[Entry], *, commit: bool = True) -> list[EntryReply]:
         """Apply entries in the process and return their replies. After an error, the next call must begin with the same
         entries, because some may have been applied."""
-        self._entries += entries[len(self._replies) :]  # skips those that a failed call has applied
+        self._entries += entries[len(self._replies) :]  # skips the entries that an earlier, failed call applied
         try:
             self._with_retries(lambda channel: self._send(channel, len(self._entries)))
         except BaseException:
@@ -278,7 +278,7 @@ class StateMachineProxy(BaseStateMachine):
     def _send(self, channel: Channel[Response], end: int) -> None:
         """Have the process apply ``_entries[:end]``, except those that it has applied already, and collect the replies.
 
-        Frames are sent without waiting for their responses, as long as the credit lasts.
+        Frames are sent without waiting for their responses, up to the limit on unacknowledged bytes.
         """
         sent = self._applied
         credit_bytes = self._credit_bytes
@@ -325,7 +325,7 @@ class StateMachineProxy(BaseStateMachine):
     def _on_applied(self, applied: protocol.Applied) -> None:
         """Record the response to one frame of entries."""
         for replies in applied.replies:
-            if self._applied == self._replied:  # otherwise the reply was given before
+            if self._applied == self._replied:  # otherwise this entry was resent, and already has its reply
                 payload = self._entries[self._applied].payload
                 if payload and is_batch_entry(payload):
                     self._replies.append(tuple(replies))

@@ -118,6 +118,7 @@ class StateMachineServer:
             return protocol.encode_error(error)
 
     def _execute(self, request: Request) -> Response:
+        """Execute one request of the node and return the response. Raises whatever the state machine raises."""
         if isinstance(request, protocol.Release):
             self._close()
             return protocol.Done()
@@ -159,6 +160,7 @@ class StateMachineServer:
         raise ValueError(f"{type(request).__name__} is not valid on this connection")
 
     def _open(self, request: protocol.Open) -> protocol.Opened:
+        """Open the database and start the plug-in, if any. Raises ``StateUnusable`` for a node of another release."""
         if request.version != protocol.VERSION:
             raise StateUnusable(
                 "the node and its state machine process are from different releases (protocol versions "
@@ -193,6 +195,7 @@ class StateMachineServer:
             self._checkpoint = self._checkpointer.submit(machine.checkpoint)
 
     def _close(self) -> None:
+        """Roll back uncommitted entries, and close the database, its pinned snapshots and the search index."""
         machine = self.machine
         self.machine = None
         self._checkpoint = None

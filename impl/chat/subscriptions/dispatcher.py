@@ -195,12 +195,14 @@ class Dispatcher:
     def resync(self) -> None:
         """Make all subscribers reread the state, after a snapshot restore or when logins become required."""
         self._needs_sessions = self._machine.needs_sessions
-        self._machine.changes.take()  # discards them
+        self._machine.changes.take()  # discards the changes so far, which the subscribers will reread
         self._pending.clear()
         self._dispatched_index = self._machine.applied_index
 
         users = [*self._by_user]
-        self._pending.append(Change(logged_out=users, invited=users))  # handled in steps, ahead of all later changes
+        # Treating every user as logged out and invited makes each subscriber recheck its access and its invitations,
+        # before any later change is delivered.
+        self._pending.append(Change(logged_out=users, invited=users))
         self._has_work.set()
 
     async def run(self) -> None:
@@ -228,7 +230,7 @@ class Dispatcher:
             if not self._pending:
                 break
             change = self._pending.popleft()
-            if 0 < change.index <= self._dispatched_index:  # 0 is a resync
+            if 0 < change.index <= self._dispatched_index:  # a change queued by ``resync`` has the index 0
                 continue  # the entry was applied again after a rollback
 
             self._dispatched_index = max(change.index, self._dispatched_index)
@@ -262,7 +264,10 @@ class Dispatcher:
     def _update(
         self, change: Change, user_id: int, chat_id: int, update: Callable[[Subscriber, int], None]
     ) -> Iterator[Subscriber | None]:
-        """Pass a change of membership to the user's subscribers that began to follow their chats before it."""
+        """Call ``update`` on each of the user's subscribers that a change of membership in the chat affects.
+
+        A subscriber that listed its chats after the change already reflects it. Yields as ``dispatch`` does.
+        """
         for subscriber in [*self._by_user.get(user_id, ())]:
             if subscriber.index < change.index and subscriber.only_chat in (0, chat_id):
                 update(subscriber, chat_id)
@@ -308,7 +313,10 @@ class Dispatcher:
     # --- called by subscribers ---------------------------------------------------------------------------------------
 
     def follow(self, subscriber: Subscriber, missed: Missed) -> None:
-        """Make a subscriber that has caught up follow a page of its chats. After the last page it is live."""
+        """Register a subscriber for the new messages of ``missed.chats``, which is one page of its user's chats.
+
+        After the last page the subscriber is live: it reads from its queue instead of the state machine.
+        """
         if missed.index < self._dispatched_index:
             return  # newer changes were dispatched without it, so it must read again
         if subscriber.only_chat and not missed.chats:

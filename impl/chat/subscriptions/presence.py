@@ -189,7 +189,7 @@ class Presence:
             await self._publish_chat(chat_id, is_new=is_new)
 
     async def _publish_chat(self, chat_id: int, *, is_new: bool) -> None:
-        """Send a chat's presence to its subscribers if it has changed, or if one of them ``is_new``."""
+        """Tell a chat's subscribers who is online or typing, if that has changed. ``is_new`` forces an update."""
         last = self._last.pop(chat_id, None)
         audience = [subscriber for subscriber in self._dispatcher.followers_of(chat_id) if subscriber in self._audience]
         if not audience:

@@ -140,21 +140,25 @@ class Subscriber:
             events = [self._queue.popleft() for _ in range(count)]
             if not events:
                 return events
-            if events[0].message is not None:  # the oldest are evicted first
+            if events[0].message is not None:  # eviction goes oldest first, so the rest are intact too
                 self.position = events[-1].message_id
                 return events
             self._dispatcher.fall_behind(self)
         return await self._catch_up(min(limit, self._limits.read_events))
 
     async def _catch_up(self, limit: int) -> Sequence[SharedMessage] | Gap:
-        """Read from the state machine, step by step, until there are messages or none was missed."""
+        """Read up to ``limit`` missed messages from the state machine. The result is empty only if none were missed.
+
+        A subscriber that allows skipping and is too far behind gets a ``Gap`` instead.
+        """
         if self._skips and self._behind >= self._limits.skip_events:
             gap = Gap(self.position, self._dispatcher.last_id)
             self.position = gap.position
             self._behind = 0
             return gap
 
-        goal = math.inf  # the last id at the first step: on a busy node, the current one may never be reached
+        # Stop at the last id that the first reply reports. On a busy node, the current last id may never be reached.
+        goal = math.inf
         while True:  # other tasks run between the steps, because a query with a cursor waits for its turn
             listed = self.listed
             reply = await self._read_state(limit, self._cursor)
@@ -163,7 +167,8 @@ class Subscriber:
             self._cursor = reply.cursor
             self._is_all = reply.is_all
 
-            if reply.is_all and listed == self.listed:  # else it has fallen behind meanwhile
+            # ``self.listed`` changes if the dispatcher resets this subscriber during the query.
+            if reply.is_all and listed == self.listed:
                 self._dispatcher.follow(self, reply)
             if self.is_live:
                 self._behind = 0
@@ -179,6 +184,7 @@ class Subscriber:
         await self._read_state(1, Cursor())
 
     async def _read_state(self, limit: int, cursor: Cursor | None) -> Missed:
+        """Query the state machine for messages after the current position. Raises ``Ended`` if access is denied."""
         self.needs_auth_check = False
         query = CatchUp(self.user_id, self.position, limit, self.only_chat, cursor, self.listed)
         is_linearizable = not self._has_begun  # the client may come from a node that is ahead of this one
