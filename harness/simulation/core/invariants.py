@@ -453,7 +453,7 @@ class InvariantChecker:
                     raise Violation("durable_before_said", f"{message} while the disk has {disk}")
 
     def _check_transfer_target(self, member: Member, message: TimeoutNow) -> None:
-        """Check that a leadership transfer's target has the whole log on disk (3.10), unless the leader was removed."""
+        """Check that a leadership transfer's target has the whole log on disk (dissertation 3.10)."""
         target = member.core.configuration.member(message.target) or self.members[message.target]
         disk = self._disk_of(target.node_id, target.incarnation)
         if disk[: len(member.written_entries)] != member.written_entries:

@@ -121,12 +121,14 @@ class LogEraser:
         """
         self._node = node
         self._on_check = on_check
-        self._limit_s = min(node.config.erase_hours * HOUR_MS / 1000, node.limits.max_erase_s)  # 0: no limit
-        self._interval_s = min(self._limit_s / 16, HOUR_MS / 1000)
         self._id_time_ms = id_time_ms
+        self._limit_s = min(node.config.erase_hours * HOUR_MS / 1000, node.limits.max_erase_s)  # 0: no limit
+
+        # An erasure takes at most twice the age plus four check intervals. So an age of 6/16 of the limit and an
+        # interval of 1/16 keep within the limit.
+        self._interval_s = min(self._limit_s / 16, HOUR_MS / 1000)
         self.age_ms: Final = int(self._limit_s * 1000) * 6 // 16
-        """The age at which an entry is erased. Erasure takes up to twice this age (12/16 of the limit) plus four check
-        intervals (4/16)."""
+        """The age at which an entry is erased."""
 
     async def run(self) -> None:
         """Background task: periodically erase old entries. Raises ``StorageError``."""
