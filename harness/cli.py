@@ -88,7 +88,9 @@ StateMachine = Annotated[
 ]
 Jobs = Annotated[
     int | None,
-    typer.Option("--jobs", min=1, max=512, help="Runs to execute in parallel.", show_default="enough for all cores"),
+    typer.Option(
+        "--jobs", "--workers", min=1, max=512, help="Runs to execute in parallel.", show_default="enough for all cores"
+    ),
 ]
 Minutes = Annotated[
     float | None, typer.Option("--minutes", metavar="MINUTES", help="Run fresh seeds for this long instead.")

@@ -96,9 +96,11 @@ def find(name: str, *, replies: str = "", level: str = "") -> Model[Any]:
     try:
         model = (_load(name) if external is None else external.load())()
     except Exception as error:
+        remedy = (
+            "Correct the name or its source" if external is None else "Fix or reinstall the package that provides it"
+        )
         raise ModelError(
-            f"model {name!r} could not be loaded from {source}: {type(error).__name__}: {error}. "
-            "Fix or reinstall the package that provides it"
+            f"model {name!r} could not be loaded from {source}: {type(error).__name__}: {error}. {remedy}"
         ) from error
     if not isinstance(model, Model):
         raise ModelError(f"model {name!r}: {source} returned {type(model).__name__}, which is not a Model")
@@ -113,6 +115,8 @@ def _load(reference: str) -> Any:
         return resolve_name(reference)
     module = sys.modules[spec.name] = module_from_spec(spec)  # dataclasses look their module up by name
     spec.loader.exec_module(module)
+    if not hasattr(module, name):
+        raise AttributeError(f"{file} does not define {name!r}")  # Python would print the generated module name
     return getattr(module, name)
 
 

@@ -93,6 +93,12 @@ def test_unknown_name_lists_the_known_ones() -> None:
         find("nonesuch")
 
 
+def test_mistyped_class_in_a_model_file_is_named_with_the_file(tmp_path):
+    (tmp_path / "mine.py").touch()
+    with pytest.raises(ModelError, match=r"mine\.py does not define 'Lock'"):
+        find(f"{tmp_path}/mine.py:Lock")
+
+
 @pytest.mark.parametrize(
     ("value", "message"),
     [("linearizability.nowhere:model", "could not be loaded"), ("builtins:dict", "which is not a Model")],

@@ -175,9 +175,9 @@ def contracts_command(
         float,
         typer.Option("--deadline", "--budget", metavar="SECONDS", min=1, help="CPU seconds for each exploration."),
     ] = BUDGET_S,
-    jobs: Annotated[int, typer.Option("--jobs", min=1, help="Parallel explorations.", show_default="all cores")] = (
-        os.cpu_count() or 1
-    ),
+    jobs: Annotated[
+        int, typer.Option("--jobs", "--workers", min=1, help="Parallel explorations.", show_default="all cores")
+    ] = (os.cpu_count() or 1),
     as_json: JsonOption = False,
     junit: Junit = None,
     markdown: Markdown = None,
