@@ -88,7 +88,7 @@ def trace_command(
     files: Annotated[
         list[Path],
         typer.Argument(
-            metavar="PATH...", help="The trace of each node (*.jsonl), or a run folder.", show_default=False
+            metavar="FILES...", help="The trace of each node (*.jsonl), or a run folder.", show_default=False
         ),
     ],
     as_json: JsonOption = False,
