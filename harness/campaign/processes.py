@@ -113,8 +113,9 @@ def _receive(connection: Connection) -> Any:
 class ForkServer:
     """The caller's handle on its fork server, which runs until the caller exits. Thread-safe."""
 
-    def __init__(self, warm_up: Callable[[], None]) -> None:
-        self._warm_up = f"{warm_up.__module__}:{warm_up.__name__}"
+    def __init__(self, *warm_up: Callable[[], None]) -> None:
+        """The server imports and calls the functions in ``warm_up`` one after the other."""
+        self._warm_up = [f"{step.__module__}:{step.__name__}" for step in warm_up]
         self._lock = threading.RLock()
         self._process: subprocess.Popen[bytes] | None = None
         atexit.register(self.stop)
@@ -157,9 +158,10 @@ class ForkServer:
             process.communicate()
 
 
-def serve(descriptor: int, warm_up: str) -> None:
+def serve(descriptor: int, warm_up: list[str]) -> None:
     """Be the fork server: warm up, then fork a supervisor for each socket that arrives on the socket ``descriptor``."""
-    resolve_name(warm_up)()
+    for step in warm_up:
+        resolve_name(step)()
     gc.collect()
     gc.freeze()  # otherwise the first collection in each child would copy every page
     requests = socket.socket(fileno=descriptor)

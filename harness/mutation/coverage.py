@@ -15,12 +15,13 @@ import hashlib
 import json
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
-from itertools import chain, takewhile
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
+from harness.code_blocks import block_at, blocks_in, blocks_of, last_line, preamble_of
 from harness.mutation.mutants import Mutant
 from harness.mutation.project_copy import ProjectCopy
 
@@ -39,71 +40,21 @@ with open(pathlib.Path(__file__).with_name("{FILE}"), "r+b") as file:
 """
 
 
-def blocks_of(source: bytes) -> list[range]:
-    """Return the line range (1-based) of each function body, branch and loop body, in instrumentation order."""
-    return [range(_first_line(body[0]), _last_line(body[-1]) + 1) for body in _bodies(ast.parse(source))]
-
-
 def instrumented(source: bytes, number: int) -> bytes:
     """Return the source with a statement in each code block that sets a coverage flag, numbered from ``number``."""
     lines = source.splitlines(keepends=True)
     tree = ast.parse(source)
-    for offset, body in enumerate(_bodies(tree)):
-        line = _first_line(body[0]) - 1
-        before = lines[line][: body[0].col_offset]
-        after = lines[line][body[0].col_offset :]
+    for offset, block in enumerate(blocks_in(tree)):
+        line = block.lines.start - 1
+        before = lines[line][: block.first.col_offset]
+        after = lines[line][block.first.col_offset :]
         separator = b"; " if before.strip() else b"\n" + before
         lines[line] = before + f"_marks[{number + offset}] = 1".encode() + separator + after
 
-    # Nothing may precede the docstring or an import from ``__future__``.
-    future = [node for node in tree.body if isinstance(node, ast.ImportFrom) and node.module == "__future__"]
-    at = 0
-    if future:
-        at = _last_line(future[-1])
-    elif ast.get_docstring(tree):
-        at = _last_line(tree.body[0])
+    statements = preamble_of(tree)
+    at = last_line(statements[-1]) if statements else 0
     lines.insert(at, f"from {MODULE} import marks as _marks\n".encode())
     return b"".join(lines)
-
-
-def block_at(blocks: list[range], line: int) -> int | None:
-    """Return the index of the innermost block that contains the line, or None outside functions."""
-    around = [(len(block), index) for index, block in enumerate(blocks) if line in block]
-    return min(around)[1] if around else None
-
-
-def _bodies(tree: ast.AST) -> Iterator[list[ast.stmt]]:
-    for function in ast.walk(tree):
-        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
-            yield from _within(function)
-
-
-def _within(node: ast.AST) -> Iterator[list[ast.stmt]]:
-    for name in ("body", "orelse", "finalbody"):
-        body = getattr(node, name, None)
-        if not isinstance(body, list) or not body:
-            continue
-        elif_branch = name == "orelse" and isinstance(node, ast.If) and isinstance(body[0], ast.If) and len(body) == 1
-        first = body[0]
-        if isinstance(first, ast.Expr) and isinstance(first.value, ast.Constant):  # a docstring must stay first
-            body = body[1:]
-        if body and not elif_branch and not isinstance(node, ast.ClassDef):
-            yield body
-        for statement in body:
-            if not isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef):  # those are visited separately
-                yield from _within(statement)
-    for branch in chain(getattr(node, "handlers", ()), getattr(node, "cases", ())):
-        yield from _within(branch)
-
-
-def _first_line(statement: ast.stmt) -> int:
-    decorators: list[ast.expr] = getattr(statement, "decorator_list", [])
-    return min([statement.lineno, *(decorator.lineno for decorator in decorators)])
-
-
-def _last_line(statement: ast.stmt) -> int:
-    assert statement.end_lineno is not None
-    return statement.end_lineno
 
 
 def digest(content: bytes) -> str:

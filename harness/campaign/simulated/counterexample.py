@@ -13,7 +13,7 @@ import msgspec
 from harness.simulation.cluster.outcome import Event, Failure, Outcome
 from linearizability.report.formatting import escaped, visible
 
-MARKS = {"fault": "✕", "heal": "○", "node": "●", "leader": "★", "operator": "◆", "client": "●"}
+MARKS = {"fault": "✕", "heal": "○", "node": "●", "leader": "★", "operator": "◆", "internal": "·", "client": "●"}
 LEGEND = "✕ fault, ○ recovery, ★ new leader, ◆ operator, ● node or client, → request"
 
 LANE_COLUMNS = 4

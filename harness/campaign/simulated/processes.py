@@ -17,6 +17,7 @@ from harness.campaign.processes import ForkServer, NoResult, Results, call_in_ch
 from harness.chat.workloads.subscribers import Behavior
 from harness.simulation.cluster.outcome import Failure, Outcome
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.code_coverage import instrument_imports, reached_so_far
 
 WARM_UP = Plan(seed=5, duration_s=0.2, voters=2, auth="sessions", clients=1, subscribers=(Behavior(),))
 """Imports what most plans need. With this seed, that includes the transport of httpx2."""
@@ -52,7 +53,7 @@ def warm_up() -> None:
         run_plan(WARM_UP)
 
 
-FORK_SERVER = ForkServer(warm_up)
+FORK_SERVER = ForkServer(instrument_imports, warm_up)
 
 
 def _run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome | NoResult:
@@ -73,7 +74,8 @@ def _run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome
             signal.setitimer(signal.ITIMER_PROF, sandbox.cpu_limit_s)
             with suppress(ValueError):  # the limit is already lower, or the system does not support it
                 resource.setrlimit(resource.RLIMIT_DATA, (sandbox.memory_bytes, sandbox.memory_bytes))
-            return (sandbox.run or run_plan)(plan, scratch=Path(scratch))
+            outcome = (sandbox.run or run_plan)(plan, scratch=Path(scratch))
+            return msgspec.structs.replace(outcome, reached=reached_so_far())
 
         result, exit_code, cpu_s = call_in_child(run, "the simulator", sandbox.timeout_s, callers)
         if isinstance(result, Outcome):

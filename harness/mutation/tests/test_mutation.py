@@ -8,9 +8,10 @@ import sys
 import pytest
 import trio
 
+from harness.code_blocks import block_at, blocks_of
 from harness.mutation import __main__ as command
 from harness.mutation import coverage, runner
-from harness.mutation.coverage import block_at, blocks_of, instrumented
+from harness.mutation.coverage import instrumented
 from harness.mutation.mutants import mutants_of
 from harness.mutation.project_copy import ProjectCopy
 

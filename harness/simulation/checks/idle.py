@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from harness.simulation.cluster.file_damage import segments_of, snapshots_of
 from harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.faults.file_damage import segments_of, snapshots_of
 from harness.simulation.runtime.scheduler import wait_out
 from impl.node.snapshots import LOG_TO_SNAPSHOT_RATIO
 from impl.raft import Core

@@ -12,9 +12,9 @@ from random import Random
 import trio
 
 from harness.simulation.checks.liveness import Liveness
-from harness.simulation.cluster.file_damage import DirectoryCopy
 from harness.simulation.cluster.machines import Machine, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
+from harness.simulation.faults.file_damage import DirectoryCopy
 from harness.simulation.runtime.scheduler import wait_out
 from impl.node.log_guard import LOG_DIVERGED, MARK_PERIOD_S
 

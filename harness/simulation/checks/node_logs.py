@@ -12,10 +12,10 @@ from typing import NoReturn
 import structlog
 
 from harness.simulation.checks import timestamps
-from harness.simulation.cluster import file_damage, second_bootstrap, storage_outages
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.state_damage import explains_alarm
+from harness.simulation.faults import file_damage, second_bootstrap, storage_outages
+from harness.simulation.faults.state_damage import explains_alarm
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.node.peer_verification import member_at
@@ -49,6 +49,7 @@ class NodeLogs:
         self._journal = journal
         self._configurations: dict[int, list[Configuration]] = {}  # all that any log has held, by index
         self._incarnations: dict[int, set[int]] = {}  # by node id
+        cluster.explanations += [file_damage.explains, storage_outages.explains]
         cluster.on_start.append(self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
@@ -125,7 +126,7 @@ class NodeLogs:
         self, process: NodeProcess, level: str, message: str, fields: structlog.typing.EventDict
     ) -> bool:
         """Return whether a log line is an error or a forbidden warning that no injected fault accounts for."""
-        if file_damage.explains(process, message, fields) or storage_outages.explains(process, message, fields):
+        if any(explains(process, message, fields) for explains in self._cluster.explanations):
             return False
         if message in UNEXPECTED_WARNINGS:
             return True

@@ -18,12 +18,12 @@ from typing import Any, NamedTuple
 
 from harness.randomness import substream
 from harness.simulation.checks.raft import RaftInvariants
-from harness.simulation.cluster.faults import RARE_OPERATIONS
-from harness.simulation.cluster.file_damage import damage_file, segments_of
 from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.supervisor import Supervisor
 from harness.simulation.disk import SimulatedDisk
+from harness.simulation.faults.file_damage import damage_file, segments_of
+from harness.simulation.faults.injection import RARE_OPERATIONS
 from impl.chat.recovery import verify
 from impl.node.data_directory import OpenDirectory, last_index, open_directory
 from impl.raft import Core

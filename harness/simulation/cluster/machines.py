@@ -13,7 +13,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, MutableMapping
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -329,6 +329,8 @@ class SimulatedCluster:
         """Observers of each process that has recovered its data directory and is about to run."""
         self.on_exit: Callable[[NodeProcess, Exception | None], None] = _raise_failure
         """Called when a process ends without being killed, with the error that stopped it, if any."""
+        self.explanations: list[Callable[[NodeProcess, str, MutableMapping[str, Any]], bool]] = []
+        """Each returns whether an injected fault accounts for a logged error, given its message and fields."""
         self.kills_companion: Callable[[NodeProcess], bool] = lambda _: False
         """Decides whether a separate state-machine process dies before it responds to a request that changes it."""
 

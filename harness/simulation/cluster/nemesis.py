@@ -12,15 +12,16 @@ from harness.randomness import substream
 from harness.simulation.checks.liveness import CalmChecks, Liveness
 from harness.simulation.checks.operator_responses import OperatorResponses
 from harness.simulation.cluster.clients import Clients
-from harness.simulation.cluster.faults import FAULT_KINDS, Injection
+from harness.simulation.cluster.faults import FAULT_KINDS
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import SimulatedCluster
 from harness.simulation.cluster.moments import MOMENTS, Moments
 from harness.simulation.cluster.operators import OPERATOR_ACTIONS, Operator
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
-from harness.simulation.cluster.state_damage import StateDamage
 from harness.simulation.cluster.supervisor import Supervisor
+from harness.simulation.faults.injection import Injection
+from harness.simulation.faults.state_damage import StateDamage
 from harness.simulation.runtime.scheduler import wait_out
 from impl.client.client import Client
 from impl.client.connections import open_http
@@ -138,6 +139,7 @@ class Nemesis:
             return  # the target's machine has not been added yet
 
         injection = Injection(fault, self._cluster, self.supervisor, self._journal, target, random, occasion=occasion)
+        injection.is_action = fault.kind in OPERATOR_ACTIONS
         try:
             if fault.kind in FAULT_KINDS:
                 await FAULT_KINDS[fault.kind](injection)

@@ -16,10 +16,11 @@ import trio
 from msgspec import structs
 
 from harness.simulation.checks.operator_responses import OperatorResponses
-from harness.simulation.cluster.damaged_node import damaged_node
-from harness.simulation.cluster.faults import FAULT_KINDS, Injection
+from harness.simulation.cluster.faults import FAULT_KINDS
 from harness.simulation.cluster.machines import Machine, SimulatedCluster
 from harness.simulation.cluster.supervisor import Supervisor
+from harness.simulation.faults.damaged_node import damaged_node
+from harness.simulation.faults.injection import Injection
 from impl.cli.backup import BackupDamaged, download
 from impl.cli.members import ClusterAdmin, member_of, members_except, voters_of
 from impl.client.operator import NodeApi, OperatorError
@@ -92,7 +93,7 @@ def _note_action(injection: Injection, text: str) -> None:
 
 async def _terminate(injection: Injection, machine: Machine) -> None:
     fault = structs.replace(injection.fault, kind="terminate")
-    await FAULT_KINDS[fault.kind](replace(injection, target=machine, fault=fault))
+    await FAULT_KINDS[fault.kind](replace(injection, target=machine, fault=fault, is_action=False))
 
 
 async def _transfer(injection: Injection, operator: Operator) -> None:

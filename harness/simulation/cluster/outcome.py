@@ -9,6 +9,7 @@ from typing import Literal
 import msgspec
 import trio
 
+from harness.simulation.code_coverage import BlockId
 from harness.simulation.runtime.scheduler import VirtualClock
 
 
@@ -16,7 +17,7 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True):
     """A step of a run that may help to explain a failure."""
 
     time_s: float
-    kind: Literal["fault", "heal", "node", "leader", "operator", "client"]
+    kind: Literal["fault", "heal", "node", "leader", "operator", "internal", "client"]
     text: str
     """A phrase that reads on its own, such as "node 2 loses power"."""
     nodes: tuple[int, ...] = ()
@@ -54,6 +55,8 @@ class Outcome(msgspec.Struct, frozen=True):
     simulated_s: float
     cpu_s: float
     events: tuple[Event, ...]
+    reached: frozenset[BlockId] = frozenset()
+    """The code that ran, including the warm-up of its process. Only campaigns measure it."""
 
 
 class Journal:
@@ -69,8 +72,10 @@ class Journal:
         """The scope of the run, which the first failure cancels."""
         self._clock = clock
 
-    def note(self, kind: Literal["fault", "heal", "node", "leader", "operator"], text: str, *nodes: int) -> None:
-        """Record an event at the current time."""
+    def note(
+        self, kind: Literal["fault", "heal", "node", "leader", "operator", "internal"], text: str, *nodes: int
+    ) -> None:
+        """Record an event at the current time. A counterexample shows only the ``internal`` ones near its failure."""
         if self.failure is None:
             self.events.append(Event(self._clock.now, kind, text, nodes))
 

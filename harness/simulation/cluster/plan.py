@@ -44,6 +44,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
 
     seed: int
     """Seeds the clients' choices and the nodes' entropy."""
+    theme: str = ""
+    """The key of ``draw.THEMES`` that drew the plan. It has no effect on the run."""
     timing_seed: int = 0
     """Varies latencies and the order of tasks, and nothing else. The shrinker tries several."""
     duration_s: float
@@ -84,6 +86,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     """The number of rounds of calls of all kinds that the visitors make without pauses, even past the plan's end."""
     probes: int = 0
     """The number of requests at the end that probe the API's validation."""
+    workloads: dict[str, int] = {}
+    """The number of steps of each narrow workload, by its key in ``workloads.WORKLOADS``."""
     audit_rate: float = 0.0
     """The share of a node's applied batches after which its state machine is queried directly."""
     attempt_timeout_s: float = 1.0

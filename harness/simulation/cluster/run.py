@@ -35,9 +35,11 @@ from harness.simulation.cluster.outcome import Journal, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.plugin_clients import KILLED, PluginClients
 from harness.simulation.cluster.small_limits import limits_of
+from harness.simulation.cluster.workloads import WORKLOADS
 from harness.simulation.runtime.guard import forbid_escapes
 from harness.simulation.runtime.network import LinkConditions, Socket
 from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from harness.simulation.workloads.workload import Workload
 from impl.runtime.output import leaf_exceptions
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
@@ -171,9 +173,23 @@ class Simulation:
     async def _run_under_faults(self) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.clients.run)
+            for name in sorted(self.plan.workloads):
+                nursery.start_soon(WORKLOADS[name], self._new_workload(name))
             self.cluster.kills_companion = self._kills_companion
             await self.nemesis.run(self.clients)
             self.cluster.kills_companion = lambda _: False
+
+    def _new_workload(self, name: str) -> Workload:
+        return Workload(
+            steps=self.plan.workloads[name],
+            random=substream(self.plan.seed, "workload", name),
+            plan=self.plan,
+            cluster=self.cluster,
+            supervisor=self.nemesis.supervisor,
+            clients=self.clients,
+            log=self.log,
+            journal=self.journal,
+        )
 
     async def _check_recovery(self) -> None:
         self._timestamps.correct_clocks()

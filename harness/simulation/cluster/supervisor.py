@@ -11,9 +11,9 @@ from pathlib import Path
 
 import trio
 
-from harness.simulation.cluster import storage_outages
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
+from harness.simulation.faults import storage_outages
 from impl.cli.node_process import hand_over_timeout_s
 from impl.runtime.output import leaf_exceptions
 from impl.storage.errors import DiskFull, StorageFailed, is_out_of_space

@@ -14,6 +14,7 @@ from harness.simulation.cluster.operators import OPERATOR_ACTIONS
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.plugin_clients import program_problem
 from harness.simulation.cluster.small_limits import limits_of
+from harness.simulation.cluster.workloads import WORKLOADS
 from impl.runtime.config import NodeConfig
 from model_checks.mutants.node import BUGS
 
@@ -42,6 +43,7 @@ def check_plan(plan: Plan) -> None:
     if plan.bug:
         _check_names("bug", [plan.bug], BUGS)
     limits_of(plan.limits)  # raises for an unknown limit
+    _check_names("workload", plan.workloads, WORKLOADS)
     _check_names("action", plan.mix, MIX)
     _check_names("option", plan.options, [name for name in NodeConfig.model_fields if name not in FIXED_OPTIONS])
     NodeConfig.model_validate(FIXED_OPTIONS | plan.options, context={})  # ignores environment variables, as a run does
@@ -65,6 +67,7 @@ def _check_ranges(plan: Plan) -> None:
         ("latency_s and disk_latency_s", (*plan.latency_s, plan.disk_latency_s), 0.00001, MAX_LATENCY_S),
         ("rates and timeouts", (plan.rate_per_client, plan.attempt_timeout_s, plan.operation_timeout_s), 0.001, 1000),
         ("the load of a fault", (fault.load for fault in plan.faults), 0, 1000),
+        ("the steps of a workload", plan.workloads.values(), 0, 100_000),
         ("tour_rounds", (plan.tour_rounds,), 0, 100),
         ("trace_bytes", plan.trace_bytes, 4096, 2**30),
         ("window_bytes", (plan.window_bytes,), 1024, 2**30),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from harness.simulation.cluster.file_damage import (
+from harness.simulation.faults.file_damage import (
     segments_of,
 )
 

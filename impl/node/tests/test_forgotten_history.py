@@ -7,7 +7,7 @@ from random import Random
 import pytest
 import trio
 
-from harness.simulation.cluster.file_damage import DirectoryCopy, segments_of
+from harness.simulation.faults.file_damage import DirectoryCopy, segments_of
 from harness.simulation.cluster.machines import DATA_DIR
 from impl.node.log_guard import MARK_PERIOD_S
 from impl.node.tests.chatting import chatting

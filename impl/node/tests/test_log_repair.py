@@ -11,7 +11,7 @@ from random import Random
 import pytest
 import trio
 
-from harness.simulation.cluster.file_damage import (
+from harness.simulation.faults.file_damage import (
     DirectoryCopy,
     erase_log_end,
     flip_last_write,

@@ -4,11 +4,12 @@ import pytest
 from msgspec.structs import replace
 
 from harness.chat.workloads.subscribers import Behavior
-from harness.simulation.cluster.draw import EPISODES, draw_plan
+from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.validation import check_plan
 from harness.simulation.core.seed_search import first_found, seeds_from
+from harness.simulation.themes.episodes import EPISODES
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from model_checks.mutants import Bug, injected, wrap

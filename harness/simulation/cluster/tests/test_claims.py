@@ -3,9 +3,9 @@
 import pytest
 import trio
 
-from harness.simulation.cluster.draw import BEHIND_PROXY
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
+from harness.simulation.themes.common import BEHIND_PROXY
 
 pytestmark = pytest.mark.long
 

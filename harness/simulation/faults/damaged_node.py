@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
-if TYPE_CHECKING:
-    from harness.simulation.cluster.faults import Injection
-    from harness.simulation.cluster.machines import SimulatedCluster
+from harness.simulation.cluster.machines import SimulatedCluster
+from harness.simulation.faults.injection import Injection
 
 _damaged: WeakKeyDictionary[SimulatedCluster, int] = WeakKeyDictionary()
 

@@ -6,18 +6,16 @@ The directory is back before the next process starts, so no data is lost and the
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from weakref import WeakSet
 
 from harness.simulation.cluster.machines import NodeProcess
+from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Persisted
 from impl.runtime import log_events
 from impl.storage.errors import SnapshotMissing
-
-if TYPE_CHECKING:
-    from harness.simulation.cluster.faults import Injection
 
 _lost_directory: WeakSet[NodeProcess] = WeakSet()
 

@@ -13,22 +13,19 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING
 
 import trio
 
-from harness.simulation.cluster.damaged_node import aim_at_damaged_node, damaged_node
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
+from harness.simulation.faults.damaged_node import aim_at_damaged_node, damaged_node
+from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import POLL_S, wait_out
 from impl.chat.node.data_directory import DATABASE
 from impl.node.rebuild import UNVERIFIED_DETAIL
 from impl.runtime.limits import DEFAULT_LIMITS
 from impl.storage.errors import SnapshotDamaged
 from impl.storage.snapshot_file import verify_snapshot
-
-if TYPE_CHECKING:
-    from harness.simulation.cluster.faults import Injection
 
 WRONG_ROW = "a row that no entry has written"
 

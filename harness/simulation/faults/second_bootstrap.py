@@ -10,18 +10,16 @@ import tempfile
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from weakref import WeakKeyDictionary
 
 from harness.simulation.cluster.machines import HTTP_PORT, Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
+from harness.simulation.faults.injection import Injection
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Receive
 from impl.runtime import log_events
 from impl.runtime.config import NodeConfig
-
-if TYPE_CHECKING:
-    from harness.simulation.cluster.faults import Injection
 
 STARTED = "stray node started"
 

@@ -11,13 +11,14 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import trio
 
-from harness.simulation.cluster.damaged_node import aim_at_damaged_node
 from harness.simulation.cluster.machines import DATA_DIR, Machine, NodeProcess
 from harness.simulation.disk import SimulatedDisk
+from harness.simulation.faults.damaged_node import aim_at_damaged_node
+from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import wait_out
 from impl.node.log_guard import FENCED, LOG_DIVERGED, LOG_END_LOST
 from impl.node.snapshots import SNAPSHOT_LOST
@@ -26,9 +27,6 @@ from impl.storage.codec import FRAME_MAGIC, first_sequence_of
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.log_replacement import FOLDER_PREFIX
 from impl.storage.sync_marker import SYNC_MARKER_FILE
-
-if TYPE_CHECKING:
-    from harness.simulation.cluster.faults import Injection
 
 
 def segments_of(disk: SimulatedDisk) -> list[Path]:

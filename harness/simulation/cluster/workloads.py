@@ -1,0 +1,14 @@
+"""Lists the workloads that a plan can name."""
+
+from __future__ import annotations
+
+from harness.simulation.workloads.workload import WorkloadKinds
+
+WORKLOADS: WorkloadKinds = {
+    # Raft and requests
+    # storage
+    # connections
+    # operations
+    # the chat's state
+    # the API
+}

@@ -1,0 +1,137 @@
+"""Draws the options and faults that several themes use."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from random import Random
+from typing import Any
+
+from msgspec.structs import replace
+
+from harness.simulation.cluster.faults import GENERAL_KINDS
+from harness.simulation.cluster.moments import MOMENTS
+from harness.simulation.cluster.operators import OPERATOR_ACTIONS
+from harness.simulation.cluster.plan import Fault, Plan
+
+FREQUENT_SNAPSHOTS: dict[str, Any] = {"snapshot_entries": 5, "keep_entries": 0}
+
+SNAPSHOT_OPTIONS: tuple[dict[str, Any], ...] = (
+    {},
+    FREQUENT_SNAPSHOTS,
+    {"snapshot_entries": 9, "keep_entries": 0},
+    {"snapshot_entries": 20, "keep_entries": 3},
+    {"snapshot_bytes": 2000, "keep_entries": 5},
+)
+
+TIMING_OPTIONS: tuple[dict[str, Any], ...] = (
+    {},
+    {"heartbeat_ticks": 10, "lease_ms": 270},
+    *[{"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 7, "lease_ms": 200}] * 4,
+    *[{"tick_ms": 40, "heartbeat_ticks": 3, "election_ticks": 6}] * 4,
+)
+
+SLOW_RETRIES = {"retry_pause_s": 0.12}
+"""At the default pace, the retries of requests that wait for a leader are a sixth of a run's cost."""
+
+NO_RETRIES = {"retry_pause_s": 0.6, "request_timeout_s": 0.6}
+"""A node's own retry would hide from the checks that it has misjudged the first attempt."""
+
+
+RARE_OPTIONS: dict[str, tuple[Any, ...]] = {
+    "priority": (1,),
+    "check_invariants": (True,),
+    "user_writes_per_s": (0, 3),
+    "erase_hours": (0, 1),
+}
+
+FAULT_RATES = ((9, 0.0), (7, 0.1), (6, 0.25), (3, 0.7))
+"""Choices for the faults per second and the share of operator actions, which seldom succeed amid many faults."""
+
+CAUSES = {
+    "snapshot-install": ("sever", "join", "replace-disk"),
+    "membership-change": ("change-role", "replace-disk", "replace-node", "concurrent-changes"),
+    "transfer": ("transfer",),
+    "backlog": ("slow-disk", "slow-link"),
+    "vote": ("transfer",),
+    "new-leader": ("transfer",),
+}
+"""The faults and actions that tend to bring a moment about."""
+
+SLOW_ACTING = (
+    *("isolate", "sever", "halves", "bridge", "one-way", "one-way-link", "deaf"),
+    *("slow-disk", "hung-disk", "full-disk", "full-database"),
+)
+"""The faults that matter only if they outlast a timeout."""
+
+LONG_FAULTS_S = (0.2, 0.5, 0.5, 0.8, 0.8, 2.0)
+SHORT_FAULTS_S = (0.005, 0.005, 0.02, 0.05, 0.05, 0.2, 0.2, 0.8)
+
+
+BEHIND_PROXY = {"proxies": ["127.0.3.1"]}
+"""The options with which a new cluster requires a login from its start, and has its first administrator claimed."""
+
+
+def preceded_by(plan: Plan, faults: Iterable[Fault], duration_s: float) -> Plan:
+    """Return the plan with a new first phase of this duration, which has only these faults."""
+    later = (replace(fault, at_s=round(fault.at_s + duration_s, 3)) for fault in plan.faults)
+    return replace(plan, duration_s=round(plan.duration_s + duration_s, 3), faults=(*faults, *later))
+
+
+def draw_options(random: Random) -> dict[str, Any]:
+    options = random.choice(SNAPSHOT_OPTIONS) | random.choice(TIMING_OPTIONS)
+    for name, values in RARE_OPTIONS.items():
+        if random.random() < 0.2:
+            options[name] = random.choice(values)
+    return options
+
+
+def _draw_subset(random: Random, names: Iterable[str], share: float) -> list[str]:
+    return [name for name in names if random.random() < share]
+
+
+def draw_faults(
+    random: Random, nodes: int, duration_s: float, rates: Sequence[tuple[int, float]] = FAULT_RATES
+) -> tuple[Fault, ...]:
+    """Return random faults and operator actions, sorted by time, that use a random subset of the kinds.
+
+    About half of them are triggered by a moment in a node's work, such as a vote. Those are often paired with a second
+    fault that brings the moment about. ``rates`` has the format of ``FAULT_RATES``.
+    """
+    kinds = _draw_subset(random, GENERAL_KINDS, 0.3) or ["kill"]
+    actions = _draw_subset(random, OPERATOR_ACTIONS, 0.55)
+    moments = _draw_subset(random, MOMENTS, 0.4) or ["write"]
+    rate, action_share = random.choice(rates)
+
+    faults: list[Fault] = []
+    for _ in range(int(rate * min(duration_s, 4.0))):
+        if actions and random.random() < action_share:
+            at_s = random.uniform(0, duration_s * 0.6)  # early, because the plan's end interrupts an action
+            kind = random.choice(actions)
+            trigger_share = 0.2
+        else:
+            at_s = random.uniform(0, duration_s * 0.85)
+            kind = random.choice(kinds)
+            trigger_share = 0.65
+        fault = draw_fault(random, kind, at_s, nodes)
+
+        if random.random() < trigger_share:
+            moment = random.choice(moments)
+            delay_s = random.choice((0.0, 0.0, 0.001, 0.003, 0.01))
+            fault = replace(fault, trigger=moment, node=0, hits_peer=random.random() < 0.3, delay_s=delay_s)
+            if moment in CAUSES and random.random() < 0.6:
+                faults.append(draw_fault(random, random.choice(CAUSES[moment]), at_s + 0.001, nodes))
+        faults.append(fault)
+
+        # A backup causes the rare disk operations that these faults wait for.
+        is_disk_error = kind in ("failed-write", "failed-sync")
+        if kind == "crash-in-rare-operation" or (is_disk_error and random.random() < 0.3):
+            backup = draw_fault(random, "backup", at_s + 0.001, nodes)
+            faults.append(replace(backup, node=fault.node))
+    return tuple(sorted(faults, key=lambda fault: fault.at_s))
+
+
+def draw_fault(random: Random, kind: str, at_s: float, nodes: int) -> Fault:
+    """Return a fault or operator action with a random duration and target. Node 0 stands for the leader."""
+    durations_s = LONG_FAULTS_S if kind in SLOW_ACTING else SHORT_FAULTS_S
+    node = random.choice((0, random.randint(1, nodes), random.randint(1, nodes)))
+    return Fault(kind, round(at_s, 3), random.choice(durations_s), node, seed=random.getrandbits(16))

@@ -1,0 +1,158 @@
+"""Draws general plans, whose cluster, load and faults are independent of each other.
+
+Each enables only a subset of the fault kinds (swarm testing): with all kinds at once, some would mask the others.
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+from msgspec.structs import replace
+
+from harness.chat.workloads.revoked_subscribers import draw_behaviors
+from harness.randomness import substream
+from harness.simulation.cluster.client_mix import draw_clients, draw_key_value_clients
+from harness.simulation.cluster.operators import MAX_MACHINES, OPERATOR_ACTIONS
+from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.small_limits import draw_limits
+from harness.simulation.faults.processes import CLOCK_ERRORS_MS
+from harness.simulation.themes.common import (
+    FREQUENT_SNAPSHOTS,
+    NO_RETRIES,
+    SLOW_RETRIES,
+    draw_fault,
+    draw_faults,
+    draw_options,
+    preceded_by,
+)
+
+DURATIONS_S = (3.0, 3.0, 3.0, 4.0, 4.0, 4.0, 4.0, 7.0)
+VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 8, 4, 4, 5, 5, 7)
+
+STALL_S = 1.2
+"""About the longest time for which a leader waits for its disk before it steps down."""
+
+
+DELIVERY_LIMITS: tuple[dict[str, float], ...] = (
+    {},
+    {"recent_bytes": 1500},
+    {"recent_bytes": 4000},
+    {"queue_events": 1},
+)
+"""Choices for the limit at which subscribers fall behind."""
+
+
+CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind not in ("concurrent-changes", "restart"))
+"""The planned actions of a calm run. A rolling restart includes a restart."""
+
+CALM_S = 12.0
+
+
+def draw_mixed(seed: int, turn: int) -> Plan:
+    plan = draw_general(seed, is_calm=False)
+    if turn % 2 == 1:
+        return replace(plan, trace_bytes=(300_000, 30_000))
+    return plan
+
+
+def draw_calm(seed: int, turn: int) -> Plan:
+    return draw_general(seed, is_calm=True)
+
+
+def _draw_cluster(seed: int, random: Random, *, is_calm: bool) -> Plan:
+    """Return a plan that sets only the cluster's shape and the duration. Large and TLS clusters get short runs."""
+    if is_calm:
+        voters = random.choice((3,))  # removing this draw would shift all later draws
+        return Plan(seed=seed, duration_s=CALM_S, voters=voters)
+    if random.random() < 1 / 6:
+        return Plan(seed=seed, duration_s=2.0, voters=random.choice((2, 3)), tls=True)
+
+    voters = random.choice(VOTERS)
+    learners = min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), MAX_MACHINES - voters)
+    duration_s = 3.0 if voters + learners > 3 else random.choice(DURATIONS_S)
+    return Plan(seed=seed, duration_s=duration_s, voters=voters, learners=learners)
+
+
+def draw_general(seed: int, state_machine: str = "", *, is_calm: bool) -> Plan:
+    """Return a plan whose cluster, load and faults are drawn independently of each other.
+
+    If ``is_calm``, the plan has operator actions instead of faults, and no request may fail.
+    """
+    random = substream(seed, "plan")
+    plan = _draw_cluster(seed, random, is_calm=is_calm)
+    plan = _with_conditions(plan, random, is_calm=is_calm)
+    nodes = plan.voters + plan.learners
+
+    is_light = plan.tls or nodes > 3
+    max_subscribers = 1 if is_light or is_calm else random.choice((2, 2, 4))
+    clients = draw_clients(substream(seed, "client mix"), plan.duration_s, is_calm=is_calm, is_light=is_light)
+    clients["subscribers"] = draw_behaviors(substream(seed, "subscribers"))[:max_subscribers]
+    if state_machine:
+        clients |= draw_key_value_clients(substream(seed, "key-value clients"), plan.duration_s)
+    plan = replace(plan, state_machine=state_machine, **clients)
+
+    if not is_calm:
+        return _with_faults(plan, random)
+    actions = _draw_calm_actions(substream(seed, "faults"), nodes)
+    options = plan.options | {"user_writes_per_s": 0}  # disable the rate limit, which would refuse requests
+    return replace(plan, mode="calm", faults=actions, options=options, operation_timeout_s=10.0)
+
+
+def _with_conditions(plan: Plan, random: Random, *, is_calm: bool) -> Plan:
+    """Return a copy of the plan with a random mode, node options, limits, and network and disk behavior."""
+    mode = "majority" if random.random() < 0.55 else "faults"
+    options = draw_options(random)
+
+    delivery_limits = substream(plan.seed, "delivery").choice(DELIVERY_LIMITS)
+    limits = delivery_limits | draw_limits(substream(plan.seed, "limits"), is_calm=is_calm)
+    if random.random() < 0.9:
+        limits |= SLOW_RETRIES
+
+    return replace(
+        plan,
+        mode=mode,
+        options=options,
+        limits=limits,
+        latency_s=random.choice(((0.0002, 0.001), (0.0002, 0.001), (0.0005, 0.005), (0.001, 0.02))),
+        window_bytes=random.choice((256 * 1024, 256 * 1024, 4096)),
+        split_rate=random.choice((0.0, 0.0, 0.2)),
+        disk_latency_s=random.choice((0.001, 0.001, 0.005, 0.02)),
+    )
+
+
+def _with_faults(plan: Plan, random: Random) -> Plan:
+    """Return a copy of the plan with random faults, and with settings that make their effects visible."""
+    faults = draw_faults(substream(plan.seed, "faults"), plan.voters + plan.learners, plan.duration_s)
+    plan = replace(plan, faults=faults)
+    if any(fault.trigger == "snapshot-install" for fault in faults):
+        # Without frequent snapshots, no follower would fall far enough behind to need one.
+        plan = replace(plan, options=plan.options | FREQUENT_SNAPSHOTS)
+
+    if random.random() < 0.25:
+        plan = replace(plan, limits=plan.limits | NO_RETRIES)
+    if random.random() < 0.2:
+        plan = replace(plan, clock_errors_ms=tuple(random.choices(CLOCK_ERRORS_MS, k=plan.voters)))
+    return _with_late_writes(plan, substream(plan.seed, "late writes"))
+
+
+def _with_late_writes(plan: Plan, random: Random) -> Plan:
+    """Return the plan, in 30% of cases with a new first phase in which writes commit after they have timed out.
+
+    All voters' disks hang for longer than the nodes' request timeout. The clients get longer timeouts than the nodes,
+    so that they receive the nodes' responses.
+    """
+    if random.random() >= 0.3:
+        return plan
+    stalls = (Fault("hung-disk", 0.0, STALL_S, node + 1) for node in range(plan.voters))
+    return replace(
+        preceded_by(plan, stalls, STALL_S),
+        limits=plan.limits | {"request_timeout_s": 0.4},
+        attempt_timeout_s=max(plan.attempt_timeout_s, 1.0),
+        operation_timeout_s=max(plan.operation_timeout_s, 1.5),
+    )
+
+
+def _draw_calm_actions(random: Random, nodes: int) -> tuple[Fault, ...]:
+    """Return each of ``CALM_ACTIONS`` once, in random order. They need no times, because they run one at a time."""
+    actions = (draw_fault(random, kind, 0.0, nodes) for kind in random.sample(CALM_ACTIONS, len(CALM_ACTIONS)))
+    return tuple(replace(action, duration_s=min(action.duration_s, 0.2)) for action in actions)

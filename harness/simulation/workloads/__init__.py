@@ -1,0 +1,1 @@
+"""The workloads of narrow plans. ``harness.simulation.cluster.workloads`` lists them all."""
