@@ -234,23 +234,27 @@ class Machine:
         try:
             with process.entered(), process.cancel_scope:
                 await trio.lowlevel.checkpoint()
-                server = NodeServer(self.config(), self._environment(process))
-                process.server = server
-                if server.https is not None:
-                    use_fixed_size_tickets(server.https)
-                for observe in self.cluster.on_start:
-                    observe(process)
-
-                async with trio.open_nursery() as nursery:
-                    await nursery.start(server.run)
-                    await server.build_application()
-                    process.has_application = True
+                await self._serve(process)
         except* Exception as error:  # ``except*`` lets a ``Cancelled`` in the same group propagate
             failure = error
 
         if not process.has_ended and not self.cluster.is_stopping:
             self.kill()  # releases the sockets and the disk of the exited process
             self.cluster.on_exit(process, failure)
+
+    async def _serve(self, process: NodeProcess) -> None:
+        """Recover the data directory, tell the observers, and run a chat node until it shuts down."""
+        server = NodeServer(self.config(), self._environment(process))
+        process.server = server
+        if server.https is not None:
+            use_fixed_size_tickets(server.https)
+        for observe in self.cluster.on_start:
+            observe(process)
+
+        async with trio.open_nursery() as nursery:
+            await nursery.start(server.run)
+            await server.build_application()
+            process.has_application = True
 
     def terminate(self) -> None:
         """Send SIGTERM, on which a node shuts down gracefully. A process that has no handler for it dies."""
@@ -295,6 +299,9 @@ class SimulatedCluster:
     """The machines and the network of a cluster with ``voters`` initial members. Use it inside ``running``."""
 
     nursery: trio.Nursery
+    machine_class = Machine
+    runs_chat = True
+    """Whether the nodes are the chat's. Embedded nodes have only ``raft``, ``config`` and ``status``."""
 
     def __init__(
         self,
@@ -343,12 +350,12 @@ class SimulatedCluster:
         """A lower bound on the number of voters, given the operator actions that have begun."""
 
         self.initial_members = tuple(range(1, voters + 1))
-        self.machines = {node_id: Machine(self, node_id) for node_id in self.initial_members}
+        self.machines = {node_id: self.machine_class(self, node_id) for node_id in self.initial_members}
 
     def add_machine(self) -> Machine:
         """Add a stopped machine that is formatted to join the cluster."""
         node_id = len(self.machines) + 1
-        self.machines[node_id] = Machine(self, node_id)
+        self.machines[node_id] = self.machine_class(self, node_id)
         return self.machines[node_id]
 
     @property

@@ -59,6 +59,10 @@ class Nemesis:
         self.supervisor = Supervisor(cluster, journal)
         self._moments = Moments(cluster, self.supervisor)
         self._liveness = Liveness(cluster, journal)
+        self._set_up_operator(plan, cluster, journal)
+
+    def _set_up_operator(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
+        """Create the parts that need the chat's database or its HTTP API."""
         self._state_damage = StateDamage(cluster, journal)
         self._calm = CalmChecks(cluster, journal) if plan.mode == "calm" else None
         responses = OperatorResponses(cluster, journal, new_transport(plan, journal, cluster.tls))

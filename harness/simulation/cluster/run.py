@@ -123,9 +123,19 @@ class Simulation:
         cluster.network.on_send.append(self._digest_segment)
         self.cluster = cluster
 
-        # Each check registers its observers, which run in this order. The log must come before those that read it.
+        # Each check registers its observers, which run in this order.
         self.nemesis = Nemesis(plan, cluster, self.journal)
+        self._observe_nodes(plan, cluster)
+        self._observe_chat(plan, cluster)
+
+    def _observe_nodes(self, plan: Plan, cluster: SimulatedCluster) -> None:
+        """Create the checks that hold for any state machine, so also for embedded nodes."""
         self._raft = RaftInvariants(cluster, self.journal)
+        self._trials = RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
+        self._logs = NodeLogs(cluster, self.journal)
+
+    def _observe_chat(self, plan: Plan, cluster: SimulatedCluster) -> None:
+        """Create the chat's checks and clients. The log must come before those that read it."""
         self.log = CommittedLog(cluster, self.journal, is_specified=not plan.state_machine)
         self.attempts = AttemptChecker(self.log, cluster, self.journal)
         Audits(plan.audit_rate, cluster, self.log, self.journal)
@@ -133,8 +143,6 @@ class Simulation:
         self._timestamps = Timestamps(cluster, self.log, self.journal)
         self._idle = IdleChecker(plan, cluster, self.journal)
         self._traces = Traces(cluster, self.journal)
-        self._trials = RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
-        self._logs = NodeLogs(cluster, self.journal)
 
         self.clients: ChatClients | PluginClients
         if plan.state_machine:
