@@ -37,10 +37,13 @@ class Supervisor:
         self._journal = journal
         self.on_disk_operation: list[Callable[[NodeProcess, str, Path], None]] = []
         """Observers of each change to a node's disk, also during recovery. They are called just before it."""
+        self.exit_explanations: list[Callable[[NodeProcess, BaseException], bool]] = [storage_outages.explains_exit]
+        """Each returns whether an injected fault accounts for an error that has stopped a process."""
         self._holds: Counter[int] = Counter()
         self._delayed_until_s: dict[int, float] = {}
         self._terminated: list[NodeProcess] = []
         self._failed: list[NodeProcess] = []
+        self._exiting: list[NodeProcess] = []
         cluster.on_exit = self._on_exit
         for machine in cluster.machines.values():
             machine.disk.observe = partial(self._observe_disk, machine)
@@ -78,7 +81,7 @@ class Supervisor:
     async def wait_until_undisturbed(self, node_ids: list[int]) -> None:
         """Wait until healed faults no longer delay these nodes, and none of them is about to exit."""
         await trio.sleep_until(max(self._delayed_until_s.get(node_id, 0.0) for node_id in node_ids))
-        for process in (*self._terminated, *self._failed):
+        for process in self._exiting:
             if process.node_id in node_ids:
                 await process.ended.wait()
 
@@ -86,21 +89,22 @@ class Supervisor:
         """Send SIGTERM, and require that the process exits in time."""
         self._terminated.append(process)
         limit_s = hand_over_timeout_s(process.machine.config()) + self._cluster.limits.graceful_timeout_s + EXIT_S
-        self._require_exit(process, limit_s, "slow-shutdown", "SIGTERM")
+        self.require_exit(process, limit_s, "slow-shutdown", "SIGTERM")
         process.machine.terminate()
 
     def expect_disk_error(self, process: NodeProcess, operation: str) -> None:
         """Require that a process exits because its current disk operation fails."""
         self._failed.append(process)
-        self._require_exit(process, EXIT_S, "survived-disk-error", f"a failed {operation}")
+        self.require_exit(process, EXIT_S, "survived-disk-error", f"a failed {operation}")
 
-    def _require_exit(self, process: NodeProcess, limit_s: float, name: str, cause: str) -> None:
+    def require_exit(self, process: NodeProcess, limit_s: float, name: str, cause: str) -> None:
         """Report a violation of the property ``name`` unless the process exits within ``limit_s``.
 
         If a fault delays the node (see ``allow_delay``), the limit counts from the end of that delay. ``cause`` says
         why the process must exit.
         """
         clock = self._cluster.clock
+        self._exiting.append(process)
 
         def check() -> None:
             if process.has_ended:
@@ -128,7 +132,9 @@ class Supervisor:
         """Fail the run unless an injected fault explains the exception that stopped a process."""
         has_no_room_to_start = process.server is None and _is_disk_full(cause)
         is_injected_error = isinstance(cause, StorageFailed) and process in self._failed
-        if has_no_room_to_start or is_injected_error or storage_outages.explains_exit(process, cause):
+        if has_no_room_to_start or is_injected_error:
+            return
+        if any(explains(process, cause) for explains in self.exit_explanations):
             return
 
         detail = f"node {process.node_id} stops with {type(cause).__name__}: {cause}"
