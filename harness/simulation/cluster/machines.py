@@ -23,6 +23,7 @@ import trio
 
 from harness.chat.faulty_disk import FaultyConnection
 from harness.randomness import substream
+from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.database_files import lose_unsynced_commits
 from harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
 from harness.simulation.cluster.state_machine_process import SimulatedProcess
@@ -330,6 +331,7 @@ class SimulatedCluster:
         """The context for clients, if the nodes use TLS."""
         self.limits = limits
         self.disk_latency_s = disk_latency_s
+        self.call_sites = CallSites()
         self.network = Network(clock, substream(seed, "network", timing_seed).getrandbits(64), conditions)
 
         self.on_start: list[Callable[[NodeProcess], None]] = []
