@@ -21,7 +21,6 @@ PACKAGES = ("harness", "impl", "model_checks", "spec")
 
 MOVED = {
     "harness.recorder": "harness.run.recorder",
-    "harness.run_options": "harness.run.options",
     "harness.simulation.search": "harness.campaign.simulated",
     "harness.systems.adapters.chat": "harness.chat.system",
     "harness.systems.verdicts": "harness.systems.expected_verdicts",

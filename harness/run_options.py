@@ -1,0 +1,6 @@
+"""Keeps the released names of this module importable."""
+
+from harness.run.options import *  # noqa: F403
+from harness.systems.run_setup import params_of_seed as params_of_seed
+from harness.systems.run_setup import run_class as run_class
+from harness.systems.run_setup import with_schedule_file as with_schedule_file
