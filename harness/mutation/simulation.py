@@ -1,35 +1,37 @@
 """Tests mutants with the deterministic simulation alone, to measure its power.
 
-The original code runs first. That run finds the seeds that fit the CPU budget and the code that they execute. Every
-mutant then gets the same seeds and is killed if one of them fails. A mutant in code that no seed executes would repeat
-the original run exactly, so it counts as a survivor without running.
+The original code runs first. That run finds the seeds that fit the CPU budget and the code that each executes. A mutant
+is killed if one of those seeds fails. A seed that does not execute the mutant would repeat its original run exactly,
+so it is left out.
 """
 
 from __future__ import annotations
 
-import json
+import math
+import os
 import sys
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Any
 
+import msgspec
 import trio
 
-from harness.mutation.coverage import FILE, Sources, block_at
+from harness.code_blocks import block_at, blocks_of
 from harness.mutation.mutants import Mutant
 from harness.mutation.project_copy import ProjectCopy
 from harness.mutation.runner import BaselineFailed, Trial
+from harness.mutation.simulated_seeds import SeedResult
+from harness.simulation.code_coverage import is_measured
 
-SEED_CPU_S = 2.5
-"""A guess at the cost of a seed. It only sizes the sample that measures the cost."""
+MIN_SEED_CPU_S = 0.25
+"""Below the average cost of a seed on any machine. It only bounds the list of seeds to try."""
 
 
 async def simulate_mutants(
     root: Path, drawn: Sequence[tuple[str, Mutant]], minutes: float, workers: int, first_seed: int, cpu_s: float
 ) -> list[Trial]:
     """Give each mutant the seeds from ``first_seed`` on that take ``cpu_s`` without it. Raises ``BaselineFailed``."""
-    sources = Sources(root, {mutant.path for _, mutant in drawn})
     trials: list[Trial] = []
     remaining = iter(drawn)
     deadline = trio.current_time() + minutes * 60
@@ -38,56 +40,67 @@ async def simulate_mutants(
         for path, mutant in remaining:
             if trio.current_time() > deadline:
                 return
-            block = block_at(sources.blocks[mutant.path], mutant.line)
-            if block is None or block in executed.get(mutant.path, ()):
-                copy.write(mutant.path, mutant.applied())
-                summary = await _simulate(copy, "--seeds", seeds, "--jobs", "1")
-                copy.write(mutant.path, mutant.source)
-                same = "the same bytes" if summary.get("digest") == original["digest"] else "other bytes"
-                trials.append(Trial(path, mutant, _cause(summary), f"the seeds pass with {same}"))
-            else:
-                trials.append(Trial(path, mutant, None, "no seed executes it"))
-            print(f"{mutant.id}  {trials[-1].killed_by or 'SURVIVED'}", file=sys.stderr, flush=True)
+            trial = await _try(copy, path, mutant, _executing(mutant, originals))
+            trials.append(trial)
+            print(f"{mutant.id}  {trial.killed_by or 'SURVIVED'}", file=sys.stderr, flush=True)
 
     with tempfile.TemporaryDirectory(prefix="mutation-", ignore_cleanup_errors=True) as folder:
         copies = [ProjectCopy(root, Path(folder) / str(number)) for number in range(workers)]
+        seeds = range(first_seed, first_seed + math.ceil(cpu_s / MIN_SEED_CPU_S))
+        originals = await _simulate(copies[0], seeds, cpu_s)
+        if problem := originals[-1].problem:
+            raise BaselineFailed(problem)
 
-        # Find out how many seeds fit into the time.
-        sample = await _simulate(copies[0], "--seeds", f"{first_seed}..{first_seed + round(cpu_s / SEED_CPU_S)}")
-        if cause := _cause(sample):
-            raise BaselineFailed(cause)
-        seed_count = max(round(cpu_s / sample["cpu_s"] * sample["seeds"]), 1)
-        seeds = f"{first_seed}..{first_seed + seed_count - 1}"
-
-        # Record which code they execute, because a mutant elsewhere needs no run.
-        sources.mark(copies[0])
-        original = await _simulate(copies[0], "--seeds", seeds)
-        if cause := _cause(original):
-            raise BaselineFailed(cause)
-        marks = (copies[0].root / FILE).read_bytes()
-        executed = sources.executed(number for number, mark in enumerate(marks) if mark)
-        sources.restore(copies[0])
-
-        print(f"each mutant gets seeds {seeds}, which take {original['cpu_s']:.0f} s of CPU time", flush=True)
+        total_s = sum(result.cpu_s for result in originals)
+        last_seed = originals[-1].seed
+        print(f"each mutant gets seeds {first_seed}..{last_seed}, which take {total_s:.0f} s of CPU time", flush=True)
         async with trio.open_nursery() as nursery:
             for copy in copies:
                 nursery.start_soon(work, copy)
     return trials
 
 
-async def _simulate(copy: ProjectCopy, *options: str) -> dict[str, Any]:
-    """Run a campaign in the copy. Return its summary, or an empty dict if the command crashed."""
-    command = [sys.executable, "-P", "-m", "impl", "harness", "simulate", *options]
-    command += ["--json", "--no-shrink", "--no-report"]
-    done = await trio.run_process(
-        command, cwd=copy.root, env=copy.environment(), capture_stdout=True, capture_stderr=True, check=False
-    )
-    summary: dict[str, Any] = json.loads(done.stdout or "{}")
-    return summary
+def _executing(mutant: Mutant, originals: list[SeedResult]) -> list[SeedResult]:
+    """Return the seeds that may execute a mutant. Those that reach most of its file come first, to save time."""
+    block = block_at(blocks_of(mutant.source), mutant.line)
+    if block is not None and is_measured(mutant.path):
+        originals = [result for result in originals if (mutant.path, block) in result.reached]
+    return sorted(originals, key=lambda result: sum(path == mutant.path for path, _ in result.reached), reverse=True)
 
 
-def _cause(summary: dict[str, Any]) -> str | None:
-    """Return how a campaign detected a change, or None. Missing coverage does not count."""
-    if not summary:
-        return "the simulation does not start"
-    return str(summary["reason"])[:200] if summary["failures"] or summary["without_result"] else None
+async def _try(copy: ProjectCopy, path: str, mutant: Mutant, originals: list[SeedResult]) -> Trial:
+    if not originals:
+        return Trial(path, mutant, None, "no seed executes it")
+
+    copy.write(mutant.path, mutant.applied())
+    results = await _simulate(copy, [result.seed for result in originals])
+    copy.write(mutant.path, mutant.source)
+    if problem := results[-1].problem:
+        return Trial(path, mutant, problem[:200])
+
+    is_same = [result.digest for result in results] == [result.digest for result in originals]
+    return Trial(path, mutant, None, f"the seeds pass with {'the same' if is_same else 'other'} bytes")
+
+
+async def _simulate(copy: ProjectCopy, seeds: Iterable[int], budget_s: float = math.inf) -> list[SeedResult]:
+    """Run seeds in the copy, and return at least one result. Only the last can have a problem."""
+    command = [sys.executable, "-P", "-m", SeedResult.__module__, str(budget_s), *map(str, seeds)]
+    reader, writer = os.pipe()  # stays open, because its end stops the seeds
+    try:
+        done = await trio.run_process(
+            command,
+            cwd=copy.root,
+            env=copy.environment(),
+            stdin=reader,
+            capture_stdout=True,
+            capture_stderr=True,
+            check=False,
+        )
+    finally:
+        os.close(reader)
+        os.close(writer)
+
+    if done.returncode:
+        error = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        return [SeedResult(0, f"the simulation does not start: {error}")]
+    return msgspec.json.Decoder(SeedResult).decode_lines(done.stdout)

@@ -22,32 +22,36 @@ def unused(a):
 """
 
 COMMAND = """
-import json
-from impl.code import *
-unobserved(3)
-failures = [] if checked(3) == {expected} else ["wrong"]
-summary = dict(failures=failures, without_result=[], reason="wrong", digest=digested(3), seeds=4, cpu_s=2.0)
-print(json.dumps(summary))
+import json, sys
+from impl.node.code import *
+for seed in map(int, sys.argv[2:5]):
+    problem = "" if checked(3) == {expected} else f"seed {{seed}} is wrong"
+    blocks = (0, 1, 2) if seed == 8 else (1, 2)
+    reached = [("impl/node/code.py", block) for block in blocks]
+    print(json.dumps(dict(seed=seed, problem=problem, digest=str(digested(3)), cpu_s=1.0, reached=reached)))
+    if problem:
+        break
 """
 
 
 async def trials_in(root, expected):
-    (root / "impl").mkdir()
-    (root / "impl/__init__.py").touch()
-    (root / "impl/code.py").write_bytes(SOURCE)
-    (root / "impl/__main__.py").write_text(COMMAND.format(expected=expected))
-    drawn = [("impl", mutant) for mutant in mutants_of("impl/code.py", SOURCE) if mutant.new == "-"]
+    for package in ("impl", "impl/node", "harness", "harness/mutation"):
+        (root / package).mkdir()
+        (root / package / "__init__.py").touch()
+    (root / "impl/node/code.py").write_bytes(SOURCE)
+    (root / "harness/mutation/simulated_seeds.py").write_text(COMMAND.format(expected=expected))
+    drawn = [("impl", mutant) for mutant in mutants_of("impl/node/code.py", SOURCE) if mutant.new == "-"]
     return await simulate_mutants(root, drawn, minutes=5, workers=1, first_seed=7, cpu_s=3.0)
 
 
 async def test_a_mutant_is_killed_only_by_a_failing_seed(tmp_path, capsys):
     assert {trial.mutant.where: trial.killed_by or trial.note for trial in await trials_in(tmp_path, 6)} == {
-        "checked": "wrong",
+        "checked": "seed 8 is wrong",
         "digested": "the seeds pass with other bytes",
         "unobserved": "the seeds pass with the same bytes",
         "unused": "no seed executes it",
     }
-    assert "seeds 7..12" in capsys.readouterr().out
+    assert "seeds 7..9" in capsys.readouterr().out
 
 
 async def test_a_simulation_that_fails_by_itself_kills_nothing(tmp_path):
