@@ -402,6 +402,14 @@ def simulate_command(
     json: JsonOption = False,
     junit: Junit = None,
     markdown: Markdown = None,
+    guided: Annotated[
+        bool | None,
+        typer.Option(
+            "--guided/--no-guided",
+            help="Keep the plans that reach new code, and spend half of the time on variants of them.",
+            show_default="with --minutes",
+        ),
+    ] = None,
 ) -> None:
     """Simulate clusters under faults, deterministically.
 
@@ -430,8 +438,10 @@ def simulate_command(
 
     is_default = seeds is None and minutes is None
     chosen = (DEFAULT_SEEDS, DEFAULT_BUDGET_S) if is_default else choose_seeds(seeds, minutes)
+    if guided is None:
+        guided = minutes is not None
     status = simulate(
-        Campaign(*chosen, bug, program, keep_going, until_covered=is_default and not bug),
+        Campaign(*chosen, bug, program, keep_going, until_covered=is_default and not bug, guided=guided),
         jobs=jobs,
         scheduler=scheduler,
         out=out,

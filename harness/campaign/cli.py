@@ -19,7 +19,7 @@ import msgspec
 import typer
 
 from harness.campaign.processes import Jobs, P, R, Results, Runner
-from harness.campaign.seeds import BaseSummary
+from harness.campaign.seeds import BaseSummary, seed_name
 from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
 from linearizability.ci_report import CheckResult, write_ci_reports
 from linearizability.report.formatting import plural
@@ -113,7 +113,7 @@ def failure_lines(summary: BaseSummary) -> Iterator[str]:
     is_explained = summary.counterexample and len(summary.failures) == 1
     for name, count in () if is_explained else summary.failures_by_property.items():
         first = next(failure for failure in summary.failures if failure.property == name)
-        yield f"{name}: {plural(count, 'seed')}, first {first.seed}"
+        yield f"{name}: {plural(count, 'seed')}, first {seed_name(first.seed, first.variant)}"
         yield from (f"  {line}" for line in f"{first.detail}\n{first.traceback}".splitlines())
         yield f"  replay: {first.replay}\n"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from harness.campaign.seeds import BaseSummary
+from harness.campaign.seeds import BaseSummary, seed_name
 from linearizability.report import sections
 from linearizability.report.formatting import count, duration, escaped, plural
 from linearizability.report.html_document import (
@@ -21,13 +21,15 @@ FAILURES_SHOWN = 10
 """Per property; verdict.json lists more."""
 
 
-def render(summary: BaseSummary, kind: str, brand: str, time: tuple[str, float], sections_html: str) -> str:
+def render(
+    summary: BaseSummary, kind: str, brand: str, time: tuple[str, float], sections_html: str, coverage_html: str = ""
+) -> str:
     """Return the report as one HTML document. ``time`` is a label and seconds; ``sections_html`` follows the banner."""
     parts = [
         _banner(summary, time),
         sections_html,
         _failures(summary),
-        _coverage(summary),
+        _coverage(summary, coverage_html),
         section("faults", "Faults", _counts("kind", summary.faults_by_kind) or note("No fault was injected.")),
     ]
     return document(
@@ -64,12 +66,14 @@ def _failures(summary: BaseSummary) -> str:
     for name, total in summary.failures_by_property.items():
         shown = [failure for failure in summary.failures if failure.property == name][:FAILURES_SHOWN]
         html += f"<h3>{escaped(name)}: {plural(total, 'seed')}</h3>"
-        html += "".join(f'<p class="reason"><b>Seed {one.seed}:</b> {escaped(one.detail)}</p>' for one in shown)
+        for failure in shown:
+            seed = seed_name(failure.seed, failure.variant)
+            html += f'<p class="reason"><b>Seed {seed}:</b> {escaped(failure.detail)}</p>'
         html += f'<p class="note">Replay the first: <code>{escaped(shown[0].replay)}</code></p>'
     return html and section("failures", "Failures by property", html)
 
 
-def _coverage(summary: BaseSummary) -> str:
+def _coverage(summary: BaseSummary, more_html: str) -> str:
     missing = [event for event, times in summary.coverage.items() if not times]
     html = ""
     if summary.coverage:
@@ -78,6 +82,7 @@ def _coverage(summary: BaseSummary) -> str:
         html = f"<details{state}><summary>{heading}</summary>{_counts('rarest first', summary.coverage)}</details>"
     if summary.other_events:
         html += f"<details><summary>Other events</summary>{_counts('event', summary.other_events)}</details>"
+    html += more_html
     return html and section("coverage", "Coverage", html)
 
 

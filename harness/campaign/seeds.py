@@ -28,6 +28,11 @@ MAX_WITHOUT_RESULT = 20
 """A campaign gives up after this many seeds without a result."""
 
 
+def seed_name(seed: int, variant: int) -> str:
+    """Return what follows the word "seed" in a message."""
+    return f"{seed} (variant {variant})" if variant else str(seed)
+
+
 class FailedSeed(msgspec.Struct, frozen=True):
     """A seed that violated a property. ``folder`` holds its files, and the command ``replay`` repeats it."""
 
@@ -38,6 +43,8 @@ class FailedSeed(msgspec.Struct, frozen=True):
     digest: str
     folder: str
     replay: str
+    variant: int = 0
+    """Not 0 if a guided campaign changed the plan of the seed."""
 
 
 class SeedWithoutResult(msgspec.Struct, frozen=True):
@@ -150,9 +157,10 @@ def _decide(summary: BaseSummary, problem: str) -> tuple[Verdict, str]:
     seeds = plural(summary.seeds, "seed")
     if summary.failures:
         first = summary.failures[0]
+        name = seed_name(first.seed, first.variant)
         failed = summary.failed
         others = f" ({failed:,} of {seeds} failed)" if failed > 1 else ""
-        return Verdict.INVALID, f"seed {first.seed} failed ({first.property}): {first.detail}{others}"
+        return Verdict.INVALID, f"seed {name} failed ({first.property}): {first.detail}{others}"
     if problem:
         return Verdict.UNKNOWN, problem
     if lost := summary.without_result:

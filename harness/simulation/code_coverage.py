@@ -16,13 +16,13 @@ from typing import Any
 
 import msgspec
 
-import impl
 from harness.code_blocks import blocks_in, preamble_of
 
 PACKAGES = ("impl/raft", "impl/node", "impl/storage", "impl/transport", "impl/chat", "impl/http", "impl/api")
 """The measured code. It includes the few parts that the simulator replaces, such as real threads."""
 
-ROOT = Path(impl.__file__).parent.parent
+ROOT = Path(__file__).resolve().parents[2]
+PREFIX = __name__.partition("harness")[0]  # a wheel installs the packages inside of ``telegraft``
 MARKS = "_block_marks"
 
 BYTECODE_SUFFIX = ".marked-1.pyc"
@@ -64,9 +64,13 @@ def is_measured(path: str) -> bool:
     return "/".join(parts[:2]) in PACKAGES and "tests" not in parts
 
 
+def _is_measured_module(name: str) -> bool:
+    return name.startswith(PREFIX) and is_measured(name.removeprefix(PREFIX).replace(".", "/"))
+
+
 def instrument_imports() -> None:
     """Instrument the measured modules in this process. None of them may have been imported yet."""
-    imported = [name for name in sys.modules if is_measured(name.replace(".", "/"))]
+    imported = [name for name in sys.modules if _is_measured_module(name)]
     if imported:
         raise RuntimeError(f"{imported[0]} was imported before it could be instrumented")
     sys.meta_path.insert(0, _Finder())
@@ -123,7 +127,7 @@ def _with_marks(source: bytes) -> ast.Module:
 
 class _Finder:
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        if not is_measured(name.replace(".", "/")):
+        if not _is_measured_module(name):
             return None
         spec = PathFinder.find_spec(name, path, target)
         if spec is not None and spec.origin is not None:
@@ -137,7 +141,7 @@ class _Loader(SourceFileLoader):
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
-        _modules[Path(self.path).relative_to(ROOT).as_posix()] = module
+        _modules[Path(self.path).resolve().relative_to(ROOT).as_posix()] = module
 
     def get_data(self, path: str) -> bytes:
         return super().get_data(_redirect_bytecode(path))

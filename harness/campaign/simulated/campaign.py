@@ -5,6 +5,7 @@
       digest.txt        the digest of all seeds
       versions.json     the software on which the digest depends
       seed-7/           the plan and digest of each seed that failed or has no result
+      corpus/           of a guided campaign: the plans that reached new code, the rarest first
 
 ``harness.campaign.simulated.replay`` adds the files of the first failure.
 """
@@ -19,20 +20,28 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from pathlib import Path
 
-from harness.campaign.processes import NoResult, Runner
-from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
+from harness.campaign.processes import NoResult, Results, Runner
+from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds, seed_name
+from harness.campaign.simulated.corpus import Corpus
 from harness.campaign.simulated.counterexample import Counterexample
 from harness.campaign.versions import versions
 from harness.run.run_folder import RunFolder
 from harness.simulation.checks.coverage import required_events
-from harness.simulation.cluster.draw import draw_plan
+from harness.simulation.cluster.draw import CYCLE, draw_plan
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.code_coverage import CodeCoverage, coverage_of
 from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
 
 MISSING_EVENTS_NAMED = 8
 
+ROUND_GROWTH = 4
+"""A round of a guided campaign has up to this fraction (one in N) of the plans before it, to keep many workers busy."""
+
+MAX_ROUND_CYCLES = 200
+
+CORPUS_FOLDER = "corpus"
 PLAN_FILE = "plan.json"
 DIGEST_FILE = "digest.txt"
 VERSIONS_FILE = "versions.json"
@@ -40,12 +49,20 @@ VERSIONS_FILE = "versions.json"
 
 class Summary(BaseSummary, kw_only=True):
     counterexample: Counterexample | None = None
+    guided: bool = False
+    code: CodeCoverage | None = None
+    """None if the campaign was too short to have every theme, or ran a user's state machine."""
+    kept_plans: int = 0
+    """The size of a guided campaign's corpus."""
 
     def headline(self) -> str:
         """Return ``reason``, without the details of a failure that the counterexample gives for its shrunk plan."""
         if self.counterexample is None:
             return self.reason
-        headline = f"seed {self.counterexample.seed} violates {self.counterexample.failure.property}"
+        variant = self.failures[0].variant if self.failures else 0
+        headline = (
+            f"seed {seed_name(self.counterexample.seed, variant)} violates {self.counterexample.failure.property}"
+        )
         if self.failed > 1:
             headline += f" ({self.failed:,} of {self.seeds:,} seeds failed)"
         return headline
@@ -64,13 +81,42 @@ class Campaign:
     """A saved plan to run instead of a drawn one. No coverage is required of it."""
     until_covered: bool = False
     """Whether to stop once every required event has occurred."""
+    guided: bool = False
+    """Whether every second cycle of seeds gives way to variants of the plans that reached new code."""
 
-    def plans(self) -> Iterator[Plan]:
+    def results(self, runner: Runner[Plan, Outcome], corpus: Corpus) -> Results[Plan, Outcome]:
+        """Run the plans, and yield their results in order. The caller adds each to ``corpus``.
+
+        Variants derive only from the rounds that have ended, so they do not depend on the number or speed of the jobs.
+        """
         deadline = time.monotonic() + self.budget_s
-        for seed in self.seeds:
-            yield self.plan or draw_plan(seed, bug=self.bug, state_machine=self.state_machine)
+
+        def plans(seeds: range, variants: dict[int, Plan]) -> Iterator[Plan]:
+            for seed in seeds:
+                yield self.plan or variants.get(seed) or draw_plan(seed, bug=self.bug, state_machine=self.state_machine)
+                if time.monotonic() >= deadline:
+                    return
+
+        for seeds in self._rounds():
+            variants = corpus.variants(filter(self._is_variant, seeds)) if self.guided else {}
+            yield from runner(plans(seeds, variants))
             if time.monotonic() >= deadline:
                 return
+
+    def _rounds(self) -> Iterator[range]:
+        if not self.guided:
+            yield self.seeds
+            return
+
+        done = 0
+        while done < len(self.seeds):
+            cycles = min(2 + done // len(CYCLE) // ROUND_GROWTH, MAX_ROUND_CYCLES)
+            yield self.seeds[done : done + cycles * len(CYCLE)]
+            done += cycles * len(CYCLE)
+
+    def _is_variant(self, seed: int) -> bool:
+        cycle = (seed - self.seeds[0]) // len(CYCLE)
+        return cycle % 2 == 0  # the first round has no corpus yet, and so no variants
 
     def command(self, seeds: range) -> str:
         """Return the command that runs ``seeds`` with this campaign's options."""
@@ -81,6 +127,8 @@ class Campaign:
             words += ["--state-machine", self.state_machine]
         if self.keep_going:
             words.append("--keep-going")
+        if self.guided:
+            words.append("--guided")
         return shlex.join(words)
 
 
@@ -98,18 +146,28 @@ def run_campaign(
         state_machine=campaign.state_machine,
         coverage=dict.fromkeys(required, 0),
         run_dir=str(folder.path),
+        guided=campaign.guided,
     )
+    corpus = Corpus()
     digest = blake2b(digest_size=16)
 
     def add(plan: Plan, result: Outcome | NoResult) -> bool:
         """Count a result, and return whether the campaign can end early."""
         _add_to_summary(summary, plan, result, folder)
+        if isinstance(result, Outcome):
+            corpus.add(plan, result)
         seed_digest = result.digest if isinstance(result, Outcome) else None
         digest.update(f"{plan.seed} {seed_digest}\n".encode())
         on_progress(summary)
         return campaign.until_covered and all(summary.coverage.values())
 
-    run_seeds(summary, runner(campaign.plans()), add, folder, keep_going=campaign.keep_going)
+    run_seeds(summary, campaign.results(runner, corpus), add, folder, keep_going=campaign.keep_going)
+
+    if corpus.hits and summary.seeds >= len(CYCLE) and not campaign.state_machine:
+        summary.code = coverage_of(corpus.hits.keys())
+    if campaign.guided:
+        summary.kept_plans = len(corpus.kept)
+        _save_corpus(corpus, folder)
 
     summary.digest = digest.hexdigest()
     if campaign.plan:
@@ -153,6 +211,7 @@ def _add_to_summary(summary: Summary, plan: Plan, result: Outcome | NoResult, fo
             digest=result.digest,
             folder=str(path),
             replay=replay_command(path),
+            variant=plan.variant,
         )
         summary.failures.append(failed_seed)
 
@@ -170,10 +229,21 @@ def _save_digest(digest: str, state_machine: str, folder: RunFolder, path: Path)
 
 def _save(plan: Plan, outcome: Outcome | None, folder: RunFolder) -> Path:
     """Write the plan into a folder of its own, and return that folder."""
-    path = folder.path / f"seed-{plan.seed}"
+    path = folder.path / _file_stem(plan)
     path.mkdir()
     save_plan(plan, outcome, folder, path)
     return path
+
+
+def _save_corpus(corpus: Corpus, folder: RunFolder) -> None:
+    path = folder.path / CORPUS_FOLDER
+    path.mkdir()
+    for rank, plan in enumerate(corpus.rarest_first(), 1):
+        folder.write_json(path / f"{rank:04}-{_file_stem(plan)}.json", plan)
+
+
+def _file_stem(plan: Plan) -> str:
+    return f"variant-{plan.variant}" if plan.variant else f"seed-{plan.seed}"
 
 
 def replay_command(path: Path) -> str:

@@ -126,6 +126,8 @@ def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[s
         "operations": f"{summary.operations:,}",
         "time": f"{summary.simulated_s:,.0f} s simulated in {summary.duration_s:,.1f} s ({summary.cpu_s:,.1f} s CPU)",
         "coverage": _coverage(summary),
+        "code": summary.code.describe() if summary.code else "",
+        "corpus": f"{plural(summary.kept_plans, 'plan')} reached new code" if summary.guided else "",
         "digest": summary.digest,
     }
 

@@ -10,11 +10,12 @@ from textwrap import fill
 
 import msgspec
 
+from harness.campaign.simulated.relevant_events import relevant_events
 from harness.simulation.cluster.outcome import Event, Failure, Outcome
-from linearizability.report.formatting import escaped, visible
+from linearizability.report.formatting import escaped, plural, visible
 
-MARKS = {"fault": "✕", "heal": "○", "node": "●", "leader": "★", "operator": "◆", "internal": "·", "client": "●"}
-LEGEND = "✕ fault, ○ recovery, ★ new leader, ◆ operator, ● node or client, → request"
+MARKS = {"fault": "✕", "heal": "○", "node": "●", "leader": "★", "operator": "◆", "internal": "▫", "client": "●"}
+LEGEND = "✕ fault, ○ recovery, ★ new leader, ◆ operator, ▫ inside a node, ● node or client, → request"
 
 LANE_COLUMNS = 4
 LANE_PX = 30
@@ -32,17 +33,22 @@ class Counterexample(msgspec.Struct, frozen=True):
     replay: str
     shrinking: str = ""
     """What the shrinker achieved, or "" if it did not run."""
+    omitted: int = 0
+    """How many events before the failure are not in ``events``."""
+
+    def omission(self) -> str:
+        return f"events.txt in the run folder has {plural(self.omitted, 'more event')}." if self.omitted else ""
 
 
 def counterexample_of(outcome: Outcome, replay: str, shrinking: str = "") -> Counterexample:
-    """Merge the run's events with the failure's evidence. Events after the last piece of evidence are left out."""
+    """Merge the failure's evidence with the events of the run that may explain it."""
     failure = outcome.failure
     assert failure is not None
-    end_s = max((max(event.time_s, event.end_s) for event in failure.evidence), default=failure.time_s)
-    events = [event for event in outcome.events if event.time_s <= end_s]
-    events += failure.evidence
-    events.sort(key=lambda event: event.time_s)
-    return Counterexample(outcome.seed, failure, tuple(events), sum(outcome.faults.values()), replay, shrinking)
+    events, omitted = relevant_events(outcome.events, failure)
+    faults = sum(outcome.faults.values())
+    return Counterexample(
+        outcome.seed, failure, tuple(events), faults=faults, replay=replay, shrinking=shrinking, omitted=omitted
+    )
 
 
 def _abbreviated(client: str) -> str:
@@ -115,7 +121,7 @@ def _time(event: Event) -> str:
     return f"{event.time_s:.3f}"
 
 
-def _events_as_text(events: tuple[Event, ...]) -> str:
+def events_as_text(events: tuple[Event, ...]) -> str:
     """Format events as a numbered table, in which each line has a time, a sequence diagram row and a description."""
     if not events:
         return ""
@@ -136,7 +142,8 @@ def as_text(example: Counterexample) -> str:
     failure = example.failure
     paragraphs = (
         example.shrinking,
-        _events_as_text(example.events),
+        events_as_text(example.events),
+        example.omission(),
         fill(f"{failure.property}: {visible(failure.detail)}", TEXT_COLUMNS, break_on_hyphens=False),
         failure.traceback,
         f"replay: {example.replay}",
@@ -152,7 +159,7 @@ def as_html(example: Counterexample) -> str:
     legend = ""
     if example.events:
         rows.append(f'<li class="lanes"><b></b>{diagram.svg_heading()}</li>')
-        legend = f'<p class="note">{escaped(LEGEND)}</p>'
+        legend = f'<p class="note">{escaped(LEGEND)}. {example.omission()}</p>'
 
     for number, event in enumerate(example.events, 1):
         text = f"<p><time>{_time(event)} s</time> {escaped(event.text)}</p>"

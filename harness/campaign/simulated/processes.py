@@ -40,7 +40,7 @@ DEFAULT_SANDBOX = Sandbox()
 
 def run_plans(plans: Iterable[Plan], jobs: int, sandbox: Sandbox = DEFAULT_SANDBOX) -> Results[Plan, Outcome]:
     """Simulate up to ``jobs`` plans at a time, and yield each with its result, in order."""
-    return run_in_processes(plans, jobs, FORK_SERVER, partial(_run_in_child, sandbox))
+    return run_in_processes(plans, jobs, FORK_SERVER, partial(run_in_child, sandbox))
 
 
 def warm_up() -> None:
@@ -48,7 +48,7 @@ def warm_up() -> None:
     from harness.simulation.cluster.run import run_plan
 
     # Try the plan in a child first, because a bug in the code under test could hang the server.
-    trial = _run_in_child(Sandbox(cpu_limit_s=5.0), WARM_UP)
+    trial = run_in_child(Sandbox(cpu_limit_s=5.0), WARM_UP)
     if isinstance(trial, Outcome) and trial.failure is None:
         run_plan(WARM_UP)
 
@@ -56,7 +56,7 @@ def warm_up() -> None:
 FORK_SERVER = ForkServer(instrument_imports, warm_up)
 
 
-def _run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome | NoResult:
+def run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome | NoResult:
     """Run a plan in a forked process within the sandbox's limits, and return its outcome.
 
     Exceeding the CPU limit counts as a "busy-loop" failure. The process is killed early if standard input or one of the

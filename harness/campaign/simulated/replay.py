@@ -4,6 +4,7 @@ plan.json           the plan, shrunk if it failed
 digest.txt          the digest of its run
 history.jsonl       the clients' operations
 nodes.log           the log lines of all nodes, in virtual time
+events.txt          all events of the run, with those inside the nodes
 counterexample.txt  the events that lead to the failure
 """
 
@@ -18,7 +19,7 @@ from pathlib import Path
 
 import msgspec
 
-from harness.campaign.seeds import load_summary
+from harness.campaign.seeds import load_summary, seed_name
 from harness.campaign.simulated.campaign import (
     DIGEST_FILE,
     PLAN_FILE,
@@ -28,7 +29,7 @@ from harness.campaign.simulated.campaign import (
     replay_command,
     save_plan,
 )
-from harness.campaign.simulated.counterexample import Counterexample, as_text, counterexample_of
+from harness.campaign.simulated.counterexample import Counterexample, as_text, counterexample_of, events_as_text
 from harness.campaign.simulated.processes import Sandbox, run_plans
 from harness.campaign.simulated.shrink import Shrinker
 from harness.campaign.versions import differences, versions
@@ -66,7 +67,7 @@ def load_campaign(path: Path, *, needs_plan: bool = False) -> Campaign:
     if not needs_plan and path.is_dir() and not (path / PLAN_FILE).exists():
         summary = load_summary(path, Summary)
         seeds = range(summary.first_seed, summary.first_seed + max(summary.seeds, 1))
-        return Campaign(seeds, bug=summary.bug, state_machine=summary.state_machine)
+        return Campaign(seeds, bug=summary.bug, state_machine=summary.state_machine, guided=summary.guided)
     plan = load_plan(path)
     return Campaign(range(plan.seed, plan.seed + 1), bug=plan.bug, state_machine=plan.state_machine, plan=plan)
 
@@ -100,6 +101,8 @@ def record(plan: Plan, folder: RunFolder) -> Outcome | None:
     [(_, result)] = run_plans([plan], 1, sandbox)
     outcome = result if isinstance(result, Outcome) else None
     save_plan(plan, outcome, folder, folder.path)
+    if outcome is not None:
+        (folder.path / "events.txt").write_text(events_as_text(outcome.events) + "\n", encoding="utf-8")
     return outcome
 
 
@@ -121,7 +124,7 @@ def explain(
         with suppress(KeyboardInterrupt):  # keep the smallest plan so far
             shrinker.run(budget_s, show_progress)
 
-        shrinking = f"Seed {plan.seed} shrunk from {_size(plan)} to {len(shrinker.plan.faults)}."
+        shrinking = f"Seed {seed_name(plan.seed, plan.variant)} shrunk {_reduction(plan, shrinker.plan)}."
         if not shrinker.is_done:
             shrinking += f" To shrink it further: telegraft harness shrink {shlex.quote(str(folder.path))}"
         record(shrinker.plan, folder)
@@ -130,6 +133,15 @@ def explain(
     example = counterexample_of(outcome, replay_command(folder.path), shrinking)
     (folder.path / "counterexample.txt").write_text(as_text(example) + "\n", encoding="utf-8")
     return example
+
+
+def _reduction(plan: Plan, shrunk: Plan) -> str:
+    text = f"from {_size(plan)} to {len(shrunk.faults)}"
+    if plan.workloads:
+        text += (
+            f", and from {plural(sum(plan.workloads.values()), 'workload step')} to {sum(shrunk.workloads.values()):,}"
+        )
+    return text
 
 
 def _size(plan: Plan) -> str:

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from itertools import groupby
 from pathlib import Path
 
 from harness.campaign import report
 from harness.campaign.seeds import load_summary
 from harness.campaign.simulated.campaign import Summary
 from harness.campaign.simulated.counterexample import Counterexample, as_html
+from harness.simulation.code_coverage import CodeCoverage, Gap
 from linearizability.report import sections
 from linearizability.report.html_document import (
+    Column,
     block,
     note,
     section,
+    table,
     write_atomically,
 )
 
@@ -26,7 +30,29 @@ def write_report(folder: Path) -> Path:
 def render(summary: Summary) -> str:
     """Return the report as one HTML document."""
     example = _counterexample(summary.counterexample) if summary.counterexample else ""
-    return report.render(summary, "simulation", "deterministic simulation", ("simulated", summary.simulated_s), example)
+    code = _code_coverage(summary.code) if summary.code else ""
+    time = ("simulated", summary.simulated_s)
+    return report.render(
+        summary, "simulation", "deterministic simulation", time, sections_html=example, coverage_html=code
+    )
+
+
+def _code_coverage(code: CodeCoverage) -> str:
+    """Return the totals, and the code that never ran, with a row for each file."""
+    rows = []
+    for path, gaps in groupby(code.never_reached, key=lambda gap: gap.path):
+        by_function = groupby(gaps, key=lambda gap: gap.function)
+        places = [f"{function} {', '.join(map(_lines, inside))}" for function, inside in by_function]
+        rows.append([path, "; ".join(places)])
+
+    legend = note("These functions and lines never ran. An asterisk marks an exception handler.")
+    listing = table([Column("file", "words"), Column("never reached", "words")], rows)
+    return f"<details><summary>{code.describe()}</summary>{legend}{listing}</details>"
+
+
+def _lines(gap: Gap) -> str:
+    lines = str(gap.first_line) if gap.first_line == gap.last_line else f"{gap.first_line}–{gap.last_line}"
+    return f"{lines}*" if gap.is_handler else lines
 
 
 def _counterexample(example: Counterexample) -> str:

@@ -21,7 +21,7 @@ from harness.simulation.cluster.validation import check_plan
 
 MIN_DURATION_S = 0.2
 
-FIXED = frozenset({"seed", "timing_seed", "duration_s", "faults", "mode", "bug", "state_machine"})
+FIXED = frozenset({"seed", "theme", "variant", "timing_seed", "duration_s", "faults", "mode", "bug", "state_machine"})
 """Fields that are not reset to their defaults: they have a pass of their own, or say what is being tested."""
 
 FIXED_IF_CALM = frozenset({"voters", "learners", "attempt_timeout_s", "operation_timeout_s"})
@@ -89,6 +89,13 @@ def _simpler_faults(plan: Plan) -> Iterator[Plan]:
             yield replace(plan, faults=(*plan.faults[:position], shorter, *plan.faults[position + 1 :]))
 
 
+def _fewer_steps(plan: Plan) -> Iterator[Plan]:
+    """Yield the plan with one workload made shorter."""
+    for name, steps in plan.workloads.items():
+        for fewer in sorted({steps // 8, steps // 2, steps * 3 // 4} - {0}):
+            yield replace(plan, workloads=plan.workloads | {name: fewer})
+
+
 def _is_valid(plan: Plan) -> bool:
     try:
         check_plan(plan)
@@ -97,7 +104,7 @@ def _is_valid(plan: Plan) -> bool:
     return True
 
 
-PASSES = (_shorter_runs, _fewer_faults, _simpler_fields, _shorter_runs, _simpler_faults)
+PASSES = (_shorter_runs, _fewer_faults, _fewer_steps, _simpler_fields, _shorter_runs, _simpler_faults)
 
 
 class Shrinker(BaseShrinker[Plan, Outcome]):

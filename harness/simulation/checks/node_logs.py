@@ -12,6 +12,7 @@ from typing import NoReturn
 import structlog
 
 from harness.simulation.checks import timestamps
+from harness.simulation.cluster.internal_events import UnloggedSteps, note_log_line
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.faults import file_damage, second_bootstrap, storage_outages
@@ -49,6 +50,7 @@ class NodeLogs:
         self._journal = journal
         self._configurations: dict[int, list[Configuration]] = {}  # all that any log has held, by index
         self._incarnations: dict[int, set[int]] = {}  # by node id
+        self._has_had_leader = False
         cluster.explanations += [file_damage.explains, storage_outages.explains]
         cluster.on_start.append(self._observe)
 
@@ -57,7 +59,10 @@ class NodeLogs:
             known = self._configurations.setdefault(core.configuration_index, [])
             if core.configuration not in known:
                 known.append(core.configuration)
+            if core.commit_index:
+                self._has_had_leader = True
 
+        UnloggedSteps(self._journal, process)
         self._incarnations.setdefault(process.node_id, set()).add(process.machine.incarnation)
         process.node.raft.driver.on_step.append(note)
 
@@ -106,6 +111,8 @@ class NodeLogs:
         has_traceback = fields.pop("exc_info", False)
         details = "".join(f" {name}={value}" for name, value in fields.items())
         self.lines.append(f"{process.clock.now:10.6f} node {process.node_id} {level:7} {message}{details}\n")
+        if level != "info" or self._has_had_leader:  # every cluster starts alike
+            note_log_line(self._journal, process.node_id, message, fields)
 
         # Alarms are expected if the simulation has set a wrong clock or damaged the node's state.
         if timestamps.explains_alarm(self._cluster, fields.get("alarm")):

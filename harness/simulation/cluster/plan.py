@@ -46,6 +46,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     """Seeds the clients' choices and the nodes' entropy."""
     theme: str = ""
     """The key of ``draw.THEMES`` that drew the plan. It has no effect on the run."""
+    variant: int = 0
+    """The number under which a guided campaign derived the plan from another, or 0. It has no effect on the run."""
     timing_seed: int = 0
     """Varies latencies and the order of tasks, and nothing else. The shrinker tries several."""
     duration_s: float

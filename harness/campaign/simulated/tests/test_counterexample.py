@@ -5,6 +5,7 @@ from harness.campaign.simulated.campaign import Summary
 from harness.campaign.simulated.counterexample import as_text, counterexample_of
 from harness.campaign.simulated.report import render
 from harness.simulation.cluster.outcome import Event, Failure, Outcome
+from harness.simulation.code_coverage import CodeCoverage, Gap
 from linearizability.verdict import Verdict
 
 EVENTS = (
@@ -54,3 +55,21 @@ def test_the_report_groups_failures_and_shows_missing_coverage():
     assert positions == sorted(positions)
     assert "1 of 2 required events occurred" in page
     assert page.index("rare</th>") < page.index("✗ never") < page.index("common</th>")
+
+
+def test_a_rare_internal_event_of_an_involved_node_is_shown_despite_many_later_ones():
+    installed = [Event(0.6, "internal", f"node {node}: snapshot installed (index 9)", (node,)) for node in (1, 2, 3)]
+    routine = [Event(1 + step / 100, "internal", f"node 3: snapshot taken (index {step})", (3,)) for step in range(50)]
+    failure = Failure("stale", "node 3 answers from an old state", 1.9)
+    shown = counterexample_of(Outcome(7, failure, "", {}, {}, 2, 3.0, 0.1, (*EVENTS, *installed, *routine)), "again")
+
+    of_leader, _, of_involved_node = installed
+    assert shown.events == (*EVENTS[:2], of_leader, of_involved_node, *routine[-2:])
+    assert "has 49 more events" in as_text(shown)
+
+
+def test_the_report_lists_code_that_was_never_reached():
+    gaps = [Gap("impl/<b>.py", 4, 6, "write", is_handler=True), Gap("impl/<b>.py", 9, 9, "write", is_handler=False)]
+    page = render(Summary(first_seed=0, code=CodeCoverage(10, 7, 2, 1, gaps)))
+    assert "7 of 10 blocks and 1 of 2 exception handlers reached" in page
+    assert page.index("impl/&lt;b&gt;.py") < page.index("write 4–6*, 9")
