@@ -393,7 +393,7 @@ class InvariantChecker:
                 return
 
     def _check_match_indexes(self, leader: Member) -> None:
-        """Check that each follower's disk really has the entry that the leader believes it has replicated."""
+        """Check that each follower's disk really has the entry at the match index that the leader has for it."""
         for peer, progress in leader.core.progress.items():
             follower = self.members.get(peer)
             if follower is None or follower.incarnation != progress.incarnation or not progress.match:

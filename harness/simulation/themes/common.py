@@ -12,6 +12,7 @@ from harness.simulation.cluster.faults import GENERAL_KINDS
 from harness.simulation.cluster.moments import MOMENTS
 from harness.simulation.cluster.operators import OPERATOR_ACTIONS
 from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
 
 FREQUENT_SNAPSHOTS: dict[str, Any] = {"snapshot_entries": 5, "keep_entries": 0}
 
@@ -75,6 +76,16 @@ def preceded_by(plan: Plan, faults: Iterable[Fault], duration_s: float) -> Plan:
     """Return the plan with a new first phase of this duration, which has only these faults."""
     later = (replace(fault, at_s=round(fault.at_s + duration_s, 3)) for fault in plan.faults)
     return replace(plan, duration_s=round(plan.duration_s + duration_s, 3), faults=(*faults, *later))
+
+
+def around_timeouts(plan: Plan, random: Random, longest_s: float) -> Plan:
+    """Return the plan with a third of its faults made to end just before or after a timeout of up to ``longest_s``."""
+    lengths_s = lengths_around(random, (time_s for time_s in timeouts_of(plan).values() if time_s <= longest_s))
+    faults = []
+    for fault in plan.faults:
+        is_changed = fault.kind in GENERAL_KINDS and random.random() < 1 / 3
+        faults.append(replace(fault, duration_s=next(lengths_s)) if is_changed else fault)
+    return until_faults_end(replace(plan, faults=tuple(faults)))
 
 
 def draw_options(random: Random) -> dict[str, Any]:

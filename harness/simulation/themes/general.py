@@ -19,12 +19,15 @@ from harness.simulation.faults.processes import CLOCK_ERRORS_MS
 from harness.simulation.themes.common import (
     FREQUENT_SNAPSHOTS,
     NO_RETRIES,
+    SLOW_ACTING,
     SLOW_RETRIES,
+    around_timeouts,
     draw_fault,
     draw_faults,
     draw_options,
     preceded_by,
 )
+from harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
 
 DURATIONS_S = (3.0, 3.0, 3.0, 4.0, 4.0, 4.0, 4.0, 7.0)
 VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 8, 4, 4, 5, 5, 7)
@@ -46,6 +49,14 @@ CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind not in ("concurre
 """The planned actions of a calm run. A rolling restart includes a restart."""
 
 CALM_S = 12.0
+
+SHORT_TIMEOUT_S = 1.0
+"""Any fault may outlast the timeouts up to this one. Only one per plan is longer, or the cluster would never serve."""
+
+LASTING_KINDS = (*SLOW_ACTING, "hung-disk", "client-cut", "pause", "kill", "power-loss")
+
+MAX_LOAD_GROWTH = 2.5
+"""The factor by which a long fault may increase the number of a plan's requests."""
 
 
 def draw_mixed(seed: int, turn: int) -> Plan:
@@ -132,7 +143,24 @@ def _with_faults(plan: Plan, random: Random) -> Plan:
         plan = replace(plan, limits=plan.limits | NO_RETRIES)
     if random.random() < 0.2:
         plan = replace(plan, clock_errors_ms=tuple(random.choices(CLOCK_ERRORS_MS, k=plan.voters)))
+
+    plan = around_timeouts(plan, substream(plan.seed, "fault lengths"), SHORT_TIMEOUT_S)
+    plan = _with_long_fault(plan, substream(plan.seed, "long fault"))
     return _with_late_writes(plan, substream(plan.seed, "late writes"))
+
+
+def _with_long_fault(plan: Plan, random: Random) -> Plan:
+    """Return the plan with a last fault that ends just before or after one of the longer timeouts."""
+    timeouts_s = (time_s for time_s in timeouts_of(plan).values() if time_s > SHORT_TIMEOUT_S)
+    at_s = plan.duration_s * random.uniform(0.7, 1.0)
+    fault = draw_fault(random, random.choice(LASTING_KINDS), at_s, plan.voters + plan.learners)
+    fault = replace(fault, duration_s=next(lengths_around(random, timeouts_s)))
+    longer = until_faults_end(replace(plan, faults=(*plan.faults, fault)))
+
+    share = min(MAX_LOAD_GROWTH * plan.duration_s / longer.duration_s, 1.0)
+    return replace(
+        longer, rate_per_client=round(plan.rate_per_client * share, 3), visit_rate=round(plan.visit_rate * share, 3)
+    )
 
 
 def _with_late_writes(plan: Plan, random: Random) -> Plan:

@@ -14,11 +14,13 @@ from harness.simulation.themes.common import (
     SLOW_RETRIES,
     SNAPSHOT_OPTIONS,
     TIMING_OPTIONS,
+    around_timeouts,
     draw_fault,
 )
 
-STORM_S = 12.0
-STORM_FAULTS = 160
+STORM_S = 8.0
+STORM_FAULTS = 100
+LONGEST_FAULT_S = 0.5
 STORM_MOMENTS = (
     "vote",
     "new-leader",
@@ -66,7 +68,7 @@ def draw_storm(seed: int, turn: int) -> Plan:
         faults.append(replace(fault, trigger=moment, node=0))
         faults.append(draw_fault(random, action, at_s, voters))
 
-    return Plan(
+    plan = Plan(
         seed=seed,
         duration_s=round(STORM_S + (len(actions) + 1) * ACTION_S, 3),
         voters=voters,
@@ -74,5 +76,6 @@ def draw_storm(seed: int, turn: int) -> Plan:
         limits=draw_limits(random, is_calm=False) | random.choice((SLOW_RETRIES, NO_RETRIES)),
         rate_per_client=2.5,
         mix={"send": 6, "send_batch": 2, "send_and_read": 2, "resend": 1},
-        faults=tuple(replace(fault, duration_s=min(fault.duration_s, 0.5)) for fault in faults),
+        faults=tuple(replace(fault, duration_s=min(fault.duration_s, LONGEST_FAULT_S)) for fault in faults),
     )
+    return around_timeouts(plan, random, LONGEST_FAULT_S)
