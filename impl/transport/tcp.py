@@ -62,6 +62,10 @@ kernel."""
 SEND_TIMEOUT_S = 2.0
 HELLO_TIMEOUT_S = 5.0
 
+FRAME_TIMEOUT_S = 10.0
+"""How long a frame may remain incomplete, which is much longer than its sender tries. The checksum does not cover a
+frame's length, so after a corrupt one the stream would silently swallow up to ``MAX_FRAME_BYTES`` of messages."""
+
 ACKNOWLEDGE_TIMEOUT_MS = 2500
 """``TCP_USER_TIMEOUT``; by default the kernel retransmits for 15 minutes. Allows a few retransmissions. Linux also ends
 keepalive at this limit, which is after the second probe, so one lost packet never closes a stream."""
@@ -140,6 +144,19 @@ class NetworkStatistics(msgspec.Struct, frozen=True):
     failed_streams: int = 0  # ended by an unexpected exception
 
 
+Resolver = Callable[[str, int], Awaitable[list[str]]]
+
+
+async def resolve_on_thread(host: str, port: int) -> list[str]:
+    """Return the IP addresses of a host, with no timeout. Raises ``OSError`` or ``UnicodeError``."""
+    found = await trio.to_thread.run_sync(
+        partial(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM),
+        abandon_on_cancel=True,  # shutdown must not wait for the resolver
+        limiter=trio.CapacityLimiter(1),  # a lookup that hangs must not take one of the shared threads
+    )
+    return [str(address[0]) for *_, address in found]
+
+
 class _Inbound(NamedTuple):
     """A stream accepted from a peer."""
 
@@ -160,6 +177,7 @@ class _Link:
     _security: PeerSecurity | None
     _limits: Limits
     _isolated: Callable[[], AbstractContextManager[None]]
+    _resolve: Resolver
 
     def __post_init__(self) -> None:
         self.cancel_scope = trio.CancelScope()
@@ -170,7 +188,6 @@ class _Link:
         self._up = False
         self._next_overflow_report_s = -math.inf
         self._is_unresolvable = False  # at the last lookup
-        self._lookup = trio.CapacityLimiter(1)
         self._peer_dialed_in = trio.Event()  # since the last attempt to connect began
         self._connections = self._sent = self._sent_bytes = self._dropped = 0
 
@@ -278,11 +295,7 @@ class _Link:
             ipaddress.ip_address(self._host)
             return [self._host]
         try:
-            found = await trio.to_thread.run_sync(
-                partial(socket.getaddrinfo, self._host, self._port, type=socket.SOCK_STREAM),
-                abandon_on_cancel=True,  # shutdown must not wait for the resolver
-                limiter=self._lookup,
-            )
+            addresses = await self._resolve(self._host, self._port)
         except (OSError, UnicodeError) as error:
             if not self._is_unresolvable:
                 log.warning("peer name cannot be resolved", peer=self._peer, host=self._host, error=str(error))
@@ -291,7 +304,7 @@ class _Link:
         if self._is_unresolvable:
             log.info("peer name resolves again", peer=self._peer, host=self._host)
         self._is_unresolvable = False
-        return [str(address[0]) for *_, address in found]
+        return addresses
 
     async def _use(self, stream: PeerStream) -> None:
         """Send queued messages on one stream until it breaks."""
@@ -402,6 +415,7 @@ class TcpNetwork:
         introduce: Callable[[NodeId], Hello] | None = None,
         security: PeerSecurity | None = None,
         limits: Limits = DEFAULT_LIMITS,
+        resolve: Resolver = resolve_on_thread,
     ) -> None:
         """Create the network. ``peers`` is the initial peer set. ``known`` has addresses of possible strangers and
         overrides those in a ``Hello``. ``admit`` raises ``NotAdmitted`` to reject a node (default: accept all).
@@ -416,6 +430,7 @@ class TcpNetwork:
         self._introduce = introduce or identity.hello
         self._security = security
         self._limits = limits
+        self._resolve = resolve
         self._links: Links[_Link] = Links(self._new_link, lambda link: link.cancel_scope.cancel(), self._linger)
         self._inbound: dict[NodeId, _Inbound] = {}  # each peer's latest stream, which may have ended
         self._received_bytes: dict[NodeId, int] = {}
@@ -430,7 +445,9 @@ class TcpNetwork:
 
     def _new_link(self, peer: NodeId, address: Address) -> _Link:
         callbacks = self._on_loss, self._on_reply_hello
-        link = _Link(self._introduce, peer, *address, *callbacks, self._security, self._limits, self._isolated)
+        link = _Link(
+            self._introduce, peer, *address, *callbacks, self._security, self._limits, self._isolated, self._resolve
+        )
         if self._nursery is not None:
             self._nursery.start_soon(link.run, self._random)
         return link
@@ -525,13 +542,14 @@ class TcpNetwork:
     async def _receive(self, accepted: trio.SocketStream) -> None:
         """Deliver the messages of one inbound stream.
 
-        The stream ends when it is closed, broken or replaced, or if no ``Hello`` arrives in time. A corrupt,
-        incompatible or misaddressed frame ends it with a warning, and preceding messages may be lost.
+        The stream ends when it is closed, broken or replaced, or if the ``Hello`` or the rest of a frame is overdue. A
+        corrupt, incompatible or misaddressed frame ends it with a warning, and preceding messages may be lost.
         """
         stream = accepted if self._security is None else self._security.accepted(accepted)
         reader = _Reader(stream)
         frames = FrameReader()
         source: NodeId | None = None
+        has_deadline = True
 
         async with stream:
             _enable_keepalive(stream)
@@ -541,11 +559,16 @@ class TcpNetwork:
                     while data := await reader.next():
                         try:
                             messages = frames.feed(data)
+                            if not messages and not has_deadline:
+                                cancel_scope.deadline = trio.current_time() + FRAME_TIMEOUT_S
+                            elif messages and has_deadline:
+                                cancel_scope.deadline = math.inf
+                            has_deadline = not messages
+
                             if source is None and messages:
                                 hello = self._check(messages.pop(0))
                                 if self._security is not None:
                                     self._security.check(stream, hello.source)
-                                cancel_scope.deadline = float("inf")
                                 await self._verify(hello)
                                 source = self._accept(hello, inbound)
                             elif messages and self._links.to(hello.source) is None:

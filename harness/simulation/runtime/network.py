@@ -7,15 +7,18 @@ is answered with a reset; a port without a listener refuses connections.
 A *cut* from one host to another holds the bytes in that direction until it heals, as retransmission would. Connecting
 and keepalive depend only on the direction from the dialing host, so a one-way cut can last, as behind a firewall or a
 proxy. A host that is powered off sends nothing, not even a FIN.
+
+``Network.draw_error`` can make any call of a socket fail, with the errors that ``ERRORS`` lists for it.
 """
 
 from __future__ import annotations
 
 import errno
+import math
 import os
 import socket
 from collections import Counter, deque
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import count
 from random import Random
@@ -39,8 +42,25 @@ SYN_RETRY_S = 1.0
 """Linux retransmits an unanswered SYN after a second."""
 
 PROBE_INTERVAL_S = 1.0
-MAX_MISSED_PROBES = 3
-"""A socket with keepalive fails after this many unanswered probes."""
+"""How often a socket with keepalive looks for its peer. Its options say after how much silence it fails."""
+
+KEEPALIVE_DEFAULTS = {"TCP_KEEPIDLE": 7200, "TCP_KEEPINTVL": 75, "TCP_KEEPCNT": 9}
+
+_BROKEN = ("ECONNRESET", "ETIMEDOUT", "EHOSTUNREACH", "ENETUNREACH")
+_EXHAUSTED = ("EMFILE", "ENFILE", "ENOBUFS", "ENOMEM")
+
+ERRORS = {
+    "listener.bind": ("EADDRINUSE", "EADDRNOTAVAIL", "EACCES", *_EXHAUSTED),
+    "socket.accept": ("ECONNABORTED", "EPERM", "EPROTO", *_EXHAUSTED),
+    "socket.connect": ("ECONNREFUSED", "EADDRNOTAVAIL", "EPERM", *_BROKEN, *_EXHAUSTED),
+    "socket.getpeername": ("ENOTCONN",),
+    "socket.setsockopt": ("EINVAL",),
+    "socket.read": (*_BROKEN, "ENOMEM"),
+    "socket.write": (*_BROKEN, "EPIPE", "ENOBUFS", "ENOMEM"),
+    "socket.shutdown": ("ENOTCONN",),
+    "socket.not-ready": ("EAGAIN",),  # a read or write that must be repeated
+}
+"""The errors of each call. Those of creating a socket are reported by its ``bind`` or ``connect``."""
 
 EPHEMERAL_PORTS = range(32768, 61000)
 
@@ -69,6 +89,10 @@ class Network(trio.abc.SocketFactory):
         """Added to the latency of everything that a host sends or receives."""
         self.on_send: list[Callable[[Socket, bytes], None]] = []
         """Observers of the data that sockets send."""
+        self.on_connect: list[Callable[[Socket], None]] = []
+        """Observers of each socket that begins to connect."""
+        self.draw_error: Callable[[str, Sequence[str]], str] = lambda _call, _errors: ""
+        """Returns which of its ``ERRORS`` a call fails with, or "" if it succeeds."""
         self._seed = seed
         self._randoms: dict[Route, Random] = {}  # one per route, so that traffic on one does not shift the others
         self._cuts: Counter[Route] = Counter()
@@ -83,7 +107,8 @@ class Network(trio.abc.SocketFactory):
         trio.socket.set_custom_socket_factory(self)
 
     def socket(self, family: int = socket.AF_INET, type: int = socket.SOCK_STREAM, proto: int = 0) -> Socket:
-        return Socket(self, CURRENT_PROCESS.get())
+        process = CURRENT_PROCESS.get()
+        return Socket(process.network if isinstance(process.network, Network) else self, process)
 
     def cut(self, routes: Iterable[Route]) -> None:
         """Hold all traffic on these routes. Cuts nest: each needs its own ``heal``."""
@@ -145,8 +170,18 @@ class Socket(trio.socket.SocketType):
     did_shutdown_SHUT_WR = False
     is_urgent = False
 
+    dialed: tuple[str, int] = ("", 0)
+    """The address that it was asked to connect to."""
+    connected_s = math.inf
+    """When ``connect`` succeeded."""
+    closed_s = math.inf
+    written_bytes = 0
+    flips_bit: int | None = None
+    """The bit that is corrupted in transit in its next write, modulo the length of that write."""
+
     def __init__(self, network: Network, process: Process) -> None:
         self.process = process
+        self.opened_s = network.clock.now
         self.peer: Socket | None = None
         self.route: Route = (process.host, process.host)
         self._network = network
@@ -158,6 +193,7 @@ class Socket(trio.socket.SocketType):
         self._held: list[Segment] = []
         self.unread_bytes = 0  # sent, and not yet read by the peer
         self._last_arrival_s = 0.0
+        self._options: dict[tuple[int, int], Any] = {}
         self._errno = 0
         self._has_fin = False
         self._is_forgotten = False  # its host has dropped the connection without telling the peer
@@ -185,6 +221,7 @@ class Socket(trio.socket.SocketType):
     def getpeername(self) -> tuple[str, int]:
         if self.peer is None:
             raise _error(errno.ENOTCONN)
+        self._inject_error("socket.getpeername")
         return self.peer._address
 
     def getsockopt(self, *option: Any) -> Any:
@@ -193,15 +230,29 @@ class Socket(trio.socket.SocketType):
     def setsockopt(self, level: int, optname: int, *value: Any, **length: Any) -> None:
         if self._errno:  # as on macOS
             raise _error(errno.EINVAL)
-        if (level, optname) == (socket.SOL_SOCKET, socket.SO_KEEPALIVE):
+        if self.peer is not None:
+            self._inject_error("socket.setsockopt")
+
+        self._options[level, optname] = value[0]
+        if (level, optname) == (socket.SOL_SOCKET, socket.SO_KEEPALIVE) and value[0]:
             self._network.clock.call_later(PROBE_INTERVAL_S, self._probe, 0)
         elif (level, optname) == (socket.SOL_SOCKET, socket.SO_LINGER):
             self._resets_on_close = True
+
+    def _inject_error(self, call: str) -> None:
+        """Raise the error that is drawn for this call, if any. Most errors of a connection mean that it has ended."""
+        name = self._network.draw_error(call, ERRORS[call])
+        if not name:
+            return
+        if self.peer is not None and name not in ("EAGAIN", *_EXHAUSTED):
+            self.reset()
+        raise _error(getattr(errno, name))
 
     # --- connecting --------------------------------------------------------------------------------------------------
 
     async def bind(self, address: Any) -> None:
         await checkpoint()
+        self._inject_error("listener.bind")
         self._address = (self.process.host, address[1] or self._address[1])
 
     def listen(self, backlog: int = 0, /) -> None:
@@ -215,12 +266,14 @@ class Socket(trio.socket.SocketType):
         self._check_open()
         if not self._backlog:
             raise BlockingIOError
+        self._inject_error("socket.accept")
         return self._backlog.popleft()
 
     async def accept(self) -> tuple[Socket, tuple[str, int]]:
         await self._wait_for_input()
         accepted = self.accept_now()
-        return accepted, accepted.getpeername()
+        assert accepted.peer is not None
+        return accepted, accepted.peer.getsockname()
 
     async def connect(self, address: Any) -> None:
         """Simulate the TCP handshake with ``address``. Wait while the route is cut, and fail if nothing listens."""
@@ -228,6 +281,10 @@ class Socket(trio.socket.SocketType):
         route = (self.process.host, address[0])
         self.route = route
         self._dialed_route = route
+        self.dialed = address[:2]
+        for observe in network.on_connect:
+            observe(self)
+        self._inject_error("socket.connect")
 
         # The SYN travels to the listener.
         await trio.sleep(network._latency_s(route))
@@ -248,6 +305,7 @@ class Socket(trio.socket.SocketType):
         listener._backlog.append(peer)
         listener._wake_reader()
         await trio.sleep(network._latency_s(peer.route))
+        self.connected_s = network.clock.now
 
     # --- reading and writing -----------------------------------------------------------------------------------------
 
@@ -262,6 +320,11 @@ class Socket(trio.socket.SocketType):
 
         Raises ``BlockingIOError`` if no data has arrived yet, and another ``OSError`` if the connection has failed.
         """
+        self._inject_error("socket.not-ready")
+        self._inject_error("socket.read")
+        return self._take(max_bytes)
+
+    def _take(self, max_bytes: int) -> bytes:
         if self._received and self.peer is not None:
             data = bytes(self._received[:max_bytes])
             del self._received[:max_bytes]
@@ -283,6 +346,11 @@ class Socket(trio.socket.SocketType):
 
         Raises ``BlockingIOError`` if the window is full.
         """
+        self._inject_error("socket.not-ready")
+        return self._put(data)
+
+    def _put(self, data: bytes) -> int:
+        self._inject_error("socket.write")
         if self._is_closed:
             raise _error(errno.EBADF)
         if self._errno or self.did_shutdown_SHUT_WR:
@@ -295,8 +363,14 @@ class Socket(trio.socket.SocketType):
         if not data:
             raise BlockingIOError
         self.unread_bytes += len(data)
+        self.written_bytes += len(data)
         for observe in network.on_send:
             observe(self, data)
+
+        if self.flips_bit is not None:
+            offset, bit = divmod(self.flips_bit % (8 * len(data)), 8)
+            data = data[:offset] + bytes([data[offset] ^ 1 << bit]) + data[offset + 1 :]
+            self.flips_bit = None
 
         # TCP does not preserve write boundaries, so sometimes deliver the data in two segments.
         rest = data
@@ -328,13 +402,14 @@ class Socket(trio.socket.SocketType):
 
     async def recv(self, max_bytes: int, flags: int = 0, /) -> bytes:
         await self._wait_for_input()
+        self._inject_error("socket.read")
         if flags & socket.MSG_PEEK and self._received:
             return bytes(self._received[:max_bytes])
-        return self.read(max_bytes)
+        return self._take(max_bytes)
 
     async def send(self, data: Any, flags: int = 0, /) -> int:
         await self.wait_writable()
-        return self.write(data)
+        return self._put(data)
 
     async def wait_writable(self) -> None:
         await checkpoint()
@@ -426,12 +501,20 @@ class Socket(trio.socket.SocketType):
         else:
             missed = 0
 
-        if missed >= MAX_MISSED_PROBES:
+        if missed and missed * PROBE_INTERVAL_S >= self._keepalive_limit_s():
             self._fail(errno.ETIMEDOUT)
         elif not missed and self.peer._is_forgotten:
             self._fail(errno.ECONNRESET)
         else:
             network.clock.call_later(PROBE_INTERVAL_S, self._probe, missed)
+
+    def _keepalive_limit_s(self) -> int:
+        """Return the silence after which keepalive ends the connection. An option that this system lacks is 1."""
+        idle_s, interval_s, probes = (
+            self._options.get((socket.IPPROTO_TCP, getattr(socket, name)), default) if hasattr(socket, name) else 1
+            for name, default in KEEPALIVE_DEFAULTS.items()
+        )
+        return int(idle_s + interval_s * probes)
 
     # --- ending ------------------------------------------------------------------------------------------------------
 
@@ -456,6 +539,7 @@ class Socket(trio.socket.SocketType):
 
     def shutdown(self, how: int, /) -> None:
         self._check_open()
+        self._inject_error("socket.shutdown")
         self.did_shutdown_SHUT_WR = True
         if not self._is_forgotten:
             self._send(FIN)
@@ -465,6 +549,7 @@ class Socket(trio.socket.SocketType):
         if self._is_closed:
             return
         self._is_closed = True
+        self.closed_s = self._network.clock.now
         del self._network._open[self]
 
         if self._backlog is not None:

@@ -223,6 +223,8 @@ def test_keepalive_ends_a_connection_during_a_long_cut(cut_s, survives):
     async def _(hosts):
         client, _ = await hosts.pair()
         client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for name, value in ("TCP_KEEPIDLE", 1), ("TCP_KEEPINTVL", 1), ("TCP_KEEPCNT", 2):
+            client.setsockopt(socket.IPPROTO_TCP, getattr(socket, name, 0), value)
         hosts.network.cut(TO_SERVER)
         hosts.network.clock.call_later(cut_s, hosts.network.heal, TO_SERVER)
         if survives:
