@@ -15,7 +15,7 @@ from harness.simulation.checks import timestamps
 from harness.simulation.cluster.internal_events import UnloggedSteps, note_log_line
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
-from harness.simulation.faults import file_damage, second_bootstrap, storage_outages
+from harness.simulation.faults import file_damage, second_bootstrap, sockets, storage_outages
 from harness.simulation.faults.state_damage import explains_alarm
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
@@ -25,7 +25,7 @@ from impl.raft.messages import Configuration
 from impl.runtime import log_events
 
 UNEXPECTED_WARNINGS = (log_events.PEER_STREAM_REFUSED,)
-"""The simulated network never corrupts data, so a malformed frame is the sender's bug."""
+"""Unless a fault has corrupted it, a malformed frame is the sender's bug."""
 
 COVERED_LINES = {
     log_events.TORN_TAIL_REMOVED: "torn log tail removed",
@@ -51,7 +51,7 @@ class NodeLogs:
         self._configurations: dict[int, list[Configuration]] = {}  # all that any log has held, by index
         self._incarnations: dict[int, set[int]] = {}  # by node id
         self._has_had_leader = False
-        cluster.explanations += [file_damage.explains, storage_outages.explains]
+        cluster.explanations += [file_damage.explains, sockets.explains, storage_outages.explains]
         cluster.on_start.append(self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
@@ -100,6 +100,8 @@ class NodeLogs:
         process = CURRENT_PROCESS.get(None)
         if isinstance(process, NodeProcess) and not process.has_ended:
             self._check_line(process, level, fields)
+        elif process is not None and process.on_log is not None and not process.has_ended:
+            process.on_log(level, dict(fields))
         raise structlog.DropEvent
 
     def _check_line(self, process: NodeProcess, level: str, fields: structlog.typing.EventDict) -> None:

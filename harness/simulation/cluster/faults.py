@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.simulation.faults import disks, network, processes
+from harness.simulation.faults import disks, network, processes, sockets
 from harness.simulation.faults.injection import FaultKinds
 
 GENERAL_KINDS: FaultKinds = network.KINDS | processes.KINDS | disks.KINDS
@@ -10,5 +10,6 @@ GENERAL_KINDS: FaultKinds = network.KINDS | processes.KINDS | disks.KINDS
 
 FAULT_KINDS: FaultKinds = {
     **GENERAL_KINDS,
+    **sockets.KINDS,
 }
 """All faults. Those that are not general need the conditions that a narrow theme sets up."""

@@ -27,7 +27,7 @@ from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.database_files import lose_unsynced_commits
 from harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
 from harness.simulation.cluster.state_machine_process import SimulatedProcess
-from harness.simulation.cluster.tls import TLS_OPTIONS, client_context, use_fixed_size_tickets
+from harness.simulation.cluster.tls import client_context, tls_options, use_fixed_size_tickets
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.runtime.network import LinkConditions, Network
 from harness.simulation.runtime.scheduler import Process, VirtualClock
@@ -326,13 +326,14 @@ class SimulatedCluster:
         self.folder = folder
         self.seed = seed
         self.timing_seed = timing_seed
-        self.options = (TLS_OPTIONS if tls else {}) | (options or {})
+        self.options = (tls_options(folder, CLUSTER_NAME, node_host) if tls else {}) | (options or {})
         self.tls = client_context() if tls else None
         """The context for clients, if the nodes use TLS."""
         self.limits = limits
         self.disk_latency_s = disk_latency_s
         self.call_sites = CallSites()
         self.network = Network(clock, substream(seed, "network", timing_seed).getrandbits(64), conditions)
+        self.network.draw_error = self.call_sites.draw
 
         self.on_start: list[Callable[[NodeProcess], None]] = []
         """Observers of each process that has recovered its data directory and is about to run."""

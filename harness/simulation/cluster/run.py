@@ -24,8 +24,10 @@ from harness.simulation.checks.idle import IdleChecker
 from harness.simulation.checks.liveness import check_latency
 from harness.simulation.checks.lost_history import check_lost_history
 from harness.simulation.checks.node_logs import NodeLogs
+from harness.simulation.checks.peer_links import PeerLinks
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.checks.recovery import RecoveryTrials
+from harness.simulation.checks.snapshots import SnapshotChecks
 from harness.simulation.checks.timestamps import Timestamps
 from harness.simulation.checks.traces import Traces
 from harness.simulation.cluster.clients import ChatClients
@@ -131,6 +133,8 @@ class Simulation:
     def _observe_nodes(self, plan: Plan, cluster: SimulatedCluster) -> None:
         """Create the checks that hold for any state machine, so also for embedded nodes."""
         self._raft = RaftInvariants(cluster, self.journal)
+        self._peer_links = PeerLinks(cluster, self.journal)
+        SnapshotChecks(cluster, self.journal)
         self._trials = RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
         self._logs = NodeLogs(cluster, self.journal)
 
@@ -213,6 +217,7 @@ class Simulation:
 
         await check_latency(self.cluster, self.journal)
         await self._idle.check(self.log.entries)
+        await self._peer_links.check_at_rest()
         self._traces.check()
         if self.log.is_specified:
             await self._trials.check_verification(self.log.entries)
