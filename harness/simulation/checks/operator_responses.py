@@ -102,6 +102,18 @@ def _true_state(process: NodeProcess, core: Core) -> Json:
     }
 
 
+def overall_health(view: Json) -> str:
+    """Return the ``status`` that the API's description demands for a list of members."""
+    for role in ("joining", "leaving"):
+        states = [member["state"] for member in view["members"] if member["role"] in ("voter", role)]
+        failed = [state for state in states if state in ("unreachable", "disk-full", "out-of-service")]
+        if 2 * len(failed) >= len(states):
+            return "unavailable"
+
+    are_all_healthy = all(member["state"] == "healthy" for member in view["members"])
+    return "healthy" if are_all_healthy and not view["changing"] else "degraded"
+
+
 def _agrees(answer: Json, state: Json) -> bool:
     """Return whether a response and a true state are equal in all fields that both have."""
     return all(answer[key] == value for key, value in state.items() if key in answer)
@@ -142,8 +154,10 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         self._step(process, driver.core)
 
     def _step(self, process: NodeProcess, core: Core) -> None:
-        for states in self._watches.values():
-            states.append(_true_state(process, core))
+        if self._watches:
+            state = _true_state(process, core)
+            for states in self._watches.values():
+                states.append(state)
         if core.commit_index > len(self._entries):
             for entry in entries_between(process, len(self._entries) + 1, core.commit_index):
                 self._note_committed(entry)
@@ -162,6 +176,12 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         self._configurations[entry.index] = configuration
         self._check_changes()
 
+    @property
+    def configuration_entry(self) -> tuple[int, int]:
+        """The index and term of the latest committed configuration; zeros for the initial one."""
+        index = max(self._configurations)
+        return index, self._entries[index - 1].term if index else 0
+
     def pending_changes(self) -> list[Configuration]:
         """Return the configurations that were requested and may still be committed."""
         index = max(self._configurations)
@@ -170,6 +190,8 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
     def possible_voters(self) -> list[tuple[int, ...]]:
         """Return the sets of voters that are in force, or may still come into force through a request already made."""
         pending = [configuration.voters for configuration in self.pending_changes()]
+        # A request with a repeated or unknown voter is never accepted.
+        pending = [voters for voters in pending if len(self._cluster.machines.keys() & set(voters)) == len(voters)]
         return [voters for voters in (self.configuration.voters, self.configuration.outgoing, *pending) if voters]
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
@@ -220,8 +242,13 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
 
     def _check_view(self, url: httpx2.URL, answer: Json, states: list[Json]) -> None:
         """Check that a status or cluster response matches one of the ``states`` that nodes had during the request."""
+        if answer["cluster"] != CLUSTER_NAME:
+            self._fail(f"GET {url} names the cluster {answer['cluster']!r}")
+        if "status" in answer and answer["status"] != overall_health(answer):
+            self._fail(f"GET {url} must call the cluster {overall_health(answer)}: {answer}")
+
         for member in answer.get("members", ()):
-            # The Raft core does not know these fields, so they cannot be compared with it.
+            # The Raft core does not know these fields. The workload ``health`` checks them.
             del member["url"], member["version"], member["comparison"], member["alarms"]
             health = member.pop("state")
             applied_index = member.pop("applied_index") or 0

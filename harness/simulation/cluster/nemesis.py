@@ -12,6 +12,7 @@ from harness.randomness import substream
 from harness.simulation.checks.liveness import CalmChecks, Liveness
 from harness.simulation.checks.operator_responses import OperatorResponses
 from harness.simulation.cluster.clients import Clients
+from harness.simulation.cluster.dense_actions import ALL_ACTIONS
 from harness.simulation.cluster.faults import FAULT_KINDS
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import SimulatedCluster
@@ -143,12 +144,12 @@ class Nemesis:
             return  # the target's machine has not been added yet
 
         injection = Injection(fault, self._cluster, self.supervisor, self._journal, target, random, occasion=occasion)
-        injection.is_action = fault.kind in OPERATOR_ACTIONS
+        injection.is_action = fault.kind in ALL_ACTIONS
         try:
             if fault.kind in FAULT_KINDS:
                 await FAULT_KINDS[fault.kind](injection)
             elif self._state_damage.permits(fault.kind):
-                await OPERATOR_ACTIONS[fault.kind](injection, self._operator)
+                await ALL_ACTIONS[fault.kind](injection, self._operator)
         except OperatorError as error:
             if self._calm is not None:
                 self._journal.fail("calm-request-failed", f"the operator's {fault.kind} fails without a fault: {error}")

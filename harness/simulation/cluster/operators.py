@@ -87,7 +87,7 @@ class Operator:
         return len(remaining) >= needed
 
 
-def _note_action(injection: Injection, text: str) -> None:
+def note_action(injection: Injection, text: str) -> None:
     injection.journal.note("operator", f"the operator {text}{injection.occasion}", injection.target.node_id)
 
 
@@ -104,7 +104,7 @@ async def _transfer(injection: Injection, operator: Operator) -> None:
 
     target = injection.random.choice((0, *followers))  # 0 lets the leader choose
     successor = f"node {target}" if target else "any node"
-    _note_action(injection, f"transfers leadership to {successor}")
+    note_action(injection, f"transfers leadership to {successor}")
     await operator.admin(injection).transfer(target)
     injection.count()
 
@@ -119,12 +119,12 @@ async def _join(injection: Injection, operator: Operator, *, replaces: bool = Fa
 
     machine = injection.cluster.add_machine()
     if replaces:
-        _note_action(injection, f"adds node {machine.node_id} in place of {injection.target_name}")
+        note_action(injection, f"adds node {machine.node_id} in place of {injection.target_name}")
         await operator.start_anew(machine)
         await operator.admin(injection).replace(injection.target.node_id, machine.url)
         await operator.enroll(injection.target, injection, learner=True)
     else:
-        _note_action(injection, f"adds node {machine.node_id}")
+        note_action(injection, f"adds node {machine.node_id}")
         await operator.enroll(machine, injection, learner=injection.random.random() < 0.3)
     injection.count()
 
@@ -135,14 +135,14 @@ async def _change_role(injection: Injection, operator: Operator) -> None:
     node_id = injection.target.node_id
     membership = await admin.look()
     if node_id in voters_of(membership) and operator.may_lose_vote(injection.target):
-        _note_action(injection, f"demotes {injection.target_name}")
+        note_action(injection, f"demotes {injection.target_name}")
         other_voters = [voter for voter in voters_of(membership) if voter != node_id]
         await admin.change(membership, membership["members"], other_voters)
         injection.count()
         await trio.sleep(injection.fault.duration_s)
 
     if node_id not in operator.responses.configuration.voters:
-        _note_action(injection, f"promotes {injection.target_name}")
+        note_action(injection, f"promotes {injection.target_name}")
         await operator.admin(injection).promote(node_id)
         injection.count()
 
@@ -150,11 +150,11 @@ async def _change_role(injection: Injection, operator: Operator) -> None:
 async def _replace_disk(injection: Injection, operator: Operator) -> None:
     """Remove the target and leave it running for the action's duration, then add it again with a new disk."""
     if operator.may_lose_vote(injection.target):
-        _note_action(injection, f"removes {injection.target_name}")
+        note_action(injection, f"removes {injection.target_name}")
         await operator.admin(injection).remove(injection.target.node_id)
         injection.count()
         await trio.sleep(injection.fault.duration_s)
-        _note_action(injection, f"adds {injection.target_name} with a new disk")
+        note_action(injection, f"adds {injection.target_name} with a new disk")
         await operator.enroll(injection.target, injection, learner=False)
 
 
@@ -176,7 +176,7 @@ async def _change_concurrently(injection: Injection, operator: Operator) -> None
         return sorted(injection.random.sample(ids, len(ids) - left_out))
 
     requests = [draw_voters() for _ in range(3)]
-    _note_action(injection, f"requests the voters {', '.join(map(str, requests))} at once")
+    note_action(injection, f"requests the voters {', '.join(map(str, requests))} at once")
     injection.count()
     async with trio.open_nursery() as nursery:
         for voters in requests:
@@ -187,7 +187,7 @@ async def _make_mistakes(injection: Injection, operator: Operator) -> None:
     """Make two requests that must be refused: a transfer to an unknown node, and voters without a running quorum."""
 
     async def expect_refusal(mistake: str, request: Awaitable[object], reason: str) -> None:
-        _note_action(injection, f"requests {mistake}")
+        note_action(injection, f"requests {mistake}")
         try:
             await request
         except OperatorError as error:
@@ -238,7 +238,7 @@ async def _back_up(injection: Injection, operator: Operator) -> None:
     is_fresh = injection.random.random() < 0.6
     file = injection.cluster.folder / f"backup-{injection.fault.seed}-{injection.fault.at_s}"
     kind = "fresh backup" if is_fresh else "backup"
-    _note_action(injection, f"takes a {kind} from {target_name}")
+    note_action(injection, f"takes a {kind} from {target_name}")
     operator.responses.download_pause_s = injection.random.choice((0.0, injection.fault.duration_s))
 
     # A fresh backup must hold all that the node has applied by now, unless it restarts meanwhile.
@@ -277,7 +277,9 @@ async def _restart(injection: Injection, operator: Operator, *, rolling: bool) -
         await operator.settle()
 
 
-OPERATOR_ACTIONS: dict[str, Callable[[Injection, Operator], Awaitable[None]]] = {
+Actions = dict[str, Callable[[Injection, Operator], Awaitable[None]]]
+
+OPERATOR_ACTIONS: Actions = {
     "transfer": _transfer,
     "join": _join,
     "replace-node": partial(_join, replaces=True),

@@ -92,7 +92,7 @@ CASES = {
     "no quorum check": (
         wrap(membership, "check_quorum", _do_nothing),
         plan_of(Fault("mistakes", 0.1), mode="calm", duration_s=0.2),
-        "operator-response",
+        "missing-refusal",
         "no running quorum",
     ),
     "wrong role": (

@@ -1,0 +1,139 @@
+"""Samples the status of every node while faults strike, and compares it with the node's real state."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from itertools import count
+
+from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from impl.raft import Core
+from impl.raft.events import Effects, Event
+from impl.raft.messages import Configuration
+from impl.runtime.version import version
+from impl.storage.identity import FIRST_INCARNATION
+
+SAMPLE_STEPS = 40
+"""The steps of a core between two samples. Each change of the configuration is sampled too."""
+
+STOPPING_ALARMS = frozenset(
+    {"state-diverged", "fenced", "log-diverged", "disk-hung", "state-machine-hung", "files-missing", "superseded"}
+)
+SERVING_ALARMS = frozenset(
+    {"state-disputed", "snapshot-lost", "snapshots-differ", "clock-skew", "log-end-lost", "foreign-peer"}
+)
+"""The alarms that take a node out of service, and those that do not, as ``docs/operations/monitoring.md`` has them."""
+
+
+def _true_urls(process: NodeProcess) -> dict[int, str]:
+    """Return the client URLs that a node has been given for the current members."""
+    raft = process.node.raft
+    members = raft.driver.core.configuration.members
+    urls = {process.node_id: raft.config.url} | raft.config.peer_urls
+    urls |= {member.node_id: member.url for member in members if member.url}
+    return {member.node_id: urls[member.node_id] for member in members if urls.get(member.node_id)}
+
+
+def _true_fields(process: NodeProcess) -> dict[str, object]:
+    raft = process.node.raft
+    core = raft.driver.core
+    urls = _true_urls(process)
+    write_s = raft.driver.write_latency.latest_s(process.clock.now)
+    return {
+        "cluster": raft.identity.cluster,
+        "node_id": process.node_id,
+        "run_id": raft.run_id,
+        "incarnation": raft.identity.incarnation,
+        "role": core.role,
+        "term": core.term,
+        "leader_id": core.leader_id,
+        "leader_url": urls.get(core.leader_id, ""),
+        "commit_index": core.commit_index,
+        "applied_index": raft.applier.applied_index,
+        "last_index": core.log.last_index,
+        "configuration_index": core.configuration_index,
+        "peer": raft.config.reply_to,
+        "url": raft.config.url,
+        "peers": urls,
+        "write_ms": write_s and round(write_s * 1000, 1),
+        "snapshot_progress_bytes": raft.snapshotter.progress_bytes,
+        "alarms": raft.alarms.details(),
+        "comparison": raft.comparisons.last(),
+    }
+
+
+def _reasons_to_refuse_reads(process: NodeProcess) -> Collection[str]:
+    """Return the values that ``refuses_reads`` may have now."""
+    raft = process.node.raft
+    core = raft.driver.core
+    reasons = raft.alarms.details().keys() - SERVING_ALARMS
+    if reasons & STOPPING_ALARMS:
+        return reasons
+
+    # A leader knows the commit index only once it has written an entry of its term.
+    is_new_leader = core.role == "leader" and core.log.term_at(core.commit_index) != core.term
+    if raft.applier.is_blocked_by_full_disk or (is_new_leader and raft.statistics().disk_full):
+        return {*reasons, "disk-full"}
+    if core.leader_id and raft.driver.catch_up.backlog:
+        return {*reasons, "catching-up"}
+    return {*reasons, ""}
+
+
+def _possible_memberships(process: NodeProcess) -> Collection[str]:
+    """Return the values that ``membership`` may have now, given the node's log and what peers have told it."""
+    raft = process.node.raft
+    core = raft.driver.core
+    incarnation = raft.identity.incarnation
+
+    def listed_in(configuration: Configuration) -> int:
+        member = configuration.member(process.node_id)
+        return member.incarnation if member else 0
+
+    if raft.peer_verifier.superseded:
+        return ("superseded",)
+
+    reported = raft.peer_verifier.reported
+    is_log_older = core.configuration_index < reported.configuration_index
+    listed = reported.incarnation if is_log_older else listed_in(core.configuration)
+    if listed == incarnation:
+        return ("voter",) if core.is_voter else ("learner",)
+    if not core.log.last_index:
+        return ("waiting",)
+
+    loss = "superseded" if listed else "removed"
+    if incarnation in (FIRST_INCARNATION, *map(listed_in, core.log.configurations_since(0))):
+        return (loss,)
+    return (loss, "learner")  # a new learner first receives the configurations from before its addition
+
+
+class Statuses:
+    """Checks the status of each process when it starts, and then every few steps."""
+
+    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+        self._journal = journal
+        self._version = version()
+        cluster.on_start.append(self._observe)
+
+    def _observe(self, process: NodeProcess) -> None:
+        steps = count()
+
+        def sample(_core: Core, _event: Event, effects: Effects) -> None:
+            if next(steps) % SAMPLE_STEPS == 0 or effects.configuration is not None:
+                self._check(process)
+
+        process.node.raft.driver.on_step.append(sample)
+
+    def _check(self, process: NodeProcess) -> None:
+        if process.has_ended:
+            return
+
+        status = process.node.raft.status()
+        allowed: dict[str, Collection[object]] = {name: (value,) for name, value in _true_fields(process).items()}
+        allowed["version"] = (self._version,)
+        allowed["refuses_reads"] = _reasons_to_refuse_reads(process)
+        allowed["membership"] = _possible_memberships(process)
+        for name, values in allowed.items():
+            if getattr(status, name) not in values:
+                truth = " or ".join(sorted(map(repr, values)))
+                detail = f"the status of node {process.node_id} has {name} = {getattr(status, name)!r}, not {truth}"
+                self._journal.fail("wrong-status", detail)
