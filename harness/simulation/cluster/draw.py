@@ -11,7 +11,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.themes import episodes, general, storm, tour
+from harness.simulation.themes import episodes, general, operations, storm, tour
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
     # Raft and requests
@@ -20,7 +20,8 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     # storage
     # connections
     # operations
-    "calm": general.draw_calm,
+    "calm": operations.draw_calm,
+    "membership": operations.draw_membership,
     # the chat's state
     # the API
     "episodes": episodes.draw_episodes,

@@ -23,11 +23,13 @@ from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.checks.idle import IdleChecker
 from harness.simulation.checks.liveness import check_latency
 from harness.simulation.checks.lost_history import check_lost_history
+from harness.simulation.checks.membership import observe_membership
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.peer_links import PeerLinks
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.checks.recovery import RecoveryTrials
 from harness.simulation.checks.snapshots import SnapshotChecks
+from harness.simulation.checks.status import Statuses
 from harness.simulation.checks.timestamps import Timestamps
 from harness.simulation.checks.traces import Traces
 from harness.simulation.cluster.clients import ChatClients
@@ -136,6 +138,8 @@ class Simulation:
         self._peer_links = PeerLinks(cluster, self.journal)
         SnapshotChecks(cluster, self.journal)
         self._trials = RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
+        observe_membership(cluster, self.journal)
+        Statuses(cluster, self.journal)
         self._logs = NodeLogs(cluster, self.journal)
 
     def _observe_chat(self, plan: Plan, cluster: SimulatedCluster) -> None:

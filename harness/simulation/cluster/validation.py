@@ -8,9 +8,9 @@ from typing import Any
 
 from harness.chat.workloads.chat import MIX
 from harness.run.params import MAX_CLIENTS, MAX_DURATION_S, MAX_NODES
+from harness.simulation.cluster.dense_actions import ALL_ACTIONS
 from harness.simulation.cluster.faults import FAULT_KINDS
 from harness.simulation.cluster.moments import MOMENTS
-from harness.simulation.cluster.operators import OPERATOR_ACTIONS
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.plugin_clients import program_problem
 from harness.simulation.cluster.small_limits import limits_of
@@ -38,7 +38,7 @@ FIXED_OPTIONS: dict[str, Any] = {
 
 def check_plan(plan: Plan) -> None:
     """Raise ``ValueError`` if the plan has an unknown name or a value out of range."""
-    _check_names("fault kind", (fault.kind for fault in plan.faults), (*FAULT_KINDS, *OPERATOR_ACTIONS))
+    _check_names("fault kind", (fault.kind for fault in plan.faults), (*FAULT_KINDS, *ALL_ACTIONS))
     _check_names("trigger", (fault.trigger for fault in plan.faults if fault.trigger), MOMENTS)
     if plan.bug:
         _check_names("bug", [plan.bug], BUGS)

@@ -34,7 +34,7 @@ REPAIR_S = 20.0
 
 ALARMS = ("state-diverged", "state-disputed")
 
-LOST_VOTERS = {"change-role": 1, "replace-disk": 1, "concurrent-changes": 7}
+LOST_VOTERS = {"change-role": 1, "replace-disk": 1, "concurrent-changes": 7, "change-voters": 7, "abandoned-action": 1}
 """The most voters that each operator action takes away."""
 
 

@@ -66,10 +66,6 @@ def draw_mixed(seed: int, turn: int) -> Plan:
     return plan
 
 
-def draw_calm(seed: int, turn: int) -> Plan:
-    return draw_general(seed, is_calm=True)
-
-
 def _draw_cluster(seed: int, random: Random, *, is_calm: bool) -> Plan:
     """Return a plan that sets only the cluster's shape and the duration. Large and TLS clusters get short runs."""
     if is_calm:
