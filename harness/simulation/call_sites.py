@@ -53,6 +53,7 @@ class Arming:
     on_error: Callable[[InjectedError], object]
     limit: float
     repeats: float
+    by_operation: bool
     errors: list[InjectedError] = field(default_factory=list)
     exhausted: trio.Event = field(default_factory=trio.Event)
     """Set once there have been ``limit`` errors."""
@@ -66,6 +67,11 @@ def _calling_site(frames: int) -> _Site:
             site.append((frame.f_code.co_qualname, frame.f_lineno))
         frame = frame.f_back
     return tuple(site)
+
+
+def _outermost_function() -> str:
+    functions = [function for function, _ in _calling_site(sys.maxsize)]
+    return next((function for function in reversed(functions) if "<locals>" not in function), "")
 
 
 class CallSites:
@@ -88,12 +94,23 @@ class CallSites:
         *,
         limit: float = 1,
         repeats: float = 1.0,
+        by_operation: bool = False,
     ) -> Iterator[Arming]:
         """During the block, fail up to ``limit`` calls of the processes on ``host`` whose names begin with ``calls``.
 
         ``on_error`` runs inside the failing call. In n calls, a site fails again about ``repeats * ln(n)`` times.
+        With ``by_operation``, all calls below one outermost function count as one site. That suits errors that stop a
+        node, of which a run can afford only a few.
         """
-        arming = Arming(host=host, calls=calls, random=random, on_error=on_error, limit=limit, repeats=repeats)
+        arming = Arming(
+            host=host,
+            calls=calls,
+            random=random,
+            on_error=on_error,
+            limit=limit,
+            repeats=repeats,
+            by_operation=by_operation,
+        )
         self.armings.append(arming)
         try:
             yield arming
@@ -115,14 +132,17 @@ class CallSites:
 
     def _draw_for(self, arming: Arming, process: Process, call: str, errors: Sequence[str]) -> str:
         site = _calling_site(self._frames)
-        if not site or arming.random.random() >= self._count_call(call, site, arming.repeats):
+        if not site:
+            return ""
+        key = (_outermost_function(), ()) if arming.by_operation else (call, site)
+        if arming.random.random() >= self._count_call(*key, arming.repeats):
             return ""
 
         def uses(error: str) -> tuple[int, int, float]:
             return self._errors_by_site[call, site, error], self._errors_by_call[call, error], arming.random.random()
 
         error = min(errors, key=uses)
-        self._calls_since_first_error.setdefault((call, site), 0)
+        self._calls_since_first_error.setdefault(key, 0)
         self._errors_by_site[call, site, error] += 1
         self._errors_by_call[call, error] += 1
 

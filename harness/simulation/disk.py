@@ -29,7 +29,7 @@ from __future__ import annotations
 import errno
 import math
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from random import Random
@@ -114,9 +114,9 @@ def _apply_to_names(names: dict[str, _Node], change: dict[str, _Node | None]) ->
             names[name] = node
 
 
-def _pieces(write: _Write, random: Random) -> Iterator[_Write]:
+def _pieces(write: _Write, random: Random, tear_bytes: Sequence[int]) -> Iterator[_Write]:
     """Simulate a torn write: split it into pieces at the file offsets that are multiples of a random size."""
-    step = max(random.choice(TEAR_BYTES), math.ceil(len(write.data) / MAX_PIECES))
+    step = max(random.choice(tear_bytes), math.ceil(len(write.data) / MAX_PIECES))
     start = 0
     while start < len(write.data):
         to_boundary = step - (write.offset + start) % step
@@ -125,7 +125,7 @@ def _pieces(write: _Write, random: Random) -> Iterator[_Write]:
         start = stop
 
 
-def _surviving_content(file: _File, random: Random) -> bytearray:
+def _surviving_content(file: _File, random: Random, tear_bytes: Sequence[int] = TEAR_BYTES) -> bytearray:
     """Return the durable content with a random subset of the pending operations applied."""
     survival_rate = random.choice(SURVIVAL_RATES)
     fill: Callable[[int], bytes] = random.choice((bytes, random.randbytes))  # zeros or garbage
@@ -133,7 +133,7 @@ def _surviving_content(file: _File, random: Random) -> bytearray:
     content = bytearray(file.durable)
     for operation in file.pending:
         if isinstance(operation, _Write):
-            for piece in _pieces(operation, random):
+            for piece in _pieces(operation, random, tear_bytes):
                 if random.random() < survival_rate:
                     _apply_to_content(content, piece, fill)
         elif random.random() < survival_rate:
@@ -154,7 +154,7 @@ def _tear_pending_writes(file: _File, random: Random) -> None:
     file.pending = [operation for operation in file.pending if not isinstance(operation, _Write)]
 
 
-def _after_power_loss(directory: _Directory, random: Random) -> _Directory:
+def _after_power_loss(directory: _Directory, random: Random, tear_bytes: Sequence[int]) -> _Directory:
     """Return a copy of a directory tree that has all durable changes, and a random part of the pending ones."""
     survival_rate = random.choice(SURVIVAL_RATES)
     names = dict(directory.durable)
@@ -165,9 +165,9 @@ def _after_power_loss(directory: _Directory, random: Random) -> _Directory:
     survivors: dict[str, _Node] = {}
     for name, node in sorted(names.items()):
         if isinstance(node, _Directory):
-            survivors[name] = _after_power_loss(node, random)
+            survivors[name] = _after_power_loss(node, random, tear_bytes)
         else:
-            content = _surviving_content(node, random)
+            content = _surviving_content(node, random, tear_bytes)
             survivors[name] = _File(current=bytearray(content), durable=content, copied_bytes=node.copied_bytes)
     return _Directory(current=dict(survivors), durable=survivors)
 
@@ -196,14 +196,69 @@ class SimulatedDisk:
         """The bytes that count against the capacity."""
         return _used_bytes(self._root)
 
+    # The truth, for checks. No fault affects these methods.
+
+    def exists(self, path: Path) -> bool:
+        return self._find(path) is not None
+
+    def is_durable(self, path: Path) -> bool:
+        """Return whether no power loss can change a file or its path, or bring a missing one back."""
+        node = self._find(path)
+        if node is not self._find(path, durable=True):
+            return False
+        return not isinstance(node, _File) or node.current == node.durable
+
+    def files(self, directory: Path, *, durable: bool = False) -> dict[str, bytes]:
+        """Return the content of each file in a directory, if that exists: now, or with nothing but what was synced."""
+        node = self._find(directory, durable=durable)
+        if not isinstance(node, _Directory):
+            return {}
+        if durable:
+            return {name: bytes(file.durable) for name, file in node.durable.items() if isinstance(file, _File)}
+        return {name: bytes(file.current) for name, file in node.current.items() if isinstance(file, _File)}
+
+    @property
+    def is_locked(self) -> bool:
+        return bool(self._locks)
+
+    @property
+    def can_reorder_names(self) -> bool:
+        """Whether any directory has several unsynced changes."""
+        return any(len(directory.pending) > 1 for directory in _directories(self._root))
+
+    def _find(self, path: Path, *, durable: bool = False) -> _Node | None:
+        node: _Node | None = self._root
+        for name in _parts(path):
+            if not isinstance(node, _Directory):
+                return None
+            node = (node.durable if durable else node.current).get(name)
+        return node
+
     # Faults
 
-    def crash(self, random: Random) -> SimulatedDisk:
+    def reorder_names(self) -> None:
+        """Prepare the worst ``crash``: of each directory's unsynced changes, only the last will survive."""
+        for directory in _directories(self._root):
+            if directory.pending:
+                _apply_to_names(directory.durable, directory.pending[-1])
+                directory.pending.clear()
+
+    def put(self, path: Path, content: bytes | None) -> None:
+        """Replace a file durably with a new one, or remove it, as damage or another program would."""
+        parent = self._find(path.parent)
+        assert isinstance(parent, _Directory)
+        file = None if content is None else _File(bytearray(content), bytearray(content))
+        _apply_to_names(parent.current, {path.name: file})
+        _apply_to_names(parent.durable, {path.name: file})
+        for change in parent.pending:
+            change.pop(path.name, None)
+
+    def crash(self, random: Random, tear_bytes: Sequence[int] = TEAR_BYTES) -> SimulatedDisk:
         """Return a copy of this disk after a power loss, with no fault armed."""
         disk = SimulatedDisk(
             random.getrandbits(64), capacity_bytes=self.capacity_bytes, copies_on_write=self.copies_on_write
         )
-        disk._root = _after_power_loss(self._root, random)
+        disk._root = _after_power_loss(self._root, random, tear_bytes)
         return disk
 
     def kill(self) -> None:
@@ -491,7 +546,15 @@ def _error(number: int, path: Path) -> OSError:
 
 
 def _parts(path: Path) -> tuple[str, ...]:
-    return tuple(part for part in path.parts if part not in ("/", "."))
+    parts = path.parts
+    return parts[1:] if path.root else parts
+
+
+def _directories(root: _Directory) -> Iterator[_Directory]:
+    yield root
+    for node in root.current.values():
+        if isinstance(node, _Directory):
+            yield from _directories(node)
 
 
 def _used_bytes(directory: _Directory) -> int:

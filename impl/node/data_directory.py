@@ -113,7 +113,7 @@ def _open(
         directory_id = ensure_directory_id(disk, config.data_dir)
         pins = Pins(disk, config.data_dir)
         repair_small_files(disk, config)
-        snapshots = SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity)
+        snapshots = SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity, limits=limits)
         newest = snapshots.newest()
         integrity = IntegrityFile(disk, config.data_dir)
 

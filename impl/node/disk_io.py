@@ -9,14 +9,18 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any, Protocol, TypeVar
 
 import structlog
 import trio
 
+from impl.node.thread_start import run_once_started
 from impl.raft.events import DiskSpace, Event
 from impl.runtime import log_events
 from impl.runtime.event_loop import current_time
+from impl.storage.errors import DiskFull
 
 RETRY_S = 0.5
 """Retry interval on a full disk."""
@@ -41,7 +45,20 @@ class ThreadPool:
         self._limiter = trio.CapacityLimiter(threads)
 
     async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
-        return await trio.to_thread.run_sync(function, *arguments, limiter=self._limiter)
+        return await run_once_started(partial(trio.to_thread.run_sync, limiter=self._limiter), function, *arguments)
+
+
+async def run_detached(function: Callable[..., T], /, *arguments: Any) -> T:
+    """Call a function on a thread that is abandoned if the caller is canceled."""
+    return await run_once_started(partial(trio.to_thread.run_sync, abandon_on_cancel=True), function, *arguments)
+
+
+async def run_once_space_allows(run_blocking: RunBlocking, function: Callable[..., T], /, *arguments: Any) -> T:
+    """Repeat a blocking call for as long as it raises ``DiskFull``. With copy-on-write, even a removal can."""
+    while True:
+        with suppress(DiskFull):
+            return await run_blocking(function, *arguments)
+        await trio.sleep(RETRY_S)
 
 
 class DiskMonitor:

@@ -15,6 +15,7 @@ The node keeps running, because its open files may be the only copy of the data 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -140,7 +141,8 @@ class DiskWatchdog:
 
     def close(self) -> None:
         if not self._is_closed and not self._thread.is_busy:  # a running call may still use the file
-            self._lock_file.close()
+            with suppress(OSError):  # nothing depends on its content
+                self._lock_file.close()
         self._is_closed = True
         self._thread.close()
 

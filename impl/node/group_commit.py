@@ -88,8 +88,7 @@ class LogWriter:
         """Have the log start a new file after the current write. Has no effect if the disk is full."""
         self._wants_new_file = True
         if self._is_idle:
-            self._is_idle = False
-            self._begin(())
+            self._write_next()
 
     async def run(self) -> None:
         """Background task: write queued batches, and tell the Raft core when they are durable.
@@ -129,10 +128,10 @@ class LogWriter:
 
     def _write_next(self) -> None:
         """Start writing the next queued batches to the log, or go idle. The previous write must have finished."""
-        self._is_idle = not self._waiting
+        self._is_idle = not self._waiting and not self._wants_new_file
         if self._is_idle:
             self._disk_monitor.log_writes_since_s = math.inf
-        elif len(self._waiting) == 1:
+        elif len(self._waiting) <= 1:
             self._begin(self._waiting[:])
         else:
             self._begin(self._next_batches())

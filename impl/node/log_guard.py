@@ -234,7 +234,7 @@ class LogGuard:
         self._wake.set()
 
     def _check_growth(self, peer: NodeId, index: int) -> None:
-        """Fence this node if it believes that it is the only voter, but has forgotten that others were added.
+        """Fence this node if its log makes it the only voter, but it has forgotten that others were added.
 
         ``index`` is the log index of a committed configuration with other voters, which ``peer`` has reported.
         """

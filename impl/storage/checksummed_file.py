@@ -14,7 +14,7 @@ import msgspec
 from impl.runtime.checksum import crc32c
 from impl.storage.disk import Disk
 from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, disk_operation
-from impl.storage.segments import create_draft, remove_draft, rename_draft, sync_directory
+from impl.storage.segments import remove_draft, rename_draft, sync_directory, write_draft
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -64,7 +64,7 @@ def read_if_exists(disk: Disk, file: Path) -> bytes | None:
 def replace_file(disk: Disk, file: Path, draft: Path, content: bytes) -> None:
     """Replace a file durably. Raises ``StorageFailed``, or ``DiskFull``, which leaves the file unchanged."""
     remove_draft(disk, draft)
-    create_draft(disk, draft, content, len(content)).close()
+    write_draft(disk, draft, content, len(content))
     rename_draft(disk, draft, file)
     sync_directory(disk, file.parent)
 

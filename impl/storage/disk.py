@@ -244,7 +244,7 @@ class RealDisk:
         # POSIX_FADV_WILLNEED does not help: on Linux it blocks about as long as the read itself.
         _share_one_heap()
         self._ahead = {}
-        with suppress(OSError):  # ``read_file`` will raise the same error
+        with suppress(OSError, RuntimeError):  # ``read_file`` then reads the file itself
             self._ahead[path] = _ReadAhead(path)
 
     def read_at(self, path: Path, offset: int, size_bytes: int) -> bytes:
@@ -307,14 +307,18 @@ def _share_one_heap() -> None:
 
 
 class _ReadAhead:
-    """Reads one file in a background thread. The constructor raises ``OSError``."""
+    """Reads one file in a background thread. The constructor raises ``OSError``, or ``RuntimeError`` without one."""
 
     def __init__(self, path: Path) -> None:
         self._content: bytes | None = None
         self._descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        self._size_bytes = os.fstat(self._descriptor).st_size
         self._thread = Thread(target=self._read, name=f"read ahead {path.name}", daemon=True)
-        self._thread.start()  # returns once the thread releases the GIL: it has its buffer and waits for the disk
+        try:
+            self._size_bytes = os.fstat(self._descriptor).st_size
+            self._thread.start()  # returns once the thread releases the GIL: it has its buffer and waits for the disk
+        except (OSError, RuntimeError):
+            os.close(self._descriptor)
+            raise
 
     def _read(self) -> None:
         """Read the file in one system call, because this thread waits a long time for the GIL after each call."""

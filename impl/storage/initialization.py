@@ -48,7 +48,7 @@ from impl.storage.identity import (
 from impl.storage.peer_pins import PINS_FILE
 from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import segment_header
-from impl.storage.segments import DRAFT_NAME, create_draft, remove_draft, sync_directory
+from impl.storage.segments import DRAFT_NAME, remove_draft, sync_directory, write_draft
 from impl.storage.spare_copy import COPY_SUFFIX
 from impl.storage.sync_marker import remove_sync_marker
 
@@ -100,9 +100,9 @@ def format_directory(
         draft = directory / DRAFT_NAME
         identity_draft = directory / IDENTITY_DRAFT
         first = _first_segment(identity, base, segment_bytes)
-        create_draft(disk, draft, first, max(segment_bytes, len(first))).close()
+        write_draft(disk, draft, first, max(segment_bytes, len(first)))
         line = encode_identity(identity, directory_id or new_directory_id(), has_accounts=has_accounts)
-        create_draft(disk, identity_draft, line, len(line)).close()
+        write_draft(disk, identity_draft, line, len(line))
         sync_directory(disk, directory)
 
         # The identity gets its name last, because that marks the directory as formatted.

@@ -11,6 +11,7 @@ from impl.runtime import formats
 from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
 from impl.storage.disk import Disk
 from impl.storage.errors import LogDamaged
+from impl.storage.identity import list_data_directory
 
 INTEGRITY_FILE = "log.integrity"
 INTEGRITY_DRAFT = "log.integrity.draft"
@@ -59,7 +60,7 @@ class IntegrityFile:
             stored = decode_line(file, content, Integrity, "it", oldest=INTEGRITY_FORMAT, newest=INTEGRITY_FORMAT)
         except LogDamaged:
             return Integrity(INTEGRITY_FORMAT, fenced=f"{INTEGRITY_FILE} was damaged")  # it may have held a fence
-        if stored.unrepaired and stored.unrepaired not in self._disk.list_directory(self._directory):
+        if stored.unrepaired and stored.unrepaired not in list_data_directory(self._disk, self._directory):
             return msgspec.structs.replace(stored, unrepaired="")  # the operator has taken the folder away
         return stored
 

@@ -26,7 +26,7 @@ from impl.storage.identity import Identity, list_data_directory
 from impl.storage.initialization import FIRST_SEQUENCE
 from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import segment_header
-from impl.storage.segments import DRAFT_NAME, create_draft, remove_draft, rename_draft, sync_directory
+from impl.storage.segments import DRAFT_NAME, remove_draft, rename_draft, sync_directory, write_draft
 from impl.storage.sync_marker import remove_sync_marker
 
 REPLACEMENT_NAME = "log.replacement"
@@ -78,7 +78,7 @@ def replace_log(
     folder_for_segments(disk, directory)
     draft = directory / DRAFT_NAME
     remove_draft(disk, draft)
-    create_draft(disk, draft, b"".join(parts), size_bytes).close()
+    write_draft(disk, draft, b"".join(parts), size_bytes)
     rename_draft(disk, draft, directory / REPLACEMENT_NAME)
     finish_replacement(disk, directory)
 

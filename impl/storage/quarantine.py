@@ -26,7 +26,14 @@ from impl.storage.codec import (
 )
 from impl.storage.disk import Disk
 from impl.storage.errors import LogDamaged, QuarantineInterrupted, disk_operation
-from impl.storage.identity import IDENTITY_FILE, Identity, lock_directory, new_incarnation, read_identity
+from impl.storage.identity import (
+    IDENTITY_FILE,
+    Identity,
+    list_data_directory,
+    lock_directory,
+    new_incarnation,
+    read_identity,
+)
 from impl.storage.initialization import (
     RUNTIME_FILES,
     check_formatted,
@@ -64,7 +71,7 @@ def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_LIMIT
             folder = cut.folder
             with disk_operation("sync", folder):  # the interrupted command may not have
                 disk.sync_directory(folder)
-            before = _read_owner(disk, folder, disk.list_directory(folder))
+            before = _read_owner(disk, folder, list_data_directory(disk, folder))
         else:
             folder = directory / f"damaged-{last_quarantine_number(names) + 1}"
             _move(disk, directory, names, folder)

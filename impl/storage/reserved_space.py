@@ -17,7 +17,7 @@ from pathlib import Path
 
 from impl.storage.disk import Disk
 from impl.storage.errors import disk_operation
-from impl.storage.segments import create_draft, remove_draft
+from impl.storage.segments import remove_draft, write_draft
 
 FILE_BYTES = 1024 * 1024
 """Enough for 250 votes in 4 KiB blocks, or for several of a copy-on-write file system's largest records."""
@@ -60,7 +60,7 @@ class Reserve:
         while self._missing:
             path = self._missing[-1]
             remove_draft(self._disk, path)
-            create_draft(self._disk, path, os.urandom(FILE_BYTES), FILE_BYTES).close()
+            write_draft(self._disk, path, os.urandom(FILE_BYTES), FILE_BYTES)
             self._kept.append(self._missing.pop())
         self.is_spent = False
 

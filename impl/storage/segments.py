@@ -162,6 +162,13 @@ def create_draft(disk: Disk, path: Path, content: bytes, size_bytes: int) -> Dis
     return file
 
 
+def write_draft(disk: Disk, path: Path, content: bytes, size_bytes: int) -> None:
+    """Like ``create_draft``, but close the file."""
+    file = create_draft(disk, path, content, size_bytes)
+    with disk_operation("close", path):
+        file.close()
+
+
 def rename_draft(disk: Disk, draft: Path, path: Path) -> None:
     """Rename a temporary file to ``path``. Raises ``StorageFailed``, or ``DiskFull`` after removing the file."""
     try:

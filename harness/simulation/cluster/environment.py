@@ -10,8 +10,10 @@ from typing import Any, TypeVar
 
 import trio
 
+from harness.simulation.call_sites import CallSites
 from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import BlockingCall, Process
+from impl.node.thread_start import run_once_started
 from impl.node.worker_thread import Worker
 from impl.runtime.direct_socket import DirectSocket, direct_socket
 
@@ -26,7 +28,8 @@ def _simulated_direct_socket(sock: Socket) -> DirectSocket:
 class SimulatedThreads:
     """Runs a process's blocking calls without threads. Each takes ``latency_s()`` and runs in the middle of it."""
 
-    def __init__(self, process: Process, latency_s: Callable[[], float]) -> None:
+    def __init__(self, process: Process, latency_s: Callable[[], float], call_sites: CallSites | None = None) -> None:
+        self._call_sites = call_sites or CallSites()
         self._process = process
         self._latency_s = latency_s
 
@@ -35,8 +38,13 @@ class SimulatedThreads:
         return BlockingCall(self._process, partial(function, *arguments), half_s, half_s)
 
     async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
+        return await run_once_started(self._run_on_new_thread, function, *arguments)
+
+    async def _run_on_new_thread(self, function: Callable[[], T]) -> T:
         await trio.lowlevel.checkpoint_if_cancelled()
-        return await self.begin(function, *arguments).result()
+        if self._call_sites.draw("thread.start", ("EAGAIN",)):
+            raise RuntimeError("can't start new thread")
+        return await self.begin(function).result()
 
 
 class SimulatedWorker(Worker):

@@ -29,6 +29,14 @@ def _is_disk_full(error: BaseException) -> bool:
     return isinstance(error, DiskFull) or (isinstance(error.__cause__, OSError) and is_out_of_space(error.__cause__))
 
 
+def _names_fatal_error(process: NodeProcess, error: BaseException) -> bool:
+    """Return whether an exception names an error that the disk has returned, and that a node need not wait out."""
+    if not isinstance(error, StorageFailed):
+        return False
+    calls = (failed for failed in process.disk.failed_calls if failed.error is error.error)
+    return any(failed.is_fatal for failed in calls)
+
+
 class Supervisor:
     """Keeps every machine running unless a fault holds it down. Faults must start nodes only through it."""
 
@@ -39,6 +47,7 @@ class Supervisor:
         """Observers of each change to a node's disk, also during recovery. They are called just before it."""
         self.exit_explanations: list[Callable[[NodeProcess, BaseException], bool]] = [storage_outages.explains_exit]
         """Each returns whether an injected fault accounts for an error that has stopped a process."""
+        self.exit_explanations.append(_names_fatal_error)
         self._holds: Counter[int] = Counter()
         self._delayed_until_s: dict[int, float] = {}
         self._terminated: list[NodeProcess] = []

@@ -81,6 +81,7 @@ def test_a_peer_queue_that_ignores_its_limit_is_found():
 
 
 UNCHECKED = {
+    "snapshot_block_bytes": "the snapshot-store workload compares whole files",
     "snapshot_chunk_bytes": "the length of a read from the snapshot file",
     "min_watched_deadlines": "a threshold for pruning, not a bound",
     "max_group_bytes": "a group is never stored; the limits on unapplied and uncommitted bytes bound what it holds",
