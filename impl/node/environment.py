@@ -12,14 +12,13 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 from random import Random, SystemRandom
 from typing import Any
 
 import trio
 
-from impl.node.disk_io import RunBlocking, ThreadPool
+from impl.node.disk_io import RunBlocking, ThreadPool, run_detached
 from impl.node.low_priority_thread import run_at_low_priority
 from impl.node.worker_thread import Worker, WorkerThread
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -68,9 +67,7 @@ class Environment:
     """Creates a pool with the given number of threads."""
     low_priority_thread: RunBlocking = run_at_low_priority
     """Runs long computations, such as password hashes."""
-    detached_thread: RunBlocking = field(
-        default_factory=lambda: partial(trio.to_thread.run_sync, abandon_on_cancel=True)
-    )
+    detached_thread: RunBlocking = run_detached
     """Runs calls that may hang and that shutdown must not wait for."""
     password_cost: tuple[int, int] | None = None
     """The passes and the KiB of memory of a password hash. None means the recommended cost."""

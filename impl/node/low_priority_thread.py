@@ -16,6 +16,8 @@ from typing import Any, Final, TypeVar
 
 import trio
 
+from impl.node.thread_start import run_once_started
+
 NICENESS: Final = 5
 """The nice increment of the thread. Next to a busy thread it gets a quarter of a core, so a login takes 0.25 s.
 At 10 it would get a tenth."""
@@ -25,12 +27,18 @@ T = TypeVar("T")
 
 async def run_at_low_priority(function: Callable[..., T], /, *arguments: Any) -> T:
     """Call a function on the process's low-priority thread, and wait for it even if canceled."""
-    return await trio.to_thread.run_sync(lambda: _thread().submit(function, *arguments).result())
+    return await run_once_started(_submit, function, *arguments)
+
+
+async def _submit(function: Callable[[], T]) -> T:
+    return await trio.to_thread.run_sync(lambda: _thread().submit(function).result())
 
 
 @cache
 def _thread() -> ThreadPoolExecutor:
-    return ThreadPoolExecutor(1, "low priority", initializer=_lower_priority)
+    executor = ThreadPoolExecutor(1, "low priority")
+    executor.submit(_lower_priority)  # if the thread cannot start, this raises, and nothing is cached
+    return executor
 
 
 def _lower_priority() -> None:

@@ -26,7 +26,7 @@ import trio
 from impl.node.alarms import Alarms
 from impl.node.applier import Applier
 from impl.node.comparison import DIVERGED, Comparisons, Participation
-from impl.node.disk_io import RunBlocking
+from impl.node.disk_io import RunBlocking, run_once_space_allows
 from impl.node.driver import Driver
 from impl.node.environment import Environment
 from impl.node.service import NotDone
@@ -137,7 +137,7 @@ class Rebuilder:
             if part is not None:
                 with suppress(DiskFull):
                     await self._replace_snapshot(part, next(attempts))
-                await self.run_blocking(self._incoming.clear)
+                await run_once_space_allows(self.run_blocking, self._incoming.clear)
                 self._outvoted = None  # if a snapshot is still due, another round follows
 
             while DIVERGED in self.alarms:

@@ -36,7 +36,7 @@ from impl.node import reasons
 from impl.node.alarms import AlarmKind
 from impl.node.applier import Applier
 from impl.node.comparison import ASK_S, DISPUTED, DIVERGED, Comparisons, Participation
-from impl.node.disk_io import RunBlocking
+from impl.node.disk_io import RunBlocking, run_once_space_allows
 from impl.node.driver import Driver
 from impl.node.log_reader import LogReader
 from impl.node.service import BackupReader, BackupView, NotDone
@@ -510,10 +510,10 @@ class Snapshotter:
         """Remove the snapshots that are older than both the newest snapshot and every snapshot that is being read."""
         if self.newest is not None:
             oldest = min([self.newest.base.index, *self._readers])
-            await self._run_blocking(self._store.retain, oldest)
+            await run_once_space_allows(self._run_blocking, self._store.retain, oldest)
         if self._may_have_leftovers and not self._unconfirmed_lock.locked():
             async with self._unconfirmed_lock:
-                await self._run_blocking(self._unconfirmed.clear)
+                await run_once_space_allows(self._run_blocking, self._unconfirmed.clear)
                 self._may_have_leftovers = False
 
     # --- backups -----------------------------------------------------------------------------------------------------

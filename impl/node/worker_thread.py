@@ -14,12 +14,14 @@ import math
 import os
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
 from typing import Any, Protocol, TypeVar, cast
 
 import trio
 
+from impl.node.thread_start import pause_after_failed_start
 from impl.runtime.event_loop import Readable
 
 T = TypeVar("T")
@@ -61,13 +63,15 @@ class WorkerThread(Worker):
         self._is_done: Readable | None = None
 
     def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
-        self._ensure_started()
+        if self._is_done is None:
+            with suppress(OSError, RuntimeError):  # ``result`` tries again
+                self._start()
         self._is_busy = True
         self._work.put(partial(function, *arguments))
 
     async def result(self) -> Any:
         """Wait for the call started by ``begin`` to finish, and return its result or raise its exception."""
-        done = self._ensure_started()
+        done = self._is_done or await self._wait_for_start()
         try:
             await done.wait()
         except trio.Cancelled:
@@ -91,13 +95,25 @@ class WorkerThread(Worker):
         os.read(self._done, 1)
         self._is_busy = False
 
-    def _ensure_started(self) -> Readable:
-        """Start the thread on first use. Return the pipe that becomes readable when a call has finished."""
-        if self._is_done is None:
-            self._done, self._signal_done = os.pipe()
-            self._is_done = Readable(self._done, is_urgent=True)
-            threading.Thread(target=self._run, name=self._name, daemon=True).start()
+    async def _wait_for_start(self) -> Readable:
+        """Return the pipe that becomes readable when a call has finished, once the thread runs."""
+        is_first = True
+        while self._is_done is None:
+            try:
+                self._start()
+            except (OSError, RuntimeError) as error:
+                await pause_after_failed_start(error, is_first=is_first)
+                is_first = False
         return self._is_done
+
+    def _start(self) -> None:
+        self._done, self._signal_done = os.pipe()
+        try:
+            threading.Thread(target=self._run, name=self._name, daemon=True).start()
+        except RuntimeError:
+            self._close_pipe()
+            raise
+        self._is_done = Readable(self._done, is_urgent=True)
 
     def _run(self) -> None:
         """Run queued calls on the thread until ``close``, writing one byte to the pipe as each call finishes."""
@@ -107,6 +123,9 @@ class WorkerThread(Worker):
             except BaseException as error:  # re-raised in the caller
                 self._error = error
             os.write(self._signal_done, b".")
+        self._close_pipe()
+
+    def _close_pipe(self) -> None:
         os.close(self._done)
         os.close(self._signal_done)
 

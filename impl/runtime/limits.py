@@ -101,6 +101,8 @@ class Limits:
     segment_bytes: int = 16 * 1024 * 1024
     """The size of a new log segment. Small enough that creating one stalls the log for only milliseconds and space is
     freed in small steps; large enough that its two extra syncs are negligible."""
+    snapshot_block_bytes: int = 256 * 1024
+    """The payload of one checksummed block of a new snapshot. The file format allows no more than this default."""
     snapshot_pause_s: float = 10.0
     """Time before the next attempt after a snapshot could not be taken."""
     max_erase_s: float = math.inf

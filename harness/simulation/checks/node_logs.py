@@ -15,7 +15,7 @@ from harness.simulation.checks import timestamps
 from harness.simulation.cluster.internal_events import UnloggedSteps, note_log_line
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
-from harness.simulation.faults import file_damage, second_bootstrap, sockets, storage_outages
+from harness.simulation.faults import call_errors, file_damage, second_bootstrap, sockets, storage_outages
 from harness.simulation.faults.state_damage import explains_alarm
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
@@ -51,7 +51,7 @@ class NodeLogs:
         self._configurations: dict[int, list[Configuration]] = {}  # all that any log has held, by index
         self._incarnations: dict[int, set[int]] = {}  # by node id
         self._has_had_leader = False
-        cluster.explanations += [file_damage.explains, sockets.explains, storage_outages.explains]
+        cluster.explanations += [call_errors.explains, file_damage.explains, sockets.explains, storage_outages.explains]
         cluster.on_start.append(self._observe)
 
     def _observe(self, process: NodeProcess) -> None:

@@ -11,13 +11,15 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.themes import episodes, general, operations, storm, tour
+from harness.simulation.themes import disks, episodes, general, operations, storm, tour
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
     # Raft and requests
     "mixed": general.draw_mixed,
     "storm": storm.draw_storm,
     # storage
+    "disk-errors": disks.draw_disk_errors,
+    "disk-outages": disks.draw_disk_outages,
     # connections
     # operations
     "calm": operations.draw_calm,

@@ -29,6 +29,7 @@ from harness.simulation.cluster.environment import SimulatedSignals, SimulatedTh
 from harness.simulation.cluster.state_machine_process import SimulatedProcess
 from harness.simulation.cluster.tls import client_context, tls_options, use_fixed_size_tickets
 from harness.simulation.disk import SimulatedDisk
+from harness.simulation.failing_disk import FailingDisk
 from harness.simulation.runtime.network import LinkConditions, Network
 from harness.simulation.runtime.scheduler import Process, VirtualClock
 from impl.chat.node.data_directory import DATABASE
@@ -76,6 +77,8 @@ class NodeProcess(Process):
         super().__init__(machine.cluster.clock, machine.host)
         self.machine = machine
         self.node_id = machine.node_id
+        self.disk: FailingDisk
+        """Its view of the machine's disk."""
         self.server: NodeServer | None = None
         """None until the data directory is recovered."""
         self.has_application = False
@@ -187,7 +190,9 @@ class Machine:
     def _environment(self, process: NodeProcess) -> Environment:
         """Return the simulated disk, clocks, threads, randomness and signals for a new node process."""
         clock = self.cluster.clock
-        threads = SimulatedThreads(process, self._disk_latency_s)
+        call_sites = self.cluster.call_sites
+        threads = SimulatedThreads(process, self._disk_latency_s, call_sites)
+        process.disk = FailingDisk(self.disk, call_sites, self._random)
 
         def is_database_full() -> bool:
             return self.is_database_full and process.server is not None
@@ -198,7 +203,7 @@ class Machine:
 
         environment = Environment(
             process=start_state_machine_process,
-            disk=self.disk,
+            disk=process.disk,
             database_dir=self.database_dir,
             connect_database=partial(FaultyConnection, is_database_full, substream(self._random.getrandbits(64))),
             wall_clock_s=lambda: (START_MS + self.clock_offset_ms) / 1000 + clock.now,
@@ -208,8 +213,8 @@ class Machine:
             entropy=substream(self._random.getrandbits(64)),
             worker=lambda *_: SimulatedWorker(threads),
             thread_pool=lambda _: threads,
-            low_priority_thread=SimulatedThreads(process, lambda: self._timing.uniform(*PASSWORD_HASH_S)),
-            detached_thread=SimulatedThreads(process, lambda: 0.0),
+            low_priority_thread=SimulatedThreads(process, lambda: self._timing.uniform(*PASSWORD_HASH_S), call_sites),
+            detached_thread=SimulatedThreads(process, lambda: 0.0, call_sites),
             open_files=OPEN_FILES,
             proc_dir=os.devnull,
             password_cost=CHEAPEST_PASSWORD_COST,

@@ -30,6 +30,7 @@ from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.checks.recovery import RecoveryTrials
 from harness.simulation.checks.snapshots import SnapshotChecks
 from harness.simulation.checks.status import Statuses
+from harness.simulation.checks.storage import check_storage
 from harness.simulation.checks.timestamps import Timestamps
 from harness.simulation.checks.traces import Traces
 from harness.simulation.cluster.clients import ChatClients
@@ -137,6 +138,7 @@ class Simulation:
         self._raft = RaftInvariants(cluster, self.journal)
         self._peer_links = PeerLinks(cluster, self.journal)
         SnapshotChecks(cluster, self.journal)
+        check_storage(cluster, self.journal)
         self._trials = RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
         observe_membership(cluster, self.journal)
         Statuses(cluster, self.journal)

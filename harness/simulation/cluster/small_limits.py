@@ -37,6 +37,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "max_scanned_in_place": (0,),
     "max_query_instructions": (400, 1500),
     "segment_bytes": (1024, 4096),
+    "snapshot_block_bytes": (700, 4000),
     "snapshot_pause_s": (0.05, 0.3),
     "max_erase_s": (4.0,),
     "max_queued_chunks": (1,),
