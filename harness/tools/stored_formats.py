@@ -32,8 +32,8 @@ STORING_MODULES = (
     "impl.chat.commands.batch_entry",
     "impl.chat.search_index",
     "impl.chat.secrets",
+    "impl.embedded.records",
     "impl.node.state_marker",
-    "telegraft.embedded",
 )
 
 CONSTANT_NAME = re.compile(r"(.*_)?(FORMATS?|VERSION|SCHEMA|MAGIC|FILE|FOLDER|NAME|SUFFIX|ALIGNMENT_BYTES)")

@@ -32,20 +32,20 @@ from impl.chat.store.snapshots import SnapshotUnusable
 from impl.cli.options import operate
 from impl.cli.ownership import keeping_owner
 from impl.cli.path_limits import check_path_length
-from impl.cli.stored_log import StoredLog, running_plugin
 from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import header_formats
+from impl.node.backup_file import backup_draft, publish_backup
 from impl.node.data_directory import check_owner
 from impl.node.log_repair import LogRepair, is_log_damage
-from impl.plugin.process import ProcessFailed
+from impl.node.stored_log import StoredLog
+from impl.plugin.process import ProcessFailed, running_plugin
 from impl.raft.messages import Entry
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import ERROR, print_confirmation, print_error, report_errors
 from impl.runtime.stall import run_until_stalled
-from impl.storage.disk import RealDisk, RealFile, sync_output_directory
+from impl.storage.disk import DiskFile, RealDisk
 from impl.storage.errors import DiskFull, EntriesLost, FormatTooNew, SnapshotDamaged, StorageError, StorageFailed
 from impl.storage.identity import lock_directory, read_identity_file
-from impl.storage.snapshot_file import verify_snapshot
 from impl.storage.snapshots import Snapshot, SnapshotStore
 
 STALL_TIMEOUT_S = 90.0
@@ -144,34 +144,12 @@ def progress_display(clock: Callable[[], float] = time.monotonic) -> Iterator[Re
             ERROR.write_status("")
 
 
-def _publish(draft: Path, file: Path) -> None:
-    """Give a synced backup its name. Raises ``OSError``, and then leaves no file that could pass for a durable one."""
-    draft.rename(file)
-    try:
-        sync_output_directory(RealDisk(), file.parent)
-    except OSError:
-        file.unlink()
-        raise
-
-
 @contextmanager
-def _draft_of(file: Path) -> Iterator[RealFile]:
-    """Yield a temporary file next to ``file``, readable only by its owner because it holds all messages. On success,
-    sync and verify it and rename it to ``file``; on error, remove it."""
-    disk = RealDisk()
-    draft = file.with_name(file.name + ".part")
+def _draft_of(file: Path) -> Iterator[DiskFile]:
+    """Yield the draft of a backup, and turn its errors into ``OperatorError``."""
     try:
-        draft.unlink(missing_ok=True)  # left by a killed command
-        out = disk.open_file(draft, create=True)
-        try:
-            yield out
-            out.sync()
-        finally:
-            out.close()
-
-        # Only a complete, durable and intact backup gets the name under which someone would restore it.
-        verify_snapshot(disk, draft)
-        _publish(draft, file)
+        with backup_draft(RealDisk(), file) as draft:
+            yield draft
     except OSError as error:
         raise OperatorError(
             f"{file} cannot be written ({error.strerror or error}): choose an existing, writable directory with enough "
@@ -188,9 +166,6 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
             f"the node sends snapshots of format {error.found}, and this release reads up to {error.supported}, so the "
             "backup cannot be checked here: take it with the `telegraft` of the release that the node runs"
         ) from error
-    finally:
-        with suppress(OSError):
-            draft.unlink(missing_ok=True)
 
 
 class CannotSave(Exception):
@@ -275,7 +250,7 @@ def _save(config: NodeConfig, file: Path, report: Report) -> Snapshot:
                 f"the state of {directory} cannot be rebuilt in {file.parent}: {error}. Check the free space there, "
                 "the option state_machine, and `telegraft doctor`"
             ) from error
-        _publish(saved.path, file)
+        publish_backup(disk, saved.path, file)
     return saved
 
 

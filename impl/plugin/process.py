@@ -18,6 +18,8 @@ import socket
 import subprocess
 import sys
 import threading
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -243,3 +245,14 @@ def _text(raw: msgspec.Raw) -> str:
         return bytes(raw).decode()
     except UnicodeDecodeError as error:
         raise ProcessFailed(f"wrote invalid UTF-8: {error}") from error
+
+
+@contextmanager
+def running_plugin(program: Path | None) -> Iterator[PluginProcess | None]:
+    """Run the state-machine plug-in, if there is one. Raises ``ProcessFailed``."""
+    if program is None:
+        yield None
+        return
+    with closing(PluginProcess(program)) as plugin:
+        plugin.start()
+        yield plugin

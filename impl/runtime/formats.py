@@ -25,14 +25,18 @@ CHAT_VERSIONS: Final = {
     4: ChatVersions(database=6, snapshot=5, commands=5),  # the epochs of a restored cluster
     5: ChatVersions(database=7, snapshot=6, commands=6),  # bans, invitations, muted chats, reset codes
     6: ChatVersions(database=8, snapshot=7, commands=7),  # offered claims, clock corrections, narrow token scopes
+    7: ChatVersions(database=8, snapshot=7, commands=7),  # unchanged
 }
 """By format."""
 
-FORMAT: Final = 6
+FORMAT: Final = 7
 """The format of this release."""
 
 FORMAT_6: Final = 6
 """The first format whose nodes announce it, and compare their clocks and states."""
+
+FORMAT_7: Final = 7
+"""The first format whose embedded nodes log times, versions and results."""
 
 # The other files of a data directory.
 LOG_SEGMENT: Final = 2

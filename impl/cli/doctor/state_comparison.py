@@ -13,8 +13,8 @@ from impl.chat.recovery import verify
 from impl.chat.store.database import Origin, open_read_only
 from impl.chat.store.logical_state import UnusableEntry, progress_of
 from impl.chat.store.snapshots import SnapshotUnusable
-from impl.cli.stored_log import StoredLog, running_plugin
-from impl.plugin.process import ProcessFailed
+from impl.node.stored_log import StoredLog
+from impl.plugin.process import ProcessFailed, running_plugin
 from impl.storage.disk import Disk
 from impl.storage.identity import Identity
 from impl.storage.initialization import STATE_FILE

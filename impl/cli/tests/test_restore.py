@@ -198,7 +198,7 @@ def test_the_data_directory_may_be_the_root_of_a_disk(tmp_path, backup, monkeypa
     (target / "lock").touch()
     root = target.stat().st_ino
     with monkeypatch.context() as patched:
-        patched.setattr("impl.cli.restore.move_into_place", lambda *_: 1 / 0)
+        patched.setattr("impl.node.restore.move_into_place", lambda *_: 1 / 0)
         with pytest.raises(ZeroDivisionError):
             restore(config(tmp_path, 1), backup)
     assert {path.name for path in target.iterdir()} == {"lost+found", "lock"}

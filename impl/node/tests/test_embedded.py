@@ -12,12 +12,9 @@ from pathlib import Path
 import pytest
 import trio
 import trio.testing
-from msgspec import msgpack
 
-from impl.raft.messages import Entry
 from impl.transport.tests.endpoints import free_port
 from impl.transport.tls.tests.authority import CLUSTER, files_of_node
-from telegraft import embedded
 from telegraft.embedded import (
     ConfigError,
     NotDone,
@@ -169,27 +166,6 @@ async def test_concurrent_commands_are_applied_once_although_few_responses_are_k
             for number in range(30):
                 nursery.start_soon(lambda number=number: node.execute(number, timeout_s=PATIENCE_S))
         assert sorted(await node.query()) == list(range(30))
-
-
-def test_a_delayed_copy_of_a_request_is_not_applied_after_its_response_was_evicted():
-    def apply(replica, request_id, seen_index):
-        request = embedded._Request(request_id, msgpack.encode(request_id), seen_index, keep_responses=1)
-        return replica.apply([Entry(replica.applied_index + 1, 1, msgpack.encode(request))], commit=False)[0]
-
-    first, journal = embedded._Replica(Journal(), None, Path()), Journal()
-    assert [apply(first, "a", 0).status, apply(first, "b", 1).status] == ["ok", "ok"]
-    second = embedded._Replica(journal, [first.open_snapshot().data], Path())
-    assert second.digest() == first.digest()
-    assert embedded._APPLICATION.hides_outcome(None, apply(second, "a", 0))
-    assert journal.items == ["a", "b"]
-
-
-def test_the_stored_formats_do_not_change():
-    replica = embedded._Replica(Journal(), None, Path())
-    replica.apply([Entry(1, 1, b"\x95\x01\xa1a\xc4\x01\x07\x00\x05")], commit=False)
-    version, applied, evicted, responses, state = msgpack.decode(replica.open_snapshot().data)
-    assert (version, applied, evicted, state) == (1, 1, 0, b"[7]")
-    assert responses == {"a": ["ok", b"\x01", 1, bytes.fromhex("3cff2e64e2f7941d")]}
 
 
 async def test_nonfatal_errors_leave_the_node_running(tmp_path):

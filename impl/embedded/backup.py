@@ -1,0 +1,143 @@
+"""Backs up a running or stopped embedded node, and restores the backup. The file is a snapshot, as for the chat."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Iterable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Unpack
+
+import msgspec
+import trio
+
+from impl.embedded.config import EmbeddedConfig, Options, configure
+from impl.embedded.machine import StateMachine, StateMachineWithContext, check_machine
+from impl.embedded.member import EmbeddedMember
+from impl.embedded.records import decode_state
+from impl.embedded.replica import Replica
+from impl.node import reasons
+from impl.node.backup_file import backup_draft
+from impl.node.environment import Environment
+from impl.node.restore import CannotRestore, restore_directory
+from impl.node.service import BackupView, NotDone
+from impl.node.stored_log import StoredLog
+from impl.raft.messages import Base
+from impl.runtime.config import ConfigError
+from impl.storage.disk import Disk, RealDisk, find_file
+from impl.storage.identity import Identity, lock_directory, read_identity
+from impl.storage.initialization import SNAPSHOTS_FOLDER
+from impl.storage.snapshot_file import BLOCK_BYTES, SNAPSHOT_FORMAT, Encoder, Header, payload
+from impl.storage.snapshots import SnapshotStore
+
+
+async def backup_member(member: EmbeddedMember, file: Path, timeout_s: float) -> BackupView:
+    """Save a snapshot that has every command acknowledged so far. Raises ``NotDone`` or ``OSError``."""
+    raft = member.raft
+    await _catch_up(member, trio.current_time() + timeout_s)
+
+    chunks = []
+    chunk_bytes = raft.limits.snapshot_chunk_bytes
+    async with raft.backup(fresh=True, timeout_s=timeout_s) as reader:
+        for offset in range(0, reader.view.size_bytes, chunk_bytes):
+            chunks.append(await reader.read(offset, chunk_bytes))
+    await raft.run_blocking(_write_file, member.environment.disk, file, chunks)
+    return reader.view
+
+
+async def _catch_up(member: EmbeddedMember, deadline: float) -> None:
+    """Wait until this node has applied and confirmed all that is committed now. Raises ``NotDone``."""
+    raft = member.raft
+    replica = member.replica
+    with trio.move_on_at(deadline):
+        index = await raft.requests.retry(partial(raft.reads.read_index, deadline), deadline, has_effect=False)
+        await member.until(lambda: replica.applied_index >= index and not replica.awaits_receipt(index))
+        raft.alarms.check_in_service()
+        return
+    raise NotDone(reasons.READ_TIMEOUT, "this node did not catch up with a majority in time; try another node")
+
+
+def _write_file(disk: Disk, file: Path, chunks: Iterable[bytes]) -> None:
+    if find_file(disk, file) is not None:
+        raise FileExistsError(errno.EEXIST, "A backup never replaces a file; choose another name", str(file))
+    with backup_draft(disk, file) as draft:
+        offset = 0
+        for chunk in chunks:
+            draft.write(offset, chunk)
+            offset += len(chunk)
+
+
+def backup_directory(
+    machine: StateMachine | StateMachineWithContext,
+    data_dir: str | os.PathLike[str],
+    file: str | os.PathLike[str],
+    **options: Unpack[Options],
+) -> tuple[int, int]:
+    """Back up a stopped node, which needs no majority. Blocks while it replays the whole log into a new ``machine``.
+
+    Returns the term and the index of the last entry; of several nodes' backups, restore the one with the greatest pair.
+    Raises ``ConfigError``, ``StorageError``, ``StateMachineError`` or ``OSError``.
+    """
+    check_machine(machine)
+    disk = RealDisk()
+    identity = read_identity(disk, Path(data_dir))
+    if identity is None:
+        raise ConfigError(f"{data_dir} holds no node")
+    config = configure(identity.node_id, {identity.node_id: "unused:1"}, data_dir, options)
+
+    lock = lock_directory(disk, config.data_dir)
+    try:
+        log = StoredLog(disk, config.data_dir, identity)
+        end = log.end()
+        if not end.index:
+            raise ConfigError(f"{data_dir} holds no entries; back up another node")
+        snapshot, entries = log.up_to(end.index)
+        replica = Replica(machine, config, disk, snapshot, end)
+        for entry in entries:
+            replica.apply([entry], commit=False)
+    finally:
+        lock.release()
+
+    data = replica.open_snapshot().data
+    encoder = Encoder()
+    header = encoder.header(Header(SNAPSHOT_FORMAT, identity.cluster, identity.group, end))
+    blocks = [encoder.block(data[start : start + BLOCK_BYTES]) for start in range(0, len(data), BLOCK_BYTES)]
+    _write_file(disk, Path(file), [header, *blocks, encoder.footer()])
+    return end.term, end.index
+
+
+def restore(
+    file: str | os.PathLike[str],
+    *,
+    node_id: int,
+    peers: Mapping[int, str],
+    data_dir: str | os.PathLike[str],
+    same_name: bool = False,
+    **options: Unpack[Options],
+) -> None:
+    """Create the ``data_dir`` of one member of a new cluster from a backup. Blocks.
+
+    Restore every member from the same file, and then open each with the same arguments. The option ``cluster`` must
+    differ from the backup's, unless ``same_name`` says that the old cluster is gone for good.
+
+    Raises ``CannotRestore``, ``ConfigError`` or ``StorageError``, and then leaves nothing behind.
+    """
+    restore_node(configure(node_id, peers, data_dir, options), Path(file), Environment(), same_name=same_name)
+
+
+def restore_node(config: EmbeddedConfig, file: Path, environment: Environment, *, same_name: bool = False) -> None:
+    """Restore a backup on the disk of an environment."""
+    try:
+        restore_directory(environment, config, file, _import_state, same_name=same_name)
+    except OSError as error:
+        raise CannotRestore(f"the backup {file} cannot be read: {error.strerror or error}") from error
+
+
+def _import_state(disk: Disk, directory: Path, backup: Path, header: Header, identity: Identity, base: Base) -> None:
+    data = b"".join(payload(disk, backup))
+    try:
+        decode_state(data)
+    except (msgspec.MsgspecError, ValueError) as error:
+        raise CannotRestore(f"{backup} is a backup of the chat, or of a later release. Nothing was created") from error
+    SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity).save(base, lambda write: write(data))

@@ -1,0 +1,206 @@
+"""Withholds each result until a quorum has computed the same one, and the log says so.
+
+Theory of operation
+-------------------
+Raft makes replicas agree on commands. They agree on results only if they run equivalent code, which an upgrade can
+break. So each follower reports the outcomes of its unconfirmed commands to the leader. The leader logs those that a
+quorum shares, even against its own, in a *receipt*. One receipt covers all commands since the last.
+
+A response, or the answer to a query, is released once its node has applied a receipt that matches. So the log holds the
+outcome of every acknowledged command, and whoever applies that command later is checked against it:
+
+- A node that replays its own log and gets another outcome has other code than before. It stops.
+- A running voter goes out of service and is rebuilt (``impl.node.rebuild``). It stops if no quorum could do that.
+- If no quorum agrees, there is no receipt. The leader raises an alarm and refuses commands until one does.
+
+Reports are not acknowledged. They are repeated periodically, and to each new leader.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from contextlib import suppress
+
+import msgspec
+import structlog
+import trio
+from msgspec import msgpack
+
+from impl.embedded.records import Outcome, Receipt
+from impl.embedded.replica import MISMATCH_ADVICE, Replica, name_of
+from impl.node import reasons
+from impl.node.alarms import AlarmKind
+from impl.node.comparison import DIVERGED
+from impl.node.futures import LeaderChanged
+from impl.node.node import Node
+from impl.node.service import NotDone, OutcomeUnknown
+from impl.raft.configuration import all_voters
+from impl.raft.messages import NOBODY, NodeId
+from impl.raft.quorum import has_quorum
+from impl.runtime.event_loop import Wakeup
+
+OUTCOMES_KIND = 120
+"""The kind of a follower's report. The number is part of the wire format."""
+
+MAX_OUTCOMES = 1024
+"""The most outcomes in one report or receipt: about 20 KB."""
+
+RESULTS_DISPUTED = AlarmKind("results-disputed", stops_service=False)
+
+_decode_outcomes = msgpack.Decoder(list[Outcome]).decode
+
+log = structlog.get_logger()
+
+
+class Confirmation:
+    """One node's part in confirming outcomes."""
+
+    def __init__(self, raft: Node[Replica], *, needs_quorum: bool) -> None:
+        self._raft = raft
+        self._core = raft.driver.core
+        self._replica = raft.machine
+        self._needs_quorum = needs_quorum
+
+        self._reports: dict[NodeId, dict[int, Outcome]] = {}  # each member's latest, by index
+        self._agreed_index = 0  # up to which this node, as the leader, has seen a quorum share its outcomes
+        self._announced_index = 0  # the commit index for which it has last sent heartbeats
+        self._disputed_index = 0  # at the last periodic check
+        self._logged_mismatch = ""
+        self._wake = Wakeup()
+
+        raft.on_broadcast[OUTCOMES_KIND] = self._receive
+        raft.clock.on_check.append(self._update_dispute)
+
+    # --- for requests ------------------------------------------------------------------------------------------------
+
+    def is_confirmed(self, index: int, generation: int, *, is_query: bool) -> bool:
+        """Return whether a result from the state at ``index`` may be released. Raises ``LeaderChanged``, so that the
+        request is repeated, if that state was wrong or has been replaced."""
+        replica = self._replica
+        is_confirmed = not replica.awaits_receipt(index)
+        if is_query and self._core.durability.disk_full:  # no receipt can be logged, but reads must go on
+            is_confirmed = is_confirmed or replica.changed_index <= self._agreed_index
+        if replica.mismatch or replica.generation != generation:
+            raise LeaderChanged
+        return is_confirmed
+
+    def check_room(self) -> None:
+        """Raise ``NotDone`` if another command could not be confirmed."""
+        if RESULTS_DISPUTED in self._raft.alarms:
+            raise NotDone(RESULTS_DISPUTED.name, self.why_unconfirmed())
+        if len(self._replica.unconfirmed) >= self._raft.limits.max_open_requests:
+            raise NotDone(reasons.OVERLOADED, "too many commands wait for a majority to apply them")
+
+    def why_unconfirmed(self) -> str:
+        late = "no majority has confirmed the result of a command in time"
+        return self._raft.alarms.details().get(RESULTS_DISPUTED.name, late)
+
+    # --- events ------------------------------------------------------------------------------------------------------
+
+    def check(self) -> None:
+        """Act on a change of the state or of the leader. Raises ``ReplayMismatch``, which stops the node."""
+        if self._replica.mismatch:
+            self._leave_service(self._replica.mismatch)
+        elif self._replica.unconfirmed:
+            self._wake.notify()
+
+    def _leave_service(self, mismatch: str) -> None:
+        configuration = self._core.configuration
+        others = all_voters(configuration) - {self._core.node_id}
+        if not self._core.is_voter or not has_quorum(configuration, others):
+            raise self._replica.mismatch_error()
+
+        if mismatch != self._logged_mismatch:
+            self._logged_mismatch = mismatch
+            log.error("a result differs from the majority's", detail=mismatch, do=MISMATCH_ADVICE)
+        if DIVERGED not in self._raft.alarms:
+            self._raft.suspect_state(mismatch)
+
+    def forget(self, peer: NodeId) -> None:
+        """Drop the report of a peer that may have restarted with other code."""
+        self._reports.pop(peer, None)
+
+    def _receive(self, source: NodeId, body: bytes) -> None:
+        with suppress(msgspec.MsgspecError, ValueError):
+            self._record(source, _decode_outcomes(body))
+            if self._core.role == "leader":
+                self._wake.notify()
+
+    def _record(self, member: NodeId, outcomes: list[Outcome]) -> None:
+        self._reports[member] = {outcome.entry_index: outcome for outcome in outcomes}
+
+    # --- reports and receipts ----------------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Background task: report outcomes to the leader or, on the leader, log receipts."""
+        core = self._core
+        while True:
+            await self._wake.wait()
+            outcomes = [command.outcome for command in self._replica.unconfirmed[:MAX_OUTCOMES]]
+            if not outcomes or self._replica.mismatch or core.leader_id == NOBODY:
+                continue
+
+            if core.role != "leader":
+                self._raft.requests.notify(core.leader_id, OUTCOMES_KIND, msgpack.encode(outcomes))
+            elif core.log.term_at(self._replica.applied_index) == core.term:  # no earlier leader's receipt can follow
+                try:
+                    await self._confirm(outcomes)
+                except (NotDone, OutcomeUnknown, LeaderChanged):
+                    await trio.sleep(self._raft.limits.retry_pause_s)
+                    self._wake.notify()
+
+    async def _confirm(self, own: list[Outcome]) -> None:
+        """Log a receipt for the oldest commands, as far as a quorum agrees on them."""
+        self._record(self._core.node_id, own)
+        agreed = self._agreed(own) if self._needs_quorum else own
+        deadline = trio.current_time() + self._raft.limits.request_timeout_s
+        if agreed:
+            self._raft.alarms.clear(RESULTS_DISPUTED)
+            if agreed == own[: len(agreed)]:
+                self._agreed_index = agreed[-1].entry_index
+            await self._raft.writes.write(Receipt(agreed), deadline)
+        elif self._announced_index < own[0].entry_index:
+            self._announced_index = self._core.commit_index
+            await self._raft.reads.read_index(deadline)  # its heartbeats tell the followers to apply the commands
+
+    def _agreed(self, own: list[Outcome]) -> list[Outcome]:
+        """Return the quorum's outcomes for these commands, up to the first that has none."""
+        agreed = []
+        for index, _, _ in own:
+            outcome = self._quorum_outcome(index)
+            if outcome is None:
+                break
+            agreed.append(outcome)
+        return agreed
+
+    def _quorum_outcome(self, index: int) -> Outcome | None:
+        for outcome, members in self._members_by_outcome(index).items():
+            if has_quorum(self._core.configuration, members):
+                return outcome
+        return None
+
+    def _members_by_outcome(self, index: int) -> dict[Outcome, list[NodeId]]:
+        members = defaultdict(list)
+        for member, report in self._reports.items():
+            if index in report:
+                members[report[index]].append(member)
+        return members
+
+    def _update_dispute(self) -> None:
+        """Raise the alarm if two checks in a row find the oldest command with several outcomes and no quorum."""
+        oldest = self._replica.unconfirmed[:1]
+        index = oldest[0].outcome.entry_index if oldest else 0
+        groups = sorted(map(sorted, self._members_by_outcome(index).values()))
+        if self._core.role != "leader" or len(groups) < 2 or self._quorum_outcome(index) is not None:
+            self._disputed_index = 0
+            self._raft.alarms.clear(RESULTS_DISPUTED)
+            return
+
+        if index == self._disputed_index:
+            sides = " against ".join("+".join(map(str, group)) for group in groups)
+            self._raft.alarms.activate(
+                RESULTS_DISPUTED,
+                f"{name_of(oldest[0])} gives different results (node {sides}), and nothing is acknowledged until a "
+                f"majority agrees. Start any missing voters. {MISMATCH_ADVICE}",
+            )
+        self._disputed_index = index

@@ -1,0 +1,93 @@
+"""Defines the interface of a user's state machine."""
+
+from __future__ import annotations
+
+import inspect
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from impl.runtime.config import ConfigError
+
+
+@dataclass(frozen=True, slots=True)
+class Context:
+    """What the log says about a command. It is the same on every replica and in every replay."""
+
+    index: int  # the command's position in the log, which only grows, so it can serve as a fencing token
+    time_ms: int  # the cluster's Unix time when the command was logged; it never decreases
+    version: int  # the newest ``version`` that every member had by then; it never decreases
+
+
+class StateMachine(Protocol):
+    """The state to replicate. Its methods run one at a time, on any thread, and must not block.
+
+    An optional method ``state_digest()`` returns a value that is equal exactly if the states are. With it, a replica
+    that differs from the majority in any way is rebuilt.
+    """
+
+    def apply(self, command: Any, /) -> Any:
+        """Apply a command deterministically and return its result.
+
+        If the method requires a second argument, it gets the command's ``Context``.
+
+        Raise ``Refused``, before changing anything, to reject the command. Any other exception stops the node."""
+        ...
+
+    def query(self, query: Any, /) -> Any:
+        """Answer a query without changing the state. An exception propagates to the caller."""
+        ...
+
+    def snapshot(self) -> bytes:
+        """Serialize the whole state."""
+        ...
+
+    def restore(self, snapshot: bytes, /) -> None:
+        """Replace the whole state with a snapshot, which may come from another node."""
+        ...
+
+
+class StateMachineWithContext(Protocol):
+    """A ``StateMachine`` whose ``apply`` takes the context."""
+
+    def apply(self, command: Any, context: Context, /) -> Any: ...
+
+    def query(self, query: Any, /) -> Any: ...
+
+    def snapshot(self) -> bytes: ...
+
+    def restore(self, snapshot: bytes, /) -> None: ...
+
+
+class StateMachineError(Exception):
+    """The node has stopped because ``apply``, ``snapshot`` or ``restore`` failed, with the reason in ``__cause__``,
+    or because its code does not fit its data."""
+
+
+class ReplayMismatch(StateMachineError):
+    """The node has stopped because ``apply`` gave a command another result than the cluster has acknowledged."""
+
+
+class ResultError(Exception):
+    """The command or query succeeded, but its result is unserializable, too large or no longer stored."""
+
+
+def check_machine(machine: object) -> None:
+    """Raise ``ConfigError`` unless the object has the methods of a state machine."""
+    if isinstance(machine, type):
+        raise ConfigError(f"The state machine must be an instance, not a class; pass {machine.__name__}()")
+    for name in ("apply", "query", "snapshot", "restore"):
+        method = getattr(machine, name, None)
+        if not callable(method) or inspect.iscoroutinefunction(method):
+            raise ConfigError(f"The state machine must be an object with a synchronous method {name}()")
+
+
+def takes_context(machine: StateMachine | StateMachineWithContext) -> bool:
+    """Return whether ``apply`` requires a second argument. An optional one may serve the program's own purposes."""
+    try:
+        parameters = inspect.signature(machine.apply, follow_wrapped=False).parameters.values()
+        if any(parameter.kind is parameter.VAR_POSITIONAL for parameter in parameters):  # as in most decorators
+            parameters = inspect.signature(machine.apply).parameters.values()
+    except ValueError:  # some built-in functions have no signature
+        return False
+    positional = [parameter for parameter in parameters if parameter.kind <= parameter.POSITIONAL_OR_KEYWORD]
+    return len(positional) > 1 and positional[1].default is inspect.Parameter.empty

@@ -1,0 +1,227 @@
+"""Connects a replica to the generic node: stamps commands on the leader, and releases confirmed results."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import trio
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from impl.embedded.config import EmbeddedConfig
+from impl.embedded.confirmation import Confirmation
+from impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Request, Response
+from impl.embedded.replica import Answer, CapturedState, Replica
+from impl.embedded.values import fingerprint
+from impl.node import reasons
+from impl.node.data_directory import OpenDirectory
+from impl.node.environment import Environment
+from impl.node.futures import LeaderChanged
+from impl.node.node import Node
+from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
+from impl.node.state_machine import Application
+from impl.runtime.formats import FORMAT_7
+from impl.storage.peer_pins import PeerVersion
+from impl.transport.framing import Hello
+from impl.transport.peer_tls import PeerSecurity
+
+STOP_ELECTION_TIMEOUTS = 3
+"""How long a node that is being closed waits for a snapshot, and then for a successor."""
+
+
+def version_of(peer: PeerVersion | Hello) -> int:
+    """Return the version of a peer's state machine, which it announces as the schema of its commands."""
+    return peer.schema if peer.format >= FORMAT_7 else FIRST_VERSION
+
+
+class EmbeddedMember:
+    """A cluster member that serves a user's state machine. Use it only on the thread of its trio loop."""
+
+    def __init__(
+        self,
+        config: EmbeddedConfig,
+        environment: Environment,
+        opened: OpenDirectory[Replica],
+        security: PeerSecurity | None,
+    ) -> None:
+        self.config = config
+        self.environment = environment
+        self.security = security
+        self.replica = opened.machine
+        self._stamped_term = 0
+        self._changed = trio.Event()
+
+        application = Application(
+            to_entry=self._to_entry,
+            encode_command=msgpack.encode,
+            decode_command=msgpack.Decoder(Call).decode,
+            encode_response=msgpack.encode,
+            decode_response=msgpack.Decoder(Response).decode,
+            hides_outcome=lambda _, response: response.status == "expired",
+            digest=CapturedState.digest,
+            has_subscribers=lambda: config.check_results,  # the leader waits for this node's outcomes
+            announce=lambda hello: replace(hello, schema=config.version),
+            record_peer=self._record_peer,
+            on_applied=self._on_change,
+            on_restored=self._on_change,
+        )
+        self.raft: Node[Replica] = Node(config, environment, opened, application)
+        self.network = self.raft.tcp_network(security)
+        self._confirmation: Confirmation = Confirmation(self.raft, needs_quorum=config.check_results)
+
+        self._writes = replace(self.raft.writes.kind, execute=self._write, execute_batch=None)
+        self.raft.requests.register(self._writes)
+        self.raft.on_leader_change.append(self._on_change)
+        self.raft.clock.on_check.append(self._on_change)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Run the node, without its network, until it is cancelled or fails."""
+        tasks: list[Callable[[], Awaitable[None]]] = [self._confirmation.run]
+        if self.security is not None:
+            environment = self.environment
+            tasks.append(
+                partial(self.security.certificates.watch, environment.detached_thread, environment.wall_clock_s)
+            )
+        await self.raft.run(self.network, tasks, task_status=task_status)
+
+    async def prepare_to_stop(self) -> None:
+        """Try to take a snapshot, so that newer code need not replay this code's commands, and to hand over."""
+        raft = self.raft
+        timeout_s = STOP_ELECTION_TIMEOUTS * self.config.election_ticks * self.config.tick_ms / 1000
+        has_new_commands = self.replica.changed_index > self.replica.replayed_index
+        if has_new_commands and raft.alarms.blocking is None:
+            with trio.move_on_after(timeout_s):
+                await raft.snapshotter.cover(self.replica.changed_index)
+        await raft.hand_over(timeout_s)
+
+    async def _record_peer(self, hello: Hello) -> None:
+        self._confirmation.forget(hello.source)
+
+    # --- changes -----------------------------------------------------------------------------------------------------
+
+    def _on_change(self) -> None:
+        self._confirmation.check()
+        self._changed.set()
+        self._changed = trio.Event()
+
+    async def until(self, condition: Callable[[], bool]) -> None:
+        """Wait for a condition. It is tested after each change of the state or the leader, and periodically."""
+        while not condition():
+            await self._changed.wait()
+
+    # --- commands ----------------------------------------------------------------------------------------------------
+
+    async def execute(self, call: Call, timeout_s: float) -> Response:
+        """Return the confirmed response to a call. Raises ``NotDone`` or ``OutcomeUnknown``."""
+        deadline = trio.current_time() + timeout_s
+        self.raft.alarms.check_in_service()
+        response = Response("expired", index=self.raft.driver.core.commit_index)
+        while response.status == "expired":  # only if no copy was applied; ends with NotDone at the deadline
+            call = replace(call, seen_index=response.index)
+            response = await self.raft.requests.run_on_leader(self._writes, call, deadline)
+        return response
+
+    async def _write(self, call: Call, deadline: float) -> Response:
+        """On the leader, make one attempt to commit a command and to have its outcome confirmed."""
+        if self.replica.mismatch:
+            raise NotDone(reasons.NOT_READY, f"the leader is being rebuilt: {self.replica.mismatch}")
+        generation = self.replica.generation
+        response: Response = await self.raft.writes.write(call, deadline)
+        if response.status == "expired":
+            return response
+
+        def is_confirmed() -> bool:
+            if self._confirmation.is_confirmed(response.index, generation, is_query=False):
+                return True
+            if self.raft.driver.core.role != "leader":
+                raise LeaderChanged
+            return False
+
+        with trio.move_on_at(deadline):
+            await self.until(is_confirmed)
+            return response
+        raise OutcomeUnknown(f"the command is committed, but {self._confirmation.why_unconfirmed()}")
+
+    def _to_entry(self, call: Call | Receipt) -> bytes:
+        """Return the payload of a log entry that every member can read. Raises ``NotDone``."""
+        if isinstance(call, Receipt):
+            return msgpack.encode(call)
+        request = call.request_id, call.command, call.seen_index, call.keep_responses
+        versions = self.raft.versions
+        if not self.replica.is_versioned and not versions.supports(FORMAT_7):
+            return msgpack.encode(Request(*request))
+
+        self._confirmation.check_room()
+        command = Command(
+            *request,
+            fingerprint=call.fingerprint or fingerprint(msgpack.decode(call.command)),
+            keep_response_bytes=self.config.keep_response_bytes,
+            time_ms=self._stamp_ms(),
+            version=min([self.config.version, *map(version_of, versions.members())]),
+            needs_receipt=self.config.check_results,
+        )
+        return msgpack.encode(command)
+
+    def _stamp_ms(self) -> int:
+        clock = self.raft.clock
+        term = self.raft.driver.core.term
+        if term != self._stamped_term:
+            clock.check_compared()
+            clock.note_logged(self.replica.time_ms)
+            self._stamped_term = term
+        return clock.now_ms()
+
+    # --- queries -----------------------------------------------------------------------------------------------------
+
+    async def query(self, query: Any, consistency: Consistency, timeout_s: float) -> Answer:
+        """Return the answer to a query, once the commands that it reflects are confirmed. Raises ``NotDone``."""
+        deadline = trio.current_time() + timeout_s
+
+        async def attempt() -> Answer:
+            answer: Answer = await self.raft.reads.query(query, consistency, deadline)
+            index = answer.applied_index
+            if consistency == "stale":  # it must work without a majority
+                index = min(index, self.replica.replayed_index)
+            with trio.move_on_at(deadline):
+                await self.until(partial(self._confirmation.is_confirmed, index, answer.generation, is_query=True))
+                return answer
+            raise NotDone(reasons.READ_TIMEOUT, self._confirmation.why_unconfirmed())
+
+        return await self.raft.requests.retry(attempt, deadline, has_effect=False)
+
+    async def next_answer(self, query: Any, previous: Answer | None) -> Answer:
+        """Answer a query once the state has changed since ``previous``, however long the cluster is unavailable.
+
+        Raises ``NotDone`` if this node is no longer a member.
+        """
+        replica = self.replica
+
+        def has_changed() -> bool:
+            if previous is None or replica.generation != previous.generation:
+                return True
+            return replica.changed_index > previous.applied_index
+
+        def may_answer() -> bool:
+            membership = self.raft.status().membership
+            if membership in ("removed", "superseded"):
+                raise NotDone(reasons.NO_PLACE, f"node {self.config.node_id} is {membership}: use another node")
+            return has_changed()
+
+        while True:
+            await self.until(may_answer)
+            with suppress(NotDone):
+                return await self.query(query, "linearizable", self.raft.limits.request_timeout_s)
+            await self._changed.wait()
+
+    async def next_status(self, previous: NodeStatus | None) -> NodeStatus:
+        """Return the status once it may differ from ``previous`` in more than the ages that it reports."""
+        status = self.raft.status()
+        if (
+            previous is not None
+            and replace(status, comparison=previous.comparison, write_ms=previous.write_ms) == previous
+        ):
+            await self._changed.wait()
+        return self.raft.status()

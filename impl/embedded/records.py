@@ -1,0 +1,94 @@
+"""Defines what an embedded node stores in its log and snapshots. The msgspec tag identifies each layout.
+
+The layouts with tag 1 are written until every member can read format 7. Earlier releases stop at any other tag.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Literal, NamedTuple, TypeAlias
+
+import msgspec
+
+FIRST_VERSION = 1
+"""The version of a program that declares none."""
+
+SET_ASIDE_FILE = "state.set-aside"
+"""Holds the result of ``snapshot`` for the last state that differed from the majority's."""
+
+Status: TypeAlias = Literal["ok", "refused", "bad-result", "id-reused", "expired"]
+
+
+class Request(msgspec.Struct, frozen=True, array_like=True, tag=1):
+    """A user's command, as it is logged before format 7."""
+
+    request_id: str
+    command: bytes
+    seen_index: int
+    keep_responses: int  # in the entry, so that replicas evict alike even if their options differ
+
+
+class Call(Request, frozen=True, tag=1):
+    """A request on its way to the leader. A leader of an earlier release ignores the added field."""
+
+    fingerprint: bytes = b""  # only the caller can compute it, because a set is serialized like a list
+
+
+class Command(Request, frozen=True, tag=2):
+    """A user's command, with what the leader has decided about it."""
+
+    fingerprint: bytes
+    keep_response_bytes: int
+    time_ms: int
+    version: int
+    needs_receipt: bool
+
+
+class Outcome(NamedTuple):
+    """What replicas compare about one command. The wording of a refusal is not part of it."""
+
+    entry_index: int
+    status: Status
+    result_hash: bytes
+
+
+class Receipt(msgspec.Struct, frozen=True, array_like=True, tag=3):
+    """A log entry with the outcomes that a quorum got for earlier commands, oldest first."""
+
+    outcomes: list[Outcome]
+
+
+class Unconfirmed(NamedTuple):
+    """An applied command that has no receipt yet."""
+
+    outcome: Outcome
+    request_id: str
+    command: bytes  # abbreviated, for messages
+
+
+class Response(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    status: Status
+    value: bytes = b""  # the serialized result, or an error message; empty once it has been dropped
+    index: int = 0  # of the request's entry
+    command_hash: bytes = b""
+
+
+class State(msgspec.Struct, frozen=True, array_like=True, tag=1):
+    """The content of a snapshot, until a ``Command`` is applied."""
+
+    applied_index: int
+    evicted_index: int
+    responses: dict[str, Response]  # oldest first
+    user_state: bytes
+
+
+class VersionedState(State, frozen=True, tag=2):
+    """The content of a snapshot."""
+
+    time_ms: int
+    version: int
+    unconfirmed: list[Unconfirmed]
+
+
+decode_entry: Callable[[bytes], Request | Receipt] = msgspec.msgpack.Decoder(Request | Command | Receipt).decode
+decode_state: Callable[[bytes], State] = msgspec.msgpack.Decoder(State | VersionedState).decode

@@ -1,0 +1,96 @@
+"""Serializes, hashes and describes a user's commands and results. The hashes are stored, so they must never change."""
+
+from __future__ import annotations
+
+import dataclasses
+import hashlib
+import reprlib
+from typing import Any
+
+import msgspec
+from msgspec import Raw, msgpack
+
+MAX_VALUE_BYTES = 1024 * 1024
+"""Size limit for one serialized command, or for its result."""
+
+MAX_SORTED_DEPTH = 100
+"""Containers that are nested more deeply keep their order, so that no hash depends on the recursion limit."""
+
+MAX_DESCRIPTION_LENGTH = 400
+
+CODEC_ERRORS = (TypeError, ValueError, OverflowError, RecursionError, msgspec.MsgspecError)
+
+_SCALARS = frozenset({type(None), bool, int, float, str, bytes})
+_MAP_MARK = b"\xc1"  # begins no MessagePack value
+
+_printer = reprlib.Repr()
+_printer.maxstring = _printer.maxother = 80
+_printer.maxdict = _printer.maxlist = 12
+
+
+def serialize(value: Any, limit_bytes: float = MAX_VALUE_BYTES) -> bytes:
+    """Encode a value as MessagePack, and check that it decodes again. Raises one of ``CODEC_ERRORS``."""
+    data = msgpack.encode(value)
+    if len(data) > limit_bytes:
+        raise ValueError(f"{len(data)} bytes exceed the limit of {limit_bytes}")
+    msgpack.decode(data)
+    return data
+
+
+def short_hash(data: bytes) -> bytes:
+    return hashlib.blake2b(data, digest_size=8).digest()
+
+
+def fingerprint(value: Any) -> bytes:
+    """Return a hash of a serializable value that does not depend on the order of its dicts and sets."""
+    return short_hash(canonical(value))
+
+
+def canonical(value: Any, depth: int = 0) -> bytes:
+    """Encode a value with its dicts and sets sorted. msgspec can sort only keys that are comparable."""
+    if type(value) in _SCALARS or depth > MAX_SORTED_DEPTH:
+        return msgpack.encode(value)
+
+    if isinstance(value, list | tuple):
+        if _SCALARS.issuperset(map(type, value)):  # the same bytes, much faster
+            return msgpack.encode(value)
+        return _array([canonical(item, depth + 1) for item in value])
+    if isinstance(value, set | frozenset):
+        return _array(sorted([canonical(item, depth + 1) for item in value]))
+
+    fields = value if isinstance(value, dict) else _fields(value)
+    if fields is None:
+        return msgpack.encode(value)
+    pairs = [canonical(key, depth + 1) + canonical(item, depth + 1) for key, item in fields.items()]
+    return _MAP_MARK + _array(sorted(pairs))
+
+
+def _array(items: list[bytes]) -> bytes:
+    return msgpack.encode(list(map(Raw, items)))
+
+
+def _fields(value: Any) -> dict[Any, Any] | None:
+    """Return the serialized fields of a struct, a dataclass or an attrs class, or None for any other value."""
+    if isinstance(value, msgspec.Struct):
+        fields = dict(zip(value.__struct_encode_fields__, msgspec.structs.astuple(value), strict=True))
+        config = value.__struct_config__
+        if config.tag_field is not None:
+            fields[config.tag_field] = config.tag
+    elif dataclasses.is_dataclass(value):
+        fields = {field.name: getattr(value, field.name, msgspec.UNSET) for field in dataclasses.fields(value)}
+    elif hasattr(value, "__attrs_attrs__"):
+        names = [field.name for field in value.__attrs_attrs__ if not field.name.startswith("_")]
+        fields = {name: getattr(value, name, msgspec.UNSET) for name in names}
+    else:
+        return None
+    return {name: item for name, item in fields.items() if item is not msgspec.UNSET}
+
+
+def describe(data: bytes) -> str:
+    """Return a short text for a serialized value."""
+    return _printer.repr(msgpack.decode(data))[:MAX_DESCRIPTION_LENGTH]
+
+
+def abbreviated(data: bytes) -> bytes:
+    """Return a serialized value if it is short, or else its serialized description."""
+    return data if len(data) <= MAX_DESCRIPTION_LENGTH else msgpack.encode(describe(data))
