@@ -366,6 +366,11 @@ class SimulatedDisk:
         self._begin("remove", path)
         self._directory(path.parent).change({path.name: None})
 
+    def remove_tree(self, path: Path) -> None:
+        self._node(path)  # raises unless it exists
+        self._begin("remove", path)
+        self._directory(path.parent).change({path.name: None})
+
     def sync_directory(self, path: Path) -> None:
         """Make a directory's entries durable. A failed sync persists only a random part of the pending changes."""
         directory = self._directory(path)

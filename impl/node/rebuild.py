@@ -99,7 +99,7 @@ class Rebuilder:
         self._has_fetches = Wakeup()
         self._reason = read_marker(self.environment.disk, self.data_dir)
         if self._reason is not None:
-            self._leave_service(self._reason)
+            self.leave_service(self._reason)
 
     # --- on the node that has diverged -------------------------------------------------------------------------------
 
@@ -117,14 +117,15 @@ class Rebuilder:
         self._evidence = part
         self._reason = DIFFERED
         peers = ", ".join(map(str, agreeing))
-        self._leave_service(f"its state at entry {part.round.index} differs from that of nodes {peers}")
+        self.leave_service(f"its state at entry {part.round.index} differs from that of nodes {peers}")
 
     def outvoted(self, part: Participation) -> None:
         """Fetch the majority's snapshot in place of the one that this node has drafted in a round."""
         self._outvoted = part
         self._has_diverged.notify()
 
-    def _leave_service(self, problem: str) -> None:
+    def leave_service(self, problem: str) -> None:
+        """Stay out of service until a comparison has confirmed the state, or has led to its replacement."""
         self.alarms.activate(DIVERGED, f"{problem}; {REMEDY}")
         self._has_diverged.notify()
 

@@ -21,6 +21,7 @@ import ctypes
 import errno
 import fcntl
 import os
+import shutil
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -134,6 +135,10 @@ class Disk(Protocol):
 
     def remove(self, path: Path) -> None:
         """Remove a file. Raises ``FileNotFoundError``."""
+        ...
+
+    def remove_tree(self, path: Path) -> None:
+        """Remove a file, or a directory with all that it holds. Raises ``FileNotFoundError``."""
         ...
 
     def sync_directory(self, path: Path) -> None:
@@ -272,6 +277,12 @@ class RealDisk:
 
     def remove(self, path: Path) -> None:
         os.unlink(path)
+
+    def remove_tree(self, path: Path) -> None:
+        if path.is_dir():
+            shutil.rmtree(path)
+        else:
+            self.remove(path)
 
     def sync_directory(self, path: Path) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

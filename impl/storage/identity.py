@@ -20,6 +20,7 @@ import errno
 import secrets
 from contextlib import suppress
 from pathlib import Path
+from random import Random
 
 import msgspec
 
@@ -70,15 +71,18 @@ class Identity(msgspec.Struct, frozen=True):
         return f"node {self.node_id}, incarnation {self.incarnation}, group {self.group}, of cluster {self.cluster!r}"
 
 
-def new_incarnation() -> int:
+def new_incarnation(entropy: Random | None = None) -> int:
     """Return a random incarnation, the number that tells a joining node's data directory from its earlier ones. It
     never equals the incarnation of an initial member."""
-    return FIRST_INCARNATION + 1 + secrets.randbelow(2**63 - FIRST_INCARNATION - 1)
+    draw_below = secrets.randbelow if entropy is None else entropy.randrange
+    return FIRST_INCARNATION + 1 + draw_below(2**63 - FIRST_INCARNATION - 1)
 
 
-def new_directory_id() -> str:
+def new_directory_id(entropy: Random | None = None) -> str:
     """Return a random directory id of 32 hex digits."""
-    return secrets.token_hex(DIRECTORY_ID_BYTES)
+    if entropy is None:
+        return secrets.token_hex(DIRECTORY_ID_BYTES)
+    return entropy.randbytes(DIRECTORY_ID_BYTES).hex()
 
 
 class IdentityFile(msgspec.Struct, frozen=True):
