@@ -113,7 +113,8 @@ class Question:
 
     @cached_property
     def body(self) -> Any:
-        return json.loads(self.request.content)
+        """The body's value. A sender that uses another encoding, or texts that the node rewrites, must supply it."""
+        return self.request.extensions.get("meaning") or json.loads(self.request.content)
 
     @cached_property
     def session_id(self) -> int:
@@ -121,6 +122,9 @@ class Question:
         if self.operation.is_webhook:
             return self.webhook.session_id
         authorization = self.request.headers.get("Authorization")
+        _, is_offered, offered = self.request.headers.get("Sec-WebSocket-Protocol", "").partition("telegraft.bearer.")
+        if is_offered and self.operation.endpoint == "socket":
+            return self.session_of(offered)
         if authorization is None or self.operation.is_public:
             return 0
         token = authorization.split()[-1]
@@ -212,7 +216,9 @@ def _send_many(q: Question) -> object:
 
 
 def _post_to_webhook(q: Question) -> object:
-    """Return the command for a webhook request. Markup is not modeled, because the workloads send only plain text."""
+    """Return the command for a webhook request. A workload that sends markup checks the stored text itself."""
+    if q.body["text"] is ANY:
+        return chat.Send(q.actor, q.webhook.only_chat, q.txn, ANY)
     paragraphs = [part["text"] for part in (q.body, *q.body.get("attachments", ()))]
     return chat.Send(q.actor, q.webhook.only_chat, q.txn, "\n\n".join(paragraphs))
 

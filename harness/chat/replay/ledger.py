@@ -100,6 +100,8 @@ class Part:
         if body.get("reason"):
             words.append(str(body["reason"]))
         words += [f"{key} {body[key]}" for key in ("seq", "as_of") if key in body]
+        if body.get("detail"):
+            words.append(f'"{shortened(body["detail"])}"')
         return " ".join(words)
 
 

@@ -1,10 +1,11 @@
-"""Checks the headers and bodies of responses against the OpenAPI description."""
+"""Checks the headers and bodies of responses against the OpenAPI description and the rules for all routes."""
 
 from __future__ import annotations
 
 import json
 import math
 import re
+from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
@@ -17,12 +18,23 @@ from impl.http.header_formats import REQUEST_ID_HEADER
 CHECKED_BYTES = 1000
 """Longer bodies are not compared with their schemas, because they take time and repeat the shapes of short ones."""
 
+DESCRIBED_HEADERS = ("ETag", "Retry-After", "WWW-Authenticate")
+"""A response may have these only if its description lists them."""
+
+STREAMED = ("text/event-stream", "application/x-ndjson")
+
 _TYPES = {"string": str, "integer": int, "number": float, "boolean": bool, "array": list, "object": dict}
 _description = cache(lambda: json.loads(openapi.document()))
 
 
+@cache
 def described(operation: Operation) -> Any:
     return _description()["paths"][openapi.template(operation.path)][operation.method.lower()]
+
+
+@cache
+def parameter_names(operation: Operation) -> frozenset[str]:
+    return frozenset(parameter["name"] for parameter in described(operation)["parameters"])
 
 
 def resolved(schema: Any) -> tuple[Any, Any, Any]:
@@ -76,21 +88,69 @@ def _object_conforms(value: dict[str, Any], schema: Any) -> bool:
     return all(conforms(item, fields.get(key, other_fields)) for key, item in value.items())
 
 
-def contract_error(operation: Operation, response: httpx2.Response) -> str:
-    """Describe how a response contradicts the OpenAPI description, or return "" if it does not.
-
-    The response's status must be one that the operation declares.
-    """
+def contract_errors(operation: Operation, request: httpx2.Request, response: httpx2.Response) -> Iterator[str]:
+    """Yield the ways in which a response breaks the contract, as phrases that continue "the response ..."."""
     headers = response.headers
-    declared = described(operation)["responses"][str(response.status_code)]
-    for name in (REQUEST_ID_HEADER, "Cache-Control", *declared["headers"]):
-        if not headers.get(name):
-            return f"lacks the header {name}"
+    declared = described(operation)["responses"].get(str(response.status_code))
+    if declared is None:
+        yield "is not in the description"
+        return
+
+    for name in (*declared["headers"], *DESCRIBED_HEADERS):
+        if bool(headers.get(name)) != (name in declared["headers"]):
+            yield f"and its description disagree about the header {name}"
+    if ("content" in declared) != ("Content-Type" in headers):
+        yield "and its description disagree about whether it has content"
+    yield from header_errors(request, response)
 
     for media_type, content in declared.get("content", {}).items():
         if not headers.get("Content-Type", "").startswith(media_type):
-            return f"is not of the type {media_type}"
-        is_checked = media_type.endswith(("/json", "+json")) and len(response.content) <= CHECKED_BYTES
-        if is_checked and not conforms(response.json(), content["schema"]):
-            return f"has a body that its schema does not allow: {response.text}"
-    return ""
+            yield f"is not of the type {media_type}"
+        elif media_type.endswith(("/json", "+json")) and len(response.content) <= CHECKED_BYTES:
+            body = response.json()
+            if not conforms(body, content["schema"]):
+                yield f"has a body that its schema does not allow: {response.text}"
+            elif response.is_error:
+                if body["type"] not in declared["description"] or body["status"] != response.status_code:
+                    yield f"has a problem that is not described for its status: {response.text}"
+                if not _is_helpful(operation, body):
+                    yield f"has a detail that does not fit the request: {body['detail']}"
+
+
+def header_errors(request: httpx2.Request, response: httpx2.Response) -> Iterator[str]:
+    """Yield what is wrong with the headers that every response of the API has, on any path."""
+    headers = response.headers
+    own_id = request.headers.get(REQUEST_ID_HEADER, "")
+    pattern = re.escape(own_id) if re.fullmatch("[!-~]{1,128}", own_id) else "[0-9a-f]{32}"
+    if not re.fullmatch(pattern, headers.get(REQUEST_ID_HEADER, "")):
+        yield f"has the wrong {REQUEST_ID_HEADER}"
+
+    is_document = request.url.path.endswith("/openapi.json") and not response.is_error
+    if headers.get("Cache-Control") != ("no-cache" if is_document else "no-store"):
+        yield f"has the Cache-Control {headers.get('Cache-Control')}"
+    if "Authorization" not in headers.get("Vary", ""):
+        yield "does not vary with the credentials"
+    if "Set-Cookie" in headers:
+        yield "sets a cookie"
+    if headers.get("Access-Control-Allow-Origin") not in (None, request.headers.get("Origin")):
+        yield "may be read by an origin that did not send the request"
+
+    media_type = headers.get("Content-Type", "")
+    if media_type.startswith(STREAMED) and ("Content-Length" in headers or headers.get("X-Accel-Buffering") != "no"):
+        yield "is a stream, but has a length or lets a proxy buffer it"
+    if request.method == "GET" and media_type == "application/json" and "ETag" not in headers:
+        yield "has no ETag"
+    if response.status_code in (408, 413) and headers.get("Connection") != "close":
+        yield "keeps a connection open whose request may be incomplete"
+
+
+def _is_helpful(operation: Operation, problem: Any) -> bool:
+    """Return whether a problem's detail is filled in, and gives advice that its reader can follow."""
+    detail: str = problem["detail"]
+    if problem["status"] == 504:  # changes of the cluster have no transaction ids
+        return ("GET /v1/cluster" in detail) == operation.path.startswith("/v1/cluster")
+    if problem["status"] == 503:
+        return detail.endswith(".") and not detail[0].islower()
+    if problem.get("reason") in ("session-ended", "not-a-member", "unknown-chat"):
+        return ("webhook" in detail) == operation.is_webhook and "None" not in detail
+    return bool(detail)

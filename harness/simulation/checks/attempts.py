@@ -7,6 +7,7 @@ Retries hide a false "not done", so each *attempt* is judged by itself, as it pa
 - A write that is answered is a committed entry with the requested fields and that reply.
 - Every committed write was asked for by an attempt that began before its proposal and was not told that it failed.
 - The response is as described, does not call a valid request invalid, has true leader headers, and comes in time.
+  Its refusals have causes and its work is paid for (``http_layer``).
 
 Subscriptions and a user's state machine get only the last of these checks here; operators' requests also that of
 their authorization.
@@ -28,8 +29,9 @@ from harness.chat.replay.api_model import Json, Question, is_specified, matches
 from harness.chat.replay.differences import contrast, name_of, outcome_of, shortened
 from harness.chat.replay.ledger import PROPOSED_BY_NODES, Ledger, Part, parts_asked_by, set_responses
 from harness.chat.replay.specified_log import CommittedWrite
-from harness.simulation.checks.api_contract import contract_error
+from harness.simulation.checks.api_contract import contract_errors
 from harness.simulation.checks.committed_log import CommittedLog
+from harness.simulation.checks.http_layer import HttpLayerCheck
 from harness.simulation.cluster.http_transport import INTERCEPTOR, Send, uses_socket
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
@@ -47,6 +49,7 @@ from impl.http import header_formats, problems
 from impl.raft import Core
 from impl.runtime.limits import DEFAULT_LIMITS
 from spec.chat import account_types as account
+from spec.chat.sessions import open_session
 
 COVERAGE = (
     *(f"attempt: {outcome}" for outcome in ("done", "refused", "not done", "unknown")),
@@ -139,12 +142,12 @@ def _is_quiet(sock: Socket | None) -> bool:
 
 
 def _is_declared(operation: Operation, status: int, problem_type: str | None) -> bool:
-    """Return whether the API's description allows this response, other than as an internal error."""
+    """Return whether the API's description allows this response."""
     if status == 504 and operation.endpoint == "custom_query":
         return False  # a query has no effect that could be unknown
     if status in (operation.status, 304):
         return True
-    declared = {(kind.status, kind.type) for kind in operation.problems if kind is not problems.INTERNAL}
+    declared = {(kind.status, kind.type) for kind in operation.problems}
     return (status, problem_type) in declared
 
 
@@ -156,6 +159,11 @@ class AttemptChecker:
         self._cluster = cluster
         self._journal = journal
         self._ledger = Ledger[_Part](log)
+        self._http_layer = HttpLayerCheck(cluster, journal)
+        self._bodies: dict[str, Json] = {}  # by ETag
+        self._request_ids: set[str] = set()
+        self.revoked_transactions: set[str] = set()
+        """The ids of the writes whose session had ended by the end of one of their attempts."""
         self._starts: defaultdict[int, list[_Start]] = defaultdict(list)  # by node
         self._leaderships: defaultdict[int, list[_Leadership]] = defaultdict(list)  # by node
 
@@ -214,6 +222,7 @@ class AttemptChecker:
         body: Json = {}
         try:
             response = await send(request)
+            sock = attempt.socket
             attempt.socket = None
             media_type = response.headers.get("Content-Type", "")
             if "json" in media_type:
@@ -232,6 +241,9 @@ class AttemptChecker:
         self._end(attempt)
         self._check_headers(attempt, response)
         self._check_response(attempt, response, body)
+        if sock and sock.peer and header_formats.NODE_HEADER in response.headers and not uses_socket(request):
+            for name, text in self._http_layer.violations(attempt.question, response, body, sock.peer, attempt.begin_s):
+                self._fail(name, f"node {attempt.node_id} {text}", attempt.parts[0])
         return response
 
     def _begin(self, request: httpx2.Request, question: Question) -> _Attempt:
@@ -255,6 +267,7 @@ class AttemptChecker:
             part = _Part(question, attempt.begin_s, requested, attempt=attempt)
             attempt.parts.append(part)
             self._ledger.add_request(part)
+        self._http_layer.note_request(question)
         for call in _CALLS.get():
             call.extend(attempt.parts)
 
@@ -268,7 +281,7 @@ class AttemptChecker:
     def _has_fixed_timeout(self, request: httpx2.Request, question: Question) -> bool:
         """Return whether a node serves the request in a known number of steps, each of which has its own timeout."""
         endpoint = question.operation.endpoint
-        if not is_specified(endpoint) or endpoint in _MULTI_STEP:
+        if not is_specified(endpoint) or endpoint in _MULTI_STEP or request.extensions.get("is_invalid"):
             return False
         if endpoint in _DELETIONS and self._cluster.limits.step_units < DEFAULT_LIMITS.step_units:
             return False
@@ -287,6 +300,10 @@ class AttemptChecker:
             self._journal.coverage[f"attempt: {part.outcome}"] += 1
             for write in self._ledger.writes_of(part):
                 self._check_was_requested(write)
+
+            session_id = part.has_txn_id and part.question.session_id
+            if session_id and open_session(self._log.states[-1], session_id) is None:
+                self.revoked_transactions.add(part.commands[0].txn_id)
 
     def _note_socket(self, sock: Socket, _data: bytes) -> None:
         if (attempt := _ATTEMPT.get()) is not None:
@@ -346,13 +363,15 @@ class AttemptChecker:
             return
 
         has_reached_api = header_formats.NODE_HEADER in response.headers
-        if has_reached_api and (error := contract_error(operation, response)):
+        if status == 500 and not has_reached_api:
+            self._fail("declared-response", f"{name} fails outside of the API", first)
+        if has_reached_api and (error := next(self._response_errors(attempt, response, body), "")):
             self._fail("declared-response", f"the {status} response of {name} {error}", first)
             return
         if attempt.request.extensions.get("is_invalid"):
             return  # the request is invalid on purpose, and the client that sent it checks the status
 
-        is_rejected_as_invalid = status in (400, 413, 422)
+        is_rejected_as_invalid = status in (400, 412, 413, 422, 426) or body.get("type") == problems.FOREIGN_PAGE.type
         may_be_invalid = name == "change_cluster"  # an operator may try to demote the only voter
         if is_rejected_as_invalid and not may_be_invalid:
             self._fail("valid-request", f"a valid request is rejected: {shortened(body.get('detail'))}", first)
@@ -361,13 +380,34 @@ class AttemptChecker:
         elif self._log.is_specified:
             self._check_against_specification(attempt, status)
 
+    def _response_errors(self, attempt: _Attempt, response: httpx2.Response, body: Json) -> Iterator[str]:
+        """Yield what is wrong with a response, by itself and beside earlier ones. Give a 304 the body of its tag."""
+        request = attempt.request
+        yield from contract_errors(attempt.question.operation, request, response)
+
+        request_id = response.headers[header_formats.REQUEST_ID_HEADER]
+        if request_id in self._request_ids and header_formats.REQUEST_ID_HEADER not in request.headers:
+            yield "has the id of another request"
+        self._request_ids.add(request_id)
+
+        tag = response.headers.get("ETag")
+        known = request.headers.get("If-None-Match", "")
+        is_known = request.method == "GET" and (known == "*" or (tag is not None and tag in known))
+        if response.status_code in (200, 304) and is_known != (response.status_code == 304):
+            yield f"has the ETag {tag} for If-None-Match {known!r}"
+        if tag and response.status_code == 200 and self._bodies.setdefault(tag, body) != body:
+            yield f"has the ETag {tag} of a different body"
+        if tag in self._bodies and response.status_code == 304:
+            attempt.parts[0].response = self._bodies[tag] | {"status": 304}
+
     def _check_against_specification(self, attempt: _Attempt, status: int) -> None:
         """Check each write or query of a request that got a definite answer against the chat specification."""
         operation = attempt.question.operation
         if operation.admin_only and status in (200, 401, 403):
             self._check_query(attempt.parts[0])  # the specification says only who may use an admin endpoint
             return
-        if not is_specified(operation.endpoint) or status == 304:  # "Not Modified" has no body to check
+        lacks_body = attempt.parts[0].response == {"status": 304}
+        if not is_specified(operation.endpoint) or lacks_body:
             return
 
         last_positions: dict[int, int] = {}  # chat id -> commit position of the batch's latest message in that chat

@@ -26,6 +26,7 @@ from harness.chat.workloads.subscription import End, Notice, Page, Subscription
 from harness.chat.workloads.users import ChatUsers
 from harness.randomness import substream
 from harness.simulation.checks.committed_log import CommittedLog
+from harness.simulation.checks.dispatcher import events_after
 from harness.simulation.checks.idle import RELEASE_S
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
@@ -43,6 +44,7 @@ from model_checks.conformance.chat_lockstep import to_spec
 from spec.chat import affected_members, chat_of, id_ahead_ms, user_exists
 from spec.chat import subscriptions as spec
 from spec.chat.account_types import State
+from spec.chat.sessions import open_session
 
 TICK_S: Final = 0.04
 """The interval at which the timeliness of open subscriptions is checked."""
@@ -93,7 +95,7 @@ class _Watch:
         return session_of(token) in (session.session_id for session in state.sessions)
 
     def events_after(self, state: State, position: int) -> tuple[spec.Event, ...]:
-        return spec.events_after(state.chat, self.user_id, position, self.subscription.only_chat or None)
+        return events_after(state, self.user_id, position, self.subscription.only_chat)
 
     @property
     def user_id(self) -> int:
@@ -419,6 +421,9 @@ class SubscriptionChecks:
         """
         states = self._log.states.since(watch.first_index)
         if reason in ("session-ended", "session-needed", "unknown-user"):
+            token = watch.subscription.client.token
+            if token:
+                return open_session(states[-1], session_of(token)) is None
             return not watch.has_access(states[-1]) or not user_exists(states[-1].chat, watch.user_id)
         if reason == "not-a-member":
             chat_id = watch.subscription.only_chat
@@ -545,6 +550,14 @@ class SubscriptionChecks:
             undelivered = watch.events_after(state, watch.position)
             if undelivered:
                 return f"{_describe(undelivered[0])}, which {node} has applied"
+
+        follows_one_chat = subscription.only_chat and watch.has_begun and index >= watch.first_index
+        if (
+            follows_one_chat
+            and may_receive
+            and watch.user_id not in chat_of(state.chat, subscription.only_chat).members
+        ):
+            return f"the end of its stream, although {node} has applied its departure from the chat"
         return ""
 
     # --- after the faults --------------------------------------------------------------------------------------------

@@ -22,6 +22,7 @@ from harness.run.params import RunParams
 from harness.run.recorder import Recorder
 from harness.simulation.checks.attempts import CheckedClient
 from harness.simulation.checks.committed_log import CommittedLog
+from harness.simulation.checks.dispatcher import check_dispatchers
 from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster.claims import first_claim, recover_administrator, request_claim
 from harness.simulation.cluster.http_transport import new_transport
@@ -170,11 +171,12 @@ class ChatClients(Clients):
     def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal, log: CommittedLog) -> None:
         super().__init__(plan, cluster, journal)
         self._log = log
-        self._subscriptions = SubscriptionChecks(cluster, log, journal, is_calm=plan.mode == "calm")
+        self.subscriptions = SubscriptionChecks(cluster, log, journal, is_calm=plan.mode == "calm")
+        check_dispatchers(cluster, log, journal)
         self.users = ChatUsers(self._params, self.recorder)
         self.service = self._new_service(self.users.credentials)
 
-    def _end_history(self) -> None:
+    def end_history(self) -> None:
         """Leave what follows out of the history's check. Each HTTP attempt is still checked against the log."""
         self._history_bytes = self._history_bytes or self.history.tell()
 
@@ -191,11 +193,11 @@ class ChatClients(Clients):
         if self._plan.mix:
             self.users.workload.mix = self._plan.mix
         if self._plan.visits:
-            await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self._end_history)
+            await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self.end_history)
         self.workload = self.users.workload
 
         self._follow_nodes()
-        self.users.subscribe(self._cluster.nursery, self._plan.subscribers, self._subscriptions.observe)
+        self.users.subscribe(self._cluster.nursery, self._plan.subscribers, self.subscriptions.observe)
         if self._plan.auth == "required":
             # Do not wait for the new claim secret, so that the node creates it under faults.
             request_claim(initial[0])
@@ -235,7 +237,7 @@ class ChatClients(Clients):
         if self._plan.mode == "calm" and self.users.visitors and self.users.visitors.not_done:
             self._journal.fail("calm-request-failed", self.users.visitors.not_done)
 
-        await self._subscriptions.check_recovery(self.users)
+        await self.subscriptions.check_recovery(self.users)
         await send_probes(self._plan, self.service, self._log.states[-1], self._journal)
         if self._plan.auth == "required" and not liveness_problem:
             members = [self._cluster.machines[node_id] for node_id in self.service.urls]

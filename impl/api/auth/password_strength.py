@@ -122,10 +122,12 @@ class Split(NamedTuple):
 def guessable_pieces(password: str, *names: str) -> tuple[str, ...]:
     """Return the pieces that make a password easy to guess, or () if it is not. ``names`` count as common words."""
     text = normalize_password(password).casefold()[:CHECKED_CHARACTERS]
+    names = tuple(name[:CHECKED_CHARACTERS] for name in names)
+    longest = max([PIECE_MAX_CHARACTERS, *map(len, names)])
     best = [Split(0.0, ())]  # ``best[n]`` is the easiest split of the first n characters
     for end in range(1, len(text) + 1):
         splits = []
-        for begin in range(max(0, end - PIECE_MAX_CHARACTERS), end):
+        for begin in range(max(0, end - longest), end):
             piece = text[begin:end]
             log_guesses = _log_guesses(piece, text[:begin], names)
             if log_guesses is None:

@@ -190,7 +190,11 @@ class AccountEndpoints(EndpointGroup):
     ) -> schemas.Done:
         """Reset a user's password. Administrators only."""
         self._context.address_logins.count(address)  # the hash is computed before the caller is authorized
-        reject_weak_password(body.new, "new")
+        # If the lookup is rejected, so is the command below, which gives the reason.
+        lookup = commands.LookUpUsers(actor, (user_id,))
+        reply = await self._service.execute(lookup, timeout_s=self._request_timeout_s)
+        users = reply.items if isinstance(reply, commands.Users) else ()
+        reject_weak_password(body.new, "new", *(user.username for user in users))
         hashed = await self._context.passwords.hashed(body.new)
         return await self._done(commands.ResetPassword(actor, user_id, hashed))
 

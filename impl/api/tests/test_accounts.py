@@ -569,3 +569,11 @@ async def test_an_interrupted_deletion_has_an_unknown_outcome_and_a_retry_finish
     end = 0
     assert (await ask(app, token, "DELETE", f"{chat}/messages/2")).json["seq"] == 7
     assert b"secret" not in stored_by(service)
+
+
+@pytest.mark.parametrize("name", [b"annika-svensson", b"annika.svensson-lindqvist.from.the.third.floor"])
+async def test_a_reset_to_the_username_as_password_is_refused(app, ann, name):
+    annika = await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", name))
+    path = f"/v1/users/{annika.json['user_id']}/password"
+    answer = await call(app, "PUT", path, b'{"new":"%b"}' % name, user=ann)
+    assert answer.status == 422

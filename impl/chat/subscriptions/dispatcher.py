@@ -64,6 +64,7 @@ class QueueStatistics(msgspec.Struct, frozen=True):
     pending_changes: int  # applied and not yet dispatched
     recent_bytes: int  # of the messages that the subscribers' queues share
     longest_queue: int  # in messages
+    followed_chats: int
 
 
 class Dispatcher:
@@ -174,11 +175,11 @@ class Dispatcher:
                 self.end_all("no-leader")
 
             async for subscribers in in_steps([*self._subscribers], self.limits.fan_out_batch):
-                idle = [subscriber for subscriber in subscribers if subscriber.needs_keep_alive]
-                for subscriber in idle:
-                    if now - subscriber.authorized_at >= self.limits.session_recheck_s:
+                for subscriber in subscribers:
+                    # No change announces that a session has expired, so even a busy subscriber must ask.
+                    if subscriber.session_id and now - subscriber.authorized_at >= self.limits.session_recheck_s:
                         self._reauthorize(subscriber)
-                self.wake(idle)
+                self.wake(one for one in subscribers if one.needs_keep_alive or one.needs_auth_check)
 
     # --- changes of the state machine --------------------------------------------------------------------------------
 
@@ -320,7 +321,8 @@ class Dispatcher:
         if missed.index < self._dispatched_index:
             return  # newer changes were dispatched without it, so it must read again
         if subscriber.only_chat and not missed.chats:
-            return  # its user has left that chat, which the next read reports
+            subscriber.needs_auth_check = True  # its user has left that chat, which the next read or check reports
+            return
 
         self._unfollow(len(missed.chats))  # so that reconnecting clients cannot outrun the background task
         for chat_id in missed.chats:
@@ -389,6 +391,9 @@ class Dispatcher:
             subscriber.chats.remove(chat_id)
             _discard(self._by_chat, chat_id, subscriber)
             self.presence.on_leave(subscriber, chat_id)
+            if subscriber.only_chat:  # it reads its departure from the state machine, which then rejects it
+                self._reauthorize(subscriber)
+                self.wake([subscriber])
 
     def users(self) -> Iterable[int]:
         """Return the ids of the subscribed users."""
@@ -407,6 +412,7 @@ class Dispatcher:
             pending_changes=len(self._pending),
             recent_bytes=sum(size_bytes for _, size_bytes in self._recent),
             longest_queue=max((subscriber.queued_messages for subscriber in self._subscribers), default=0),
+            followed_chats=len(self._by_chat),
         )
 
 

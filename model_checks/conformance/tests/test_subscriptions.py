@@ -133,7 +133,7 @@ class World:
         reason = ""
         if not session_lives:
             reason = "session-ended"
-        elif not is_member and not wanted and not subscriber.is_live:  # a live one does not ask the state machine
+        elif not is_member and not wanted:
             reason = "not-a-member"
         try:
             found = await subscriber.read()

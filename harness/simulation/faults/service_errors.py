@@ -1,0 +1,68 @@
+"""Makes chosen calls of the chat service fail or take long, as its interface allows any call to.
+
+Faults of the cluster seldom hit a particular step of a request, such as the third page of an export.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, Literal, TypeAlias
+from weakref import WeakKeyDictionary
+
+import trio
+
+from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from impl.chat.commands import is_write
+from impl.node import reasons
+from impl.node.service import NotDone, OutcomeUnknown
+
+Effect: TypeAlias = Literal["", "refuse", "lose reply", "raise"] | float
+"""What happens to a call. A number delays its reply by that many seconds, but not past its timeout."""
+
+_choosers: WeakKeyDictionary[SimulatedCluster, list[Callable[[Any], Effect]]] = WeakKeyDictionary()
+
+
+class InjectedBug(Exception):
+    """An exception that the HTTP layer does not expect. It must log it and respond with 500."""
+
+
+@contextmanager
+def disturbing(cluster: SimulatedCluster, choose: Callable[[Any], Effect]) -> Iterator[None]:
+    """During the block, pass the first command of every call on every node to ``choose``."""
+    choosers = _choosers.setdefault(cluster, [])
+    choosers.append(choose)
+    try:
+        yield
+    finally:
+        choosers.remove(choose)
+
+
+def disturbed(
+    process: NodeProcess, command: Any, method: Callable[..., Awaitable[Any]], request: Any, options: Mapping[str, Any]
+) -> Awaitable[Any]:
+    """Call a method of the service with ``request``, whose first command is ``command``."""
+    for choose in _choosers.get(process.machine.cluster, ()):
+        if effect := choose(command):
+            return _call_with(effect, command, method, request, options)
+    return method(request, **options)
+
+
+async def _call_with(
+    effect: Effect, command: Any, method: Callable[..., Awaitable[Any]], request: Any, options: Mapping[str, Any]
+) -> Any:
+    if effect == "raise":
+        raise InjectedBug
+    if isinstance(effect, float):
+        due_s = trio.current_time() + min(effect, options["timeout_s"])
+        result = await method(request, **options)
+        await trio.sleep_until(due_s)
+        return result
+
+    error: Exception = NotDone(reasons.NO_LEADER, "the simulation refuses this call")
+    if effect == "lose reply" and is_write(command):
+        await method(request, **options)
+        error = OutcomeUnknown("the simulation drops the reply")
+    if type(request) in (list, tuple):  # a batch returns its errors
+        return [error] * len(request)
+    raise error
