@@ -175,7 +175,7 @@ class Limits:
     leaderless_s: float = 3.0
     """Time without a leader after which subscriptions are ended: several elections."""
     session_recheck_s: float = 3600.0
-    """Interval at which an idle subscriber's session is checked for expiry."""
+    """Interval at which a subscriber's session is checked for expiry."""
     queue_events: int = 1024
     """Queue capacity of a live subscriber: more than clients send in one request. Each item is only a reference."""
     read_events: int = 100

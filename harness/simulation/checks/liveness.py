@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -15,7 +15,6 @@ import trio
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import POLL_S, wait_out
-from impl.api.error_mapping import REJECTIONS
 from impl.chat.commands import ListMembers, UseSession
 from impl.chat.node.node import ChatNode
 from impl.chat.store.logical_state import NEVER_AN_ID
@@ -165,17 +164,12 @@ async def _best_latency_s(process: NodeProcess) -> float:
     return best_s
 
 
-def _ended_with_session(record: dict[str, Any]) -> bool:
+def _ended_with_session(record: dict[str, Any], revoked_transactions: Collection[str]) -> bool:
     """Return whether an operation in the history has an unknown outcome because its session ended.
 
     When a session ends, the node closes its WebSocket and rejects retries, so the client cannot learn the outcome.
     """
-    # A record of an unknown outcome (type "info") has no error code, so match the text of its last error. That is
-    # either the WebSocket's close reason or the API's explanation of that reason.
-    detail = record["value"]["detail"]
-    reason = "session-ended"
-    explanation = REJECTIONS[reason].removesuffix(".")
-    return record["type"] == "info" and (reason in detail or explanation in detail)
+    return record["type"] == "info" and record["value"].get("request", {}).get("txn_id") in revoked_transactions
 
 
 class CalmChecks:
@@ -199,10 +193,10 @@ class CalmChecks:
             detail = f"node {process.node_id} starts an election in term {core.term} that no operation asked for"
             self._journal.fail("needless-election", detail)
 
-    def check_history(self, history: bytes) -> None:
+    def check_history(self, history: bytes, revoked_transactions: Collection[str]) -> None:
         """Check that every client operation got a response, unless its session ended while it waited."""
         for record in map(msgspec.json.decode, history.splitlines()):
             has_failed = record["type"] in ("fail", "info") and "error" in record["value"]
-            if has_failed and not _ended_with_session(record):
+            if has_failed and not _ended_with_session(record, revoked_transactions):
                 detail = f"a {record['f']} fails although there is no fault: {record['value']['detail']}"
                 self._journal.fail("calm-request-failed", detail)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+import sys
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,6 +17,7 @@ from harness.simulation.cluster.internal_events import UnloggedSteps, note_log_l
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.faults import call_errors, file_damage, second_bootstrap, sockets, storage_outages
+from harness.simulation.faults.service_errors import InjectedBug
 from harness.simulation.faults.state_damage import explains_alarm
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
@@ -122,6 +124,8 @@ class NodeLogs:
         if explains_alarm(process, fields.get("alarm", ""), fields.get("detail", "")):
             return
 
+        if has_traceback and isinstance(sys.exception(), InjectedBug):
+            return
         if has_traceback:
             trace = traceback.format_exc()
             detail = f"node {process.node_id}: {message}: {trace.splitlines()[-1]}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from random import Random
 
 import trio
@@ -233,10 +234,10 @@ class Nemesis:
             self._journal.cover_if("majority served alone", bool(broken and certain_voters))
             nursery.cancel_scope.cancel()
 
-    async def recover(self, history: bytes) -> None:
+    async def recover(self, history: bytes, revoked_transactions: Collection[str] = ()) -> None:
         """Check that the cluster settles by itself, and make every machine a member again."""
         if self._calm is not None:
-            self._calm.check_history(history)
+            self._calm.check_history(history, revoked_transactions)
         await self.supervisor.wait_until_undisturbed([*self._cluster.machines])
         await self._liveness.wait_until_settled(self._members)
         await wait_out(self._has_abandoned_change, CHANGE_TIMEOUT_S)

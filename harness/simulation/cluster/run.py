@@ -211,7 +211,7 @@ class Simulation:
 
     async def _check_recovery(self) -> None:
         self._timestamps.correct_clocks()
-        await self.nemesis.recover(self.clients.history.getvalue())
+        await self.nemesis.recover(self.clients.history.getvalue(), self.attempts.revoked_transactions)
         await self.clients.check_recovery()
         await self._timestamps.check_recovery()
 
