@@ -44,7 +44,7 @@ class RaftInvariants:
         self._leaders: dict[int, NodeProcess] = {}  # by term
         self._promises: dict[tuple[int, int], _Promises] = {}  # by node id and incarnation
         self._committed: dict[int, int] = {}  # the term of each committed entry, by index
-        self._commit_index = 0  # the highest of any node
+        self.commit_index = 0  # the highest of any node
         self._commit_term = 0  # in which that index was first seen committed
         cluster.on_start.append(self._check_recovered)
 
@@ -134,8 +134,8 @@ class RaftInvariants:
             detail = f"node {core.node_id} commits entry {entry.index} of term {entry.term}"
             self._journal.fail("state-machine-safety", f"{detail}, but that of term {first_term} was committed before")
 
-        if entry.index > self._commit_index:
-            self._commit_index = entry.index
+        if entry.index > self.commit_index:
+            self.commit_index = entry.index
             self._commit_term = core.term
 
     def _check_fenced(self, promises: _Promises, event: Event, effects: Effects) -> None:
@@ -157,7 +157,7 @@ class RaftInvariants:
             self._journal.fail("election-safety", detail)
 
         # Delayed votes can elect a leader for an old term, which need not have what later terms committed.
-        index = self._commit_index
+        index = self.commit_index
         must_hold_entry = core.term > self._commit_term and index > core.log.base.index
         if must_hold_entry and core.log.term_at(index) != self._committed[index]:
             detail = f"node {node_id} leads term {core.term} without committed entry {index}"

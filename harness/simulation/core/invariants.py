@@ -81,6 +81,7 @@ class Violation(AssertionError):
     def __init__(self, invariant: str, detail: str) -> None:
         super().__init__(f"{invariant}: {detail}")
         self.invariant = invariant
+        self.detail = detail
 
 
 def majority_of(voters: Collection[NodeId], agreeing: Collection[NodeId]) -> bool:
@@ -127,7 +128,7 @@ def _kind_of_change(old: Configuration, new: Configuration) -> str:
     raise Violation("joint_consensus", f"from {old} to {new}")
 
 
-def _claims_of(message: Message) -> tuple[int, NodeId, int]:
+def claims_of(message: Message) -> tuple[int, NodeId, int]:
     """Return the term, vote and log length that must be on a node's disk before it sends ``message``.
 
     A vote or length of 0 means that the message does not depend on it.
@@ -437,7 +438,7 @@ class InvariantChecker:
             if isinstance(message, ReadIndex | ReadIndexResponse):
                 continue  # these messages promise nothing about the sender's disk
 
-            claimed_term, claimed_vote, claimed_length = _claims_of(message)
+            claimed_term, claimed_vote, claimed_length = claims_of(message)
             lacks_vote = claimed_vote and disk.term == claimed_term and disk.voted_for != claimed_vote
             if disk.term < claimed_term or lacks_vote:
                 raise Violation("durable_before_said", f"{message} while the disk has {disk}")

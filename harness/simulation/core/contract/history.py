@@ -1,0 +1,174 @@
+"""Records what one core has been told: the time, which of its writes are durable, and its followers' responses."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from harness.simulation.core.invariants import Violation, is_quorum
+from impl.raft import Core
+from impl.raft.events import DiskSpace, Effects, Event, Persist, Persisted, Receive, Tick
+from impl.raft.messages import (
+    NO_ROUND,
+    NOBODY,
+    AppendEntriesResponse,
+    Configuration,
+    HardState,
+    InstallSnapshotResponse,
+    Message,
+    NodeId,
+    ReadIndexResponse,
+    RequestVote,
+    RequestVoteResponse,
+)
+
+RESPONSES = (AppendEntriesResponse, InstallSnapshotResponse, RequestVoteResponse, ReadIndexResponse)
+
+
+@dataclass(slots=True)
+class Peer:
+    """The traffic between a leader and one member in one term. Times are in ticks."""
+
+    incarnation: int
+    append_at: int
+    chunk_at: int = 0
+    answered_at: float = -math.inf
+    acknowledged: int = 0
+    round: int = NO_ROUND
+    lease_ms: int = 0
+    backlog: int = 0
+
+
+class History:
+    """The inputs of a core up to and including its current step, and its state before that step."""
+
+    def __init__(self, core: Core) -> None:
+        self.core = core
+        self.ticks = 0
+        self.message: Message | None = None
+        """The message of the current step, unless the core must ignore it."""
+        self.peers: dict[NodeId, Peer] = {}
+        self.configured_at = 0
+        """When the leader was elected, or its configuration last changed."""
+        self.transfer_at = 0
+        """When the current leadership transfer began."""
+
+        self.unsynced: deque[tuple[Persist, int]] = deque()  # each with the last index that it makes durable
+        self.durable_state = HardState(core.term, core.voted_for)
+        self.durable_index = core.log.last_index
+        self.is_disk_full = False
+        self.stalled_ticks = 0
+        self._remember_state()
+
+    def _remember_state(self) -> None:
+        core = self.core
+        self.role = core.role
+        self.was_leader = core.role == "leader"
+        self.term = core.term
+        self.voted_for = core.voted_for
+        self.leader_id = core.leader_id
+        self.commit_index = core.commit_index
+        self.last_index = core.log.last_index
+        self.configuration = core.log.configuration
+        self.fence = core.fence
+        self.transferring_to = core.leader.transferring_to if core.leader else NOBODY
+
+    def violation(self, name: str, detail: str) -> Violation:
+        return Violation(name, f"node {self.core.node_id} in term {self.core.term} {detail}")
+
+    def has_quorum(
+        self, agrees: Callable[[Peer], bool], configuration: Configuration | None = None, *, counts_self: bool = True
+    ) -> bool:
+        """Return whether the leader and the peers that agree are a quorum, by default of its latest configuration."""
+        agreeing = [node_id for node_id, peer in self.peers.items() if agrees(peer)]
+        if counts_self:
+            agreeing.append(self.core.node_id)
+        return is_quorum(configuration or self.core.log.configuration, agreeing)
+
+    def has_responsive_voter(self) -> bool:
+        since = self.ticks - self.core.settings.election_ticks
+        return any(self.peers[voter].answered_at > since for voter in self.configuration.voters if voter in self.peers)
+
+    def begin_step(self, event: Event, effects: Effects) -> None:
+        """Record the event and the write of the step that the core has just taken."""
+        self.message = None
+        if type(event) is Receive:
+            self._receive(event.message)
+        elif type(event) is Tick:
+            self.ticks += event.count
+            is_stalled = self.unsynced and not self.is_disk_full
+            self.stalled_ticks = self.stalled_ticks + event.count if is_stalled else 0
+        elif type(event) is Persisted:
+            self._sync(event.sequence)
+        elif type(event) is DiskSpace:
+            self.is_disk_full = event.full
+
+        if effects.persist is not None:
+            self._write(effects.persist)
+        if self.core.leader and (not self.was_leader or effects.configuration is not None):
+            self._add_peers()
+
+    def end_step(self) -> None:
+        leader = self.core.leader
+        if leader is None:
+            self.peers.clear()
+        elif len(leader.progress) < len(self.peers):
+            self.peers = {node_id: self.peers[node_id] for node_id in leader.progress}
+        if not self.transferring_to:
+            self.transfer_at = self.ticks
+        self._remember_state()
+
+    def _add_peers(self) -> None:
+        self.configured_at = self.ticks
+        for member in self.core.log.configuration.members:
+            known = self.peers.get(member.node_id)
+            if member.node_id != self.core.node_id and (known is None or known.incarnation != member.incarnation):
+                self.peers[member.node_id] = Peer(member.incarnation, append_at=self.ticks)
+
+    def _must_ignore(self, message: Message) -> bool:
+        if self.fence is not None:
+            if self.fence.floor is None:
+                return True
+            if type(message) is RequestVote:
+                return (message.last_log_term, message.last_log_index) < self.fence.floor
+        if isinstance(message, RESPONSES):
+            sender = self.peers.get(message.source) or self.configuration.member(message.source)
+            return sender is None or sender.incarnation != message.incarnation
+        return False
+
+    def _receive(self, message: Message) -> None:
+        if self._must_ignore(message):
+            return
+        self.message = message
+        if not self.was_leader or message.term != self.term:
+            return
+        if type(message) is not AppendEntriesResponse and type(message) is not InstallSnapshotResponse:
+            return
+
+        peer = self.peers[message.source]
+        peer.answered_at = self.ticks
+        peer.backlog = message.backlog
+        peer.round = max(peer.round, message.round)
+        if isinstance(message, InstallSnapshotResponse):
+            if message.done:
+                peer.acknowledged = max(peer.acknowledged, min(message.index, self.last_index))
+        elif message.round != NO_ROUND:
+            peer.lease_ms = message.lease_ms
+            if message.success:
+                peer.acknowledged = max(peer.acknowledged, message.index)
+
+    def _write(self, batch: Persist) -> None:
+        last_index = self.core.log.last_index
+        kept = batch.entries[0].index - 1 if batch.entries else last_index
+        if kept < self.last_index:  # earlier writes say nothing about the entries that replace theirs
+            self.durable_index = min(self.durable_index, kept)
+            self.unsynced = deque((earlier, min(index, kept)) for earlier, index in self.unsynced)
+        self.unsynced.append((batch, last_index))
+
+    def _sync(self, sequence: int) -> None:
+        while self.unsynced and self.unsynced[0][0].sequence <= sequence:
+            batch, self.durable_index = self.unsynced.popleft()
+            self.durable_state = batch.hard_state or self.durable_state
+            self.stalled_ticks = 0

@@ -1,0 +1,182 @@
+"""Checks that a core answers each read once: when a quorum, a lease or its leader confirms it (dissertation 6.4)."""
+
+from __future__ import annotations
+
+from harness.simulation.core.contract.history import History
+from impl.raft.events import Effects, Event, Read, Refused, Tick, Token
+from impl.raft.leader import Leader
+from impl.raft.messages import NO_ROUND, NOBODY, ReadIndex, ReadIndexResponse, TimeoutNow
+
+
+class ReadRules:
+    def __init__(self, history: History) -> None:
+        self._history = history
+        self._core = history.core
+        self._now_ms = 0
+
+        # For each waiting read, the last round or request that began before it, and so cannot confirm it.
+        self._local: dict[Token, int] = {}
+        self._remote: dict[tuple[int, int, int], list[int]] = {}  # by follower, run id and request; with duplicates
+
+        self._round_starts_ms: list[int] = []  # of this term's rounds
+        self._reconfigured_round = NO_ROUND  # the last that may have begun under another configuration
+        self._has_handed_over = False
+
+        self._context = 0  # of the last request to the leader
+        self._asked_at: int | None = None  # while that request is unanswered
+
+    def check(self, event: Event, effects: Effects) -> None:
+        history = self._history
+        leader = self._core.leader
+        message = history.message
+        if type(event) is Tick or type(event) is Read:
+            self._now_ms = max(self._now_ms, event.now_ms)
+        if type(event) is Read:
+            last = len(self._round_starts_ms) if history.was_leader else self._context
+            self._local |= dict.fromkeys(event.tokens, last)
+        elif type(message) is ReadIndex:
+            key = (message.source, message.run_id, message.context)
+            self._remote.setdefault(key, []).append(len(self._round_starts_ms))
+
+        if leader is not None:
+            self._note_rounds(leader, effects)
+        if self._local or self._remote or effects.reads:
+            self._check_answers(event, effects)
+            self._check_waiting(event)
+
+    def _note_rounds(self, leader: Leader, effects: Effects) -> None:
+        if not self._history.was_leader:
+            self._round_starts_ms = []
+            self._reconfigured_round = NO_ROUND
+            self._has_handed_over = False
+        while len(self._round_starts_ms) < leader.round:
+            self._round_starts_ms.append(self._now_ms)
+        if effects.configuration is not None:
+            self._reconfigured_round = leader.round
+        if leader.transferring_to and any(type(message) is TimeoutNow for message in effects.send):
+            self._has_handed_over = True
+
+    def _count_waiting(self) -> int:
+        return len(self._local) + sum(map(len, self._remote.values()))
+
+    def _has_own_commit(self) -> bool:
+        return self._core.log.term_at(self._core.commit_index) == self._history.term
+
+    def _is_confirmed(self, number: int) -> bool:
+        return self._history.has_quorum(lambda peer: peer.round >= number)
+
+    def _has_lease(self, lease_ms: int, after_round: int) -> bool:
+        """Return whether a quorum has answered a later round that began less than ``lease_ms`` ago."""
+        if self._has_handed_over or not self._has_own_commit():
+            return False
+        for number in range(len(self._round_starts_ms), after_round, -1):
+            if self._now_ms - self._round_starts_ms[number - 1] >= lease_ms:
+                break
+            if self._is_confirmed(number):
+                return True
+        return False
+
+    def _check_answers(self, event: Event, effects: Effects) -> None:
+        history = self._history
+        for refused in effects.refused:
+            if refused.token in self._local:
+                self._check_refusal(refused)
+                del self._local[refused.token]
+
+        for ready in effects.reads:
+            if ready.token not in self._local:
+                raise history.violation("unconfirmed-read", "confirms a read that is not waiting")
+            last = self._local.pop(ready.token)
+            if not history.was_leader:
+                self._check_relayed(last, ready.index)
+            elif not (type(event) is Read and event.lease and self._has_lease(self._core.settings.lease_ms, NO_ROUND)):
+                self._check_confirmed(last, ready.index)
+
+        if self._leaders_answer() is not None or not self._local:
+            self._asked_at = None
+        for message in effects.send:
+            if type(message) is ReadIndex:
+                if message.context <= self._context:
+                    raise history.violation("unconfirmed-read", "reuses the number of a request for a read index")
+                self._context = message.context
+                self._asked_at = history.ticks
+            elif type(message) is ReadIndexResponse:
+                self._check_response(message)
+
+    def _leaders_answer(self) -> ReadIndexResponse | None:
+        """Return the message of this step if it answers this process's last request."""
+        message = self._history.message
+        request = (self._core.settings.run_id, self._context)
+        if type(message) is ReadIndexResponse and (message.run_id, message.context) == request:
+            return message
+        return None
+
+    def _check_relayed(self, last_context: int, index: int) -> None:
+        answer = self._leaders_answer()
+        if answer is None or not answer.granted or answer.index != index or answer.context <= last_context:
+            detail = f"reads at index {index}, which is not its leader's answer to a request made after the read began"
+            raise self._history.violation("unconfirmed-read", detail)
+
+    def _check_confirmed(self, last_round: int, index: int) -> None:
+        history = self._history
+        was_confirmed = history.has_quorum(lambda peer: peer.round > last_round, history.configuration)
+        if not self._has_own_commit() or not (was_confirmed or self._is_confirmed(last_round + 1)):
+            detail = f"allows a read at index {index} without a commit of its term and a lease or a new round"
+            raise history.violation("unconfirmed-read", detail)
+
+    def _check_response(self, response: ReadIndexResponse) -> None:
+        history = self._history
+        key = (response.target, response.run_id, response.context)
+        if key not in self._remote:
+            raise history.violation("unconfirmed-read", f"sends node {response.target} an unrequested read index")
+
+        rounds = self._remote[key]
+        if response.granted:
+            self._check_confirmed(rounds.pop(0), response.index)
+        else:
+            is_deposed = self._core.leader is None or (history.message and history.message.term > history.term)
+            if not is_deposed and self._count_waiting() <= self._core.settings.max_pending_reads:
+                raise history.violation("needless-refusal", f"refuses node {response.target} a read index")
+            rounds.pop()
+        if not rounds:
+            del self._remote[key]
+
+    def _has_timed_out(self) -> bool:
+        return self._asked_at is not None and self._history.ticks - self._asked_at >= self._core.settings.election_ticks
+
+    def _check_refusal(self, refused: Refused) -> None:
+        history = self._history
+        answer = self._leaders_answer()
+        causes = {
+            "not-leader": history.leader_id == NOBODY or (answer is not None and not answer.granted),
+            "lost-leadership": history.leader_id != self._core.leader_id,
+            "overloaded": self._count_waiting() > self._core.settings.max_pending_reads,
+            "read-timeout": self._has_timed_out(),
+        }
+        if not causes.get(refused.reason):
+            raise history.violation("needless-refusal", f"refuses a read as {refused.reason} without that cause")
+
+    def _check_waiting(self, event: Event) -> None:
+        """Check that the reads that remain have something to wait for."""
+        history = self._history
+        core = self._core
+        waiting = self._count_waiting()
+        counted = core.leader.reads.pending if core.leader else core.follower.pending_reads
+        if counted != waiting or waiting > core.settings.max_pending_reads:
+            detail = f"holds {counted} reads, while {waiting} are unanswered"
+            raise history.violation("stalled-read", f"{detail} and its limit is {core.settings.max_pending_reads}")
+        if not waiting:
+            return
+
+        if core.leader is None:
+            if self._asked_at is None or self._has_timed_out() or core.leader_id != history.leader_id:
+                raise history.violation("stalled-read", "keeps reads waiting without a current request to its leader")
+            return
+
+        latest = core.leader.round
+        if self._has_own_commit() and latest > self._reconfigured_round and self._is_confirmed(latest):
+            raise history.violation("stalled-read", "keeps reads waiting, although a quorum has answered every round")
+        if type(event) is Read and event.lease and event.tokens[0] in self._local:
+            leases_ms = [peer.lease_ms for peer in history.peers.values() if peer.round]
+            if self._has_lease(min([core.settings.lease_ms, *leases_ms]), self._reconfigured_round):
+                raise history.violation("stalled-read", "keeps a lease read waiting, although it has a lease")
