@@ -38,7 +38,11 @@ class SimulatedThreads:
         return BlockingCall(self._process, partial(function, *arguments), half_s, half_s)
 
     async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
-        return await run_once_started(self._run_on_new_thread, function, *arguments)
+        self._process.blocking_calls += 1  # also while it waits for a thread
+        try:
+            return await run_once_started(self._run_on_new_thread, function, *arguments)
+        finally:
+            self._process.blocking_calls -= 1
 
     async def _run_on_new_thread(self, function: Callable[[], T]) -> T:
         await trio.lowlevel.checkpoint_if_cancelled()

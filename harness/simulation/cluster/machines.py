@@ -83,6 +83,8 @@ class NodeProcess(Process):
         """None until the data directory is recovered."""
         self.has_application = False
         """Whether all routes are built. Requests for them wait until then."""
+        self.nursery: trio.Nursery | None = None
+        """That of the node's own tasks, while its driver runs and is checked. Workloads start direct requests in it."""
         self.signals = SimulatedSignals()
         self.ended = trio.Event()
         self.companion: SimulatedProcess | None = None

@@ -68,6 +68,8 @@ class Journal:
         self.coverage: Counter[str] = Counter()
         self.digest = blake2b(digest_size=16)
         self.failure: Failure | None = None
+        self.internal_failure: Failure | None = None
+        self._events_before_it = 0
         self.cancel_scope = trio.CancelScope()
         """The scope of the run, which the first failure cancels."""
         self._clock = clock
@@ -90,3 +92,19 @@ class Journal:
         if self.failure is None:
             self.failure = Failure(name, detail, self._clock.now, evidence, traceback)
             self.cancel_scope.cancel()
+
+    def fail_internally(self, name: str, detail: str, *nodes: int) -> None:
+        """Record that a component has broken its contract, and let the run go on to show what harm that does.
+
+        A later failure has this one among its events. Without one, ``conclude`` makes this the run's failure.
+        """
+        if self.failure is None and self.internal_failure is None:
+            self.internal_failure = Failure(name, detail, self._clock.now)
+            self._events_before_it = len(self.events)
+            self.note("node", f"{detail} ({name})", *nodes)
+
+    def conclude(self) -> None:
+        """Settle the run's failure, once all checks are done."""
+        if self.failure is None and self.internal_failure is not None:
+            self.failure = self.internal_failure
+            del self.events[self._events_before_it :]

@@ -24,6 +24,7 @@ from harness.simulation.checks.idle import IdleChecker
 from harness.simulation.checks.liveness import check_latency
 from harness.simulation.checks.lost_history import check_lost_history
 from harness.simulation.checks.membership import observe_membership
+from harness.simulation.checks.node import check_components
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.peer_links import PeerLinks
 from harness.simulation.checks.raft import RaftInvariants
@@ -136,6 +137,7 @@ class Simulation:
     def _observe_nodes(self, plan: Plan, cluster: SimulatedCluster) -> None:
         """Create the checks that hold for any state machine, so also for embedded nodes."""
         self._raft = RaftInvariants(cluster, self.journal)
+        check_components(cluster, self._raft, self.journal)
         self._peer_links = PeerLinks(cluster, self.journal)
         SnapshotChecks(cluster, self.journal)
         check_storage(cluster, self.journal)
@@ -174,6 +176,7 @@ class Simulation:
         self.journal.digest.update(self.clients.history.getvalue())
         if self.journal.failure is None:
             self.clients.check_history(out / "history.jsonl")
+        self.journal.conclude()
 
     async def _main(self) -> None:
         """Run the phases of the simulation in order. The first failure cancels them."""

@@ -104,6 +104,10 @@ class Process:
         self.host = host
         """The IP address of its machine."""
         self.is_paused = False
+        self.resumed_s = -math.inf
+        """When its last pause ended."""
+        self.blocking_calls = 0
+        """Positive while one of its blocking calls is in progress."""
         self.has_ended = False
         """Whether it was killed. Its tasks may still be unwinding, but nothing that they do has an effect."""
         self.cancel_scope = trio.CancelScope()
@@ -155,6 +159,7 @@ class Process:
         if not self.is_paused:
             return
         self.is_paused = False
+        self.resumed_s = self.clock.now
         runner = _runner()
         runner.runq.paused -= 1
         if not runner.runq.paused:
@@ -182,6 +187,7 @@ class BlockingCall(Generic[T]):
         self._context = copy_context()
         self._result: outcome.Outcome[T] | None = None
         self._waiter: trio.lowlevel.Task | None = None
+        process.blocking_calls += 1
         process.clock.call_later(before_s, process.when_running, self._run)
 
     def _run(self) -> None:
@@ -193,6 +199,7 @@ class BlockingCall(Generic[T]):
 
     def _finish(self, result: outcome.Outcome[T]) -> None:
         self._result = result
+        self._process.blocking_calls -= 1
         if self._waiter is not None:
             trio.lowlevel.reschedule(self._waiter)
 
