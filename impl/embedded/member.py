@@ -17,9 +17,11 @@ from impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Request
 from impl.embedded.replica import Answer, CapturedState, Replica
 from impl.embedded.values import fingerprint
 from impl.node import reasons
+from impl.node.comparison import DIVERGED
 from impl.node.data_directory import OpenDirectory
 from impl.node.environment import Environment
 from impl.node.futures import LeaderChanged
+from impl.node.member_versions import ASSUMED
 from impl.node.node import Node
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.node.state_machine import Application
@@ -126,8 +128,10 @@ class EmbeddedMember:
 
     async def _write(self, call: Call, deadline: float) -> Response:
         """On the leader, make one attempt to commit a command and to have its outcome confirmed."""
-        if self.replica.mismatch:
-            raise NotDone(reasons.NOT_READY, f"the leader is being rebuilt: {self.replica.mismatch}")
+        if DIVERGED in self.raft.alarms:  # the caller retries until this node is rebuilt or has resigned
+            raise NotDone(
+                reasons.NOT_READY, f"the leader is out of service: {self.raft.alarms.details()[DIVERGED.name]}"
+            )
         generation = self.replica.generation
         response: Response = await self.raft.writes.write(call, deadline)
         if response.status == "expired":
@@ -150,9 +154,12 @@ class EmbeddedMember:
         if isinstance(call, Receipt):
             return msgpack.encode(call)
         request = call.request_id, call.command, call.seen_index, call.keep_responses
-        versions = self.raft.versions
-        if not self.replica.is_versioned and not versions.supports(FORMAT_7):
-            return msgpack.encode(Request(*request))
+        peers = self.raft.versions.members()
+        if not self.replica.is_versioned:
+            # A crash in a first handshake leaves a peer's release unknown, which must not deny a new cluster its time.
+            peers = tuple(peer for peer in peers if peer.revision != ASSUMED)
+            if any(peer.format < FORMAT_7 for peer in peers):
+                return msgpack.encode(Request(*request))
 
         self._confirmation.check_room()
         command = Command(
@@ -160,7 +167,7 @@ class EmbeddedMember:
             fingerprint=call.fingerprint or fingerprint(msgpack.decode(call.command)),
             keep_response_bytes=self.config.keep_response_bytes,
             time_ms=self._stamp_ms(),
-            version=min([self.config.version, *map(version_of, versions.members())]),
+            version=min([self.config.version, *map(version_of, peers)]),
             needs_receipt=self.config.check_results,
         )
         return msgpack.encode(command)

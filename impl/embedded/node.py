@@ -98,8 +98,10 @@ class Node:
         outlasts elections and outages. Raises ``TimeoutError``, ``NotDone`` if the node stops or is removed, or an
         exception of the query or the predicate.
         """
+        if timeout_s is not None:
+            _check_timeout(timeout_s)
         answer = None
-        async with self._time_limit(_wait_s(timeout_s)):
+        async with self._time_limit(timeout_s):
             while True:
                 answer = await self._call(partial(self._member.next_answer, query, answer))
                 result = _result_of_query(answer)
@@ -113,8 +115,10 @@ class Node:
 
         Raises ``TimeoutError``, ``NotDone`` if the node stops, or an exception of the predicate.
         """
+        if timeout_s is not None:
+            _check_timeout(timeout_s)
         status = None
-        async with self._time_limit(_wait_s(timeout_s)):
+        async with self._time_limit(timeout_s):
             while True:
                 status = await self._call(partial(self._member.next_status, status))
                 if predicate(status):
@@ -210,12 +214,6 @@ async def _raising_timeout(timeout_s: float) -> AsyncIterator[None]:
 def _check_timeout(timeout_s: float) -> None:
     if not 0 < timeout_s <= 86_400:
         raise ValueError(f"Invalid timeout_s {timeout_s!r}; expected more than 0 and at most 86400 seconds")
-
-
-def _wait_s(timeout_s: float | None) -> float | None:
-    if timeout_s is not None:
-        _check_timeout(timeout_s)
-    return timeout_s
 
 
 def _check_change(timeout_s: float, *node_ids: int) -> None:

@@ -6,15 +6,14 @@ import pickle
 import socket
 import subprocess
 import sys
-from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 import pytest
 import trio
 import trio.testing
 
+from impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
 from impl.transport.tests.endpoints import free_port
-from impl.transport.tls.tests.authority import CLUSTER, files_of_node
 from telegraft.embedded import (
     ConfigError,
     NotDone,
@@ -27,90 +26,6 @@ from telegraft.embedded import (
 )
 
 DOCS = Path(__file__).parents[3] / "docs"
-PATIENCE_S = 60
-
-
-class Journal:
-    """Records every command that it applies. Some commands and queries misbehave."""
-
-    def __init__(self):
-        self.items = []
-        self.restored = 0
-
-    def apply(self, command):
-        if command == "refuse":
-            raise Refused(f"no, at {len(self.items)}")
-        self.items.append(command)
-        if command == "crash":
-            raise KeyError("bug")
-        return {"object": object(), "huge": bytes(2**20)}.get(str(command), len(self.items))
-
-    def query(self, query):
-        return {None: self.items, "object": object()}[query]
-
-    def snapshot(self):
-        return json.dumps(self.items).encode()
-
-    def restore(self, snapshot):
-        self.items = json.loads(snapshot)
-        self.restored += 1
-
-
-async def retried(call, *arguments, **options):
-    """Repeat a call until it has a definite outcome, as a user does with a request id."""
-    with trio.fail_after(PATIENCE_S):
-        while True:
-            try:
-                return await call(*arguments, **options)
-            except (NotDone, OutcomeUnknown):
-                await trio.sleep(0.02)
-
-
-class Cluster:
-    def __init__(self, folder, nursery, count, options):
-        self.peers = {node_id: f"127.0.0.1:{free_port()}" for node_id in range(1, count + 1)}
-        self.folder, self.nursery, self.options = folder, nursery, options
-        self.nodes, self.machines, self.scopes, self.stopped = {}, {}, {}, {}
-
-    async def _run(self, node_id, task_status):
-        machine = self.machines[node_id] = Journal()
-        self.stopped[node_id] = trio.Event()
-        place = {"node_id": node_id, "peers": self.peers, "data_dir": self.folder / str(node_id)}
-        with trio.CancelScope() as self.scopes[node_id]:
-            async with open_node(machine, bootstrap=True, **place, **self.options) as self.nodes[node_id]:
-                task_status.started()
-                await trio.sleep_forever()
-        self.stopped[node_id].set()
-
-    async def start(self, node_id):
-        await self.nursery.start(self._run, node_id)
-        return self.nodes[node_id]
-
-    async def stop(self, node_id):
-        """Stop a node without handing over leadership."""
-        del self.nodes[node_id]
-        self.scopes[node_id].cancel()
-        await self.stopped[node_id].wait()
-
-    async def leader(self):
-        await retried(next(iter(self.nodes.values())).query)
-        return max((node.status().term, node.status().leader_id) for node in self.nodes.values())[1]
-
-
-@asynccontextmanager
-async def running(folder, count=3, **options):
-    async with trio.open_nursery() as nursery:
-        cluster = Cluster(folder, nursery, count, options)
-        for node_id in cluster.peers:
-            await cluster.start(node_id)
-        await cluster.leader()
-        yield cluster
-        nursery.cancel_scope.cancel()
-
-
-def alone(folder, machine=None, **options):
-    options = {"node_id": 1, "peers": {1: f"127.0.0.1:{free_port()}"}, "bootstrap": True, "tick_ms": 2} | options
-    return open_node(machine or Journal(), data_dir=folder, **options)
 
 
 @pytest.mark.long
@@ -262,6 +177,8 @@ async def test_an_exception_of_the_block_propagates_unchanged(error, tmp_path):
     ("options", "message"),
     [
         ({"bootstrap": False}, "pass bootstrap=True"),
+        ({"join": True}, "either bootstrap=True"),
+        ({"version": 0}, "Invalid version"),
         ({"node_id": 2}, "no address for this node"),
         ({"peers": {1: "nowhere"}}, "Invalid peer: 'nowhere' is not an address"),
         ({"http": "127.0.0.1:1"}, "Unknown option 'http'"),
@@ -289,19 +206,6 @@ async def test_a_directory_or_port_in_use_is_reported_and_the_environment_is_ign
         with pytest.raises(StorageError, match="in use"):
             async with alone(tmp_path):
                 pass
-
-
-@pytest.mark.long
-async def test_nodes_replicate_over_tls(tmp_path):
-    peers = {node_id: f"127.0.0.1:{free_port()}" for node_id in (1, 2)}
-    async with AsyncExitStack() as stack:
-        nodes = []
-        for node_id in peers:
-            tls = dict(zip(("peer_certificate", "peer_key", "peer_ca"), files_of_node(tmp_path, node_id), strict=True))
-            options = {"node_id": node_id, "peers": peers, "cluster": CLUSTER, "tick_ms": 10, **tls}
-            nodes.append(await stack.enter_async_context(alone(tmp_path / f"data-{node_id}", **options)))
-        await retried(nodes[0].execute, "secret", request_id="a")
-        assert await retried(nodes[1].query) == ["secret"]
 
 
 @pytest.mark.long
@@ -400,3 +304,34 @@ async def test_node_with_a_damaged_file_is_repaired_by_its_peers(tmp_path, files
 def test_error_of_a_request_survives_pickling(error):
     copy = pickle.loads(pickle.dumps(error))
     assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
+
+
+@pytest.mark.long
+async def test_waits_outlast_a_leader_change_and_see_it(tmp_path):
+    async def wait_for_item():
+        assert await follower.wait_for(bool, timeout_s=PATIENCE_S) == ["item"]
+
+    async with running(tmp_path) as cluster, trio.open_nursery() as nursery:
+        old = await cluster.leader()
+        follower = cluster.nodes[old % 3 + 1]
+        nursery.start_soon(wait_for_item)
+        with pytest.raises(TimeoutError):
+            await follower.wait_for(bool, timeout_s=0.05)
+        await cluster.stop(old)
+        status = await follower.wait_for_status(lambda status: status.leader_id not in (0, old), timeout_s=PATIENCE_S)
+        await retried(cluster.nodes[status.leader_id].execute, "item", request_id="a")
+
+
+async def test_retry_with_reordered_keys_is_not_applied_again_although_its_result_was_dropped(tmp_path):
+    class Verbose(Journal):
+        def apply(self, command):
+            return "x" * 100 * super().apply(command)
+
+    async with alone(tmp_path, Verbose(), keep_response_bytes=250) as node:
+        result = await retried(node.execute, {"a": 1, "b": {"c": {0, 8}, "d": 2}}, request_id="r")
+        reordered = {"b": {"d": 2, "c": {8, 0}}, "a": 1}
+        assert await node.execute(reordered, request_id="r") == result
+        await node.execute("other")
+        with pytest.raises(ResultError, match=r"was applied.*no longer stored"):
+            await node.execute(reordered, request_id="r")
+        assert len(await node.query()) == 2
