@@ -40,7 +40,7 @@ class CallErrors(NamedTuple):
 ERRORS = {
     "list_directory": CallErrors(_OPEN),
     "make_directory": CallErrors((*_CHANGE, "EMLINK"), _FULL),
-    "remove_directory": CallErrors((*_CHANGE, "EBUSY")),
+    "remove_tree": CallErrors((*_CHANGE, "EBUSY")),
     "read_file": CallErrors(_OPEN),
     "read_at": CallErrors(_OPEN),
     "file_size": CallErrors(_LOOKUP),
@@ -133,6 +133,9 @@ class FailingDisk:
 
     def remove(self, path: Path) -> None:
         self.call("remove", path, self.disk.remove, path)
+
+    def remove_tree(self, path: Path) -> None:
+        self.call("remove_tree", path, self.disk.remove_tree, path)
 
     def sync_directory(self, path: Path) -> None:
         self.call("sync_directory", path, self.disk.sync_directory, path)
