@@ -107,8 +107,12 @@ class MemberVersions:
     def _is_newer(self, reported: PeerVersion) -> bool:
         """Return whether a record from a third node should replace ours. A connected peer speaks for itself."""
         known = self._records.get(reported.key)
-        if known is None or self._connected.get(reported.node_id) == reported.incarnation:
+        if known is None:
             return False
+        if self._connected.get(reported.node_id) == reported.incarnation:
+            # Take only the count of changes that this node has missed. Otherwise the next change that it observes
+            # would look older than the third node's record.
+            return reported.revision > known.revision and reported._replace(revision=known.revision) == known
         if reported.revision == known.revision == ASSUMED:
             return reported.schema < known.schema
         return reported.revision > known.revision

@@ -19,7 +19,12 @@ def _has_file(machine: Machine, name: str) -> bool:
     return name in machine.disk.list_directory(DATA_DIR)
 
 
-def _secret_on(machine: Machine) -> str:
+def has_request(machine: Machine) -> bool:
+    """Return whether a node has yet to answer a request for a claim secret."""
+    return _has_file(machine, CLAIM_REQUEST_FILE)
+
+
+def secret_on(machine: Machine) -> str:
     """Return the claim secret on a machine's disk, or "" if there is none."""
     if not _has_file(machine, CLAIM_FILE):
         return ""
@@ -34,16 +39,16 @@ async def first_claim(machines: list[Machine], log: CommittedLog, journal: Journ
 
     def nodes_without_secret() -> list[int]:
         claims = log.states[-1].claims
-        return [machine.node_id for machine in machines if digest_of(_secret_on(machine)) not in claims]
+        return [machine.node_id for machine in machines if digest_of(secret_on(machine)) not in claims]
 
     if node_ids := await wait_out(nodes_without_secret, TIMEOUT_S):
         journal.fail(LOST_ADMINISTRATION, f"the cluster is unclaimed, but the nodes {node_ids} have no claim secret")
 
-    for secret in map(_secret_on, machines):
+    for secret in map(secret_on, machines):
         is_from_first_leader = digest_of(secret) == log.states[-1].claim
         if not is_from_first_leader:
             return secret
-    return _secret_on(machines[0])
+    return secret_on(machines[0])
 
 
 def request_claim(machine: Machine) -> None:
@@ -55,7 +60,7 @@ async def recover_administrator(members: list[Machine], client: Client, log: Com
     """On a healthy cluster, check that a new claim secret resets an administrator's password."""
 
     def nodes_with_request() -> list[int]:
-        return [machine.node_id for machine in members if _has_file(machine, CLAIM_REQUEST_FILE)]
+        return [machine.node_id for machine in members if has_request(machine)]
 
     # Let the nodes handle earlier requests first, because those would revoke the new secret.
     still_pending = await wait_out(nodes_with_request, TIMEOUT_S)
@@ -68,6 +73,6 @@ async def recover_administrator(members: list[Machine], client: Client, log: Com
     state = log.states[-1]
     username = next(user.username for user in state.chat.users if user.user_id in state.administrators)
     try:
-        await client.redeem_reset_code(username, _secret_on(members[-1]), PASSWORD)
+        await client.redeem_reset_code(username, secret_on(members[-1]), PASSWORD)
     except CLIENT_ERRORS as error:
         journal.fail(LOST_ADMINISTRATION, f"a new claim secret does not reset the password of {username}: {error}")

@@ -200,5 +200,7 @@ DENSE_ACTIONS: Actions = {
     "dead-joiner": _add_dead_node,
 }
 
+COVERAGE = tuple(f"operator: {kind}" for kind in DENSE_ACTIONS if kind != "dead-joiner")  # that needs a learner
+
 ALL_ACTIONS: Actions = OPERATOR_ACTIONS | DENSE_ACTIONS
 """All actions that a plan can name. General plans draw only ``OPERATOR_ACTIONS``."""

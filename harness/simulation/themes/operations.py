@@ -15,7 +15,7 @@ from harness.simulation.themes.common import SLOW_RETRIES
 SLOW_TICKS = {"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 7}
 
 ACTIONS = {
-    "change-voters": (34, 0.2),
+    "change-voters": (34, 0.25),
     "request-transfer": (20, 0.06),
     "wrong-change": (8, 0.03),
     "abandoned-action": (6, 0.5),
@@ -30,6 +30,31 @@ AIMED_FAULTS = (
 AIMED_SHARE = 0.3
 AIMED_LENGTHS_S = (0.005, 0.005, 0.05, 0.2, 0.2, 0.5, 0.8, 1.3)
 """On both sides of a heartbeat, of an election timeout, and of the time that members have to answer."""
+
+LIFECYCLE_STEPS = {
+    "bootstrap": 3,
+    "required-login": 1,
+    "restores": 3,
+    "health": 11,
+    "clocks": 10,
+    "upgrades": 4,
+    "downloads": 5,
+    "trace-files": 18,
+}
+"""Enough steps for each workload to meet each of its situations."""
+
+
+def draw_lifecycle(seed: int, turn: int) -> Plan:
+    """Return a plan whose workloads operate clusters of their own. The plan's cluster is one idle node."""
+    return Plan(
+        seed=seed,
+        duration_s=0.1,
+        voters=1,
+        options={"tick_ms": 500, "heartbeat_ticks": 2, "election_ticks": 3},
+        clients=1,
+        rate_per_client=1.0,
+        workloads=dict(LIFECYCLE_STEPS),
+    )
 
 
 def draw_calm(seed: int, turn: int) -> Plan:
@@ -67,7 +92,7 @@ def _draw_changes(random: Random, nodes: int) -> Iterator[Fault]:
             )
             yield fault
             at_s += fault.duration_s / 2
-        at_s += random.uniform(0.0, 2 * ACTIONS[kind][1])
+        at_s += random.uniform(0.2, 1.8) * ACTIONS[kind][1]
 
 
 def draw_membership(seed: int, turn: int) -> Plan:

@@ -191,7 +191,7 @@ class AuthBootstrap:
 
     async def _require_login(self) -> None:
         """Try once to commit the command that makes login mandatory and registers this node's claim secret."""
-        secret = await self._node.run_blocking(self._claims.bootstrap_secret)
+        secret = await self._claims.bootstrap_secret()
         try:
             await self._node.execute(AskForSessions(digest_of(secret)), trio.current_time() + BOOTSTRAP_TIMEOUT_S)
         except NotDone as refused:

@@ -52,13 +52,13 @@ class Claims:
         self._first_secret = ""  # reused by retries, so that they register only one secret
         self._announced_secret = ""
 
-    def bootstrap_secret(self) -> str:
+    async def bootstrap_secret(self) -> str:
         """Return the secret for ``AskForSessions``, creating its file if needed. An existing secret is reused, because
-        an earlier proposal with it may still commit. Blocks."""
-        secret = self._read()
+        an earlier proposal with it may still commit. Waits while the disk is full."""
+        secret = await self._node.run_blocking(self._read)
         if not secret:
             secret = new_secret(self._environment.entropy)
-            self._write(secret)
+            await self._wait_for_space(lambda: self._write(secret))
         return secret
 
     async def run(self) -> None:

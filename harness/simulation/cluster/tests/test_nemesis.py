@@ -8,11 +8,12 @@ import trio
 
 from harness.simulation.checks import recovery
 from harness.simulation.checks.liveness import CalmChecks
+from harness.simulation.cluster.dense_actions import ALL_ACTIONS
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.faults import FAULT_KINDS
 from harness.simulation.cluster.machines import SimulatedCluster
 from harness.simulation.cluster.moments import MOMENTS
-from harness.simulation.cluster.operators import MAX_MACHINES, OPERATOR_ACTIONS
+from harness.simulation.cluster.operators import MAX_MACHINES
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
@@ -203,7 +204,7 @@ def test_an_aimed_fault_strikes_at_its_moment():
 def test_plans_use_every_kind_moment_mode_and_cluster_size():
     plans = [draw_plan(seed) for seed in range(300)]  # about 1 in 100 has six machines
     faults = [fault for plan in plans for fault in plan.faults]
-    assert {fault.kind for fault in faults} == {*FAULT_KINDS, *OPERATOR_ACTIONS}
+    assert {fault.kind for fault in faults} == {*FAULT_KINDS, *ALL_ACTIONS}
     assert {fault.trigger for fault in faults} == {"", *MOMENTS}
     assert {plan.mode for plan in plans} == {"faults", "majority", "calm"}
     assert {plan.voters + plan.learners for plan in plans} == {*range(1, MAX_MACHINES + 1)}
