@@ -1,7 +1,7 @@
 """``telegraft restore``: bootstraps a new cluster from a backup.
 
 ``impl.node.restore`` creates the data directory. The chat's state begins a new epoch in it, by which clients recognize
-the restore (``impl.chat.store.epochs``).
+the restore (``impl.chat.store.epochs``), and loses its claim secrets.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from contextlib import closing
 from pathlib import Path
 
 from impl.chat.node.data_directory import DATABASE, origin_of
+from impl.chat.rules.accounts import revoke_restored_claims
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, update_user_version
 from impl.chat.store.epochs import Epoch, save_epoch
@@ -30,35 +31,47 @@ from impl.storage.snapshot_file import Header, payload
 from impl.storage.snapshots import SnapshotStore
 
 
-def restore(config: NodeConfig, backup: Path, *, same_name: bool = False, disk: Disk | None = None) -> Header:
+def restore(config: NodeConfig, backup: Path, *, same_name: bool = False) -> Header:
     """Create an initial member's data directory from a backup, and return the backup's header. Raises
     ``CannotRestore``, ``ConfigError`` and ``StorageError``, leaving no files behind."""
     if not backup.is_file():
         raise CannotRestore(f"{backup} does not exist: specify a file written by `telegraft backup`")
     check_path_length(config.data_dir)
-    environment = Environment(disk=disk or RealDisk())
     try:
-        return restore_directory(environment, config, backup, import_state, same_name=same_name)
+        return restore_directory(Environment(), config, backup, import_state, same_name=same_name)
     except SnapshotUnusable as error:
         raise CannotRestore(f"{backup} is not a backup that this release can use: {error}. {USE_ANOTHER}") from error
     except sqlite3.Error as error:
         raise unwritable(config.data_dir, error) from error
 
 
-def import_state(disk: Disk, directory: Path, backup: Path, header: Header, identity: Identity, base: Base) -> None:
-    """Build the new cluster's database, begin a new epoch in it, and save it as the first snapshot."""
+def import_state(
+    disk: Disk,
+    directory: Path,
+    backup: Path,
+    header: Header,
+    identity: Identity,
+    base: Base,
+    *,
+    database_dir: Path | None = None,
+) -> None:
+    """Build the new cluster's database, begin a new epoch in it, and save it as the first snapshot.
+
+    ``database_dir`` is as in ``Environment``: the real folder of the database, if that is not ``directory``.
+    """
     origin = origin_of(identity)
-    database = directory / DATABASE
+    database = (database_dir or directory) / DATABASE
     blocks = rename_cluster(payload(disk, backup), Origin(header.cluster, header.group), origin.cluster)
-    prepared = prepare_state(database, blocks, origin, disk)
+    prepared = prepare_state(database, blocks, origin)
     assert prepared.path is not None
-    place_database(disk, prepared.path, database)
+    place_database(RealDisk(), prepared.path, database)
     store = SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=header.has_accounts)
     with closing(ChatStateMachine.open(database, origin)) as machine:
         if base.index:  # otherwise the backup is empty, and nodes would join without receiving the snapshot
             machine.database.conn.execute("PRAGMA synchronous = FULL")  # no log entry could replay this write
             with machine.database.conn as connection:
                 save_epoch(connection, Epoch(machine.last_id, 0))
+                revoke_restored_claims(machine)
                 update_user_version(connection)
         store.save(base, machine.export_snapshot)
 

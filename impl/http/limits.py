@@ -114,8 +114,5 @@ CHANGE_TIMEOUT_S = 10.0
 SNAPSHOT_TIMEOUT_S = 60.0
 """How long the snapshot for a backup may make no progress."""
 
-SNAPSHOT_PIECE_BYTES = 256 * 1024
-"""The chunk size of a snapshot download."""
-
 GENERATED_ID_BYTES = 16
 """The size of server-generated request and transaction ids. 128 random bits make collisions negligible."""

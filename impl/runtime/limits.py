@@ -191,6 +191,8 @@ class Limits:
 
     encode_batch: int = 250
     """Items of a complete list that are encoded per step: about 2 ms."""
+    backup_piece_bytes: int = 256 * 1024
+    """The part of a snapshot that a download reads and sends at a time."""
     max_cost_in_flight: int = 128
     """The weight of a client's writes, or reads, in progress at which its next ones wait: 5 to 10 ms of work."""
     max_entry_cost: int = 100

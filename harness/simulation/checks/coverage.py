@@ -10,6 +10,7 @@ from harness.simulation.checks import (
     audits,
     bounds,
     lost_history,
+    membership,
     node_logs,
     raft,
     recovery,
@@ -18,8 +19,9 @@ from harness.simulation.checks import (
     timestamps,
     traces,
 )
-from harness.simulation.cluster import nemesis, plugin_clients
+from harness.simulation.cluster import dense_actions, nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
+from harness.simulation.workloads.operations import kinds as operations
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
@@ -46,6 +48,9 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *timestamps.COVERAGE,
         *storage.COVERAGE,
         *traces.COVERAGE,
+        *membership.COVERAGE,
+        *dense_actions.COVERAGE,
+        *operations.COVERAGE,
         recovery.VERIFIED,
         plugin_clients.KILLED,
     )

@@ -23,6 +23,7 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     # connections
     # operations
     "calm": operations.draw_calm,
+    "lifecycle": operations.draw_lifecycle,
     "membership": operations.draw_membership,
     # the chat's state
     # the API

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from harness.simulation.workloads.operations import kinds as operations
 from harness.simulation.workloads.workload import WorkloadKinds
 
 WORKLOADS: WorkloadKinds = {
@@ -9,6 +10,7 @@ WORKLOADS: WorkloadKinds = {
     # storage
     # connections
     # operations
+    **operations.KINDS,
     # the chat's state
     # the API
 }

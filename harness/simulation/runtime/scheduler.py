@@ -112,7 +112,7 @@ class Process:
         """Whether it was killed. Its tasks may still be unwinding, but nothing that they do has an effect."""
         self.cancel_scope = trio.CancelScope()
         self.on_log: Callable[[str, dict[str, Any]], None] | None = None
-        """Receives the level and the fields of each line that it logs, if it runs a subsystem and not a whole node."""
+        """Receives the level and the fields of each line that it logs, unless it is a node of the plan's cluster."""
         self.network: trio.abc.SocketFactory | None = None
         """The network of its sockets, if that is not the installed one."""
         self._held: list[Callable[[], object]] = []

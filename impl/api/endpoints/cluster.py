@@ -11,7 +11,7 @@ from impl.api.endpoints.base import EndpointGroup
 from impl.api.parameters import Fresh
 from impl.api.routing import Operation
 from impl.http import header_formats, problems
-from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_PIECE_BYTES, SNAPSHOT_TIMEOUT_S
+from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_TIMEOUT_S
 from impl.http.problems import Problem
 from impl.http.responses import encoded
 from impl.node.service import ClusterService, NotDone
@@ -87,7 +87,7 @@ class ClusterEndpoints(EndpointGroup):
     )
     async def download_snapshot(self, fresh: Fresh) -> Response:
         """Download this node's latest snapshot for `telegraft restore`; with `fresh`, take a new one first."""
-        return _Download(self._cluster, fresh=fresh)
+        return _Download(self._cluster, self._context.environment.limits.backup_piece_bytes, fresh=fresh)
 
 
 def _incarnation(text: str) -> int:
@@ -100,9 +100,10 @@ def _incarnation(text: str) -> int:
 class _Download(Response):
     """Streams a snapshot file. ``Content-Length`` lets the client detect truncation."""
 
-    def __init__(self, service: ClusterService, *, fresh: bool) -> None:
+    def __init__(self, service: ClusterService, piece_bytes: int, *, fresh: bool) -> None:
         super().__init__(media_type="application/octet-stream")
         self._service = service
+        self._piece_bytes = piece_bytes
         self._fresh = fresh
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -115,7 +116,7 @@ class _Download(Response):
                 header_formats.CLUSTER_HEADER: snapshot.view.cluster,
             }
             # Read the first piece before sending the headers, so that a failure can still be reported as a 503.
-            piece = await snapshot.read(0, SNAPSHOT_PIECE_BYTES)
+            piece = await snapshot.read(0, self._piece_bytes)
             await send({"type": "http.response.start", "status": 200, "headers": list(encoded(headers.items()))})
             if scope["method"] == "HEAD":
                 await send({"type": "http.response.body", "body": b"", "more_body": False})
@@ -125,7 +126,7 @@ class _Download(Response):
             while offset < snapshot.view.size_bytes:
                 await send({"type": "http.response.body", "body": piece, "more_body": True})
                 try:
-                    piece = await snapshot.read(offset, SNAPSHOT_PIECE_BYTES)
+                    piece = await snapshot.read(offset, self._piece_bytes)
                 except NotDone as error:
                     log.warning("a backup download is aborted", why=error.detail)
                     return  # the server aborts a response that is left unfinished

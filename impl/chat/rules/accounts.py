@@ -19,6 +19,9 @@ from impl.chat.store.corrections import Correction, save_correction
 from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress, storable
 
+REVOKED_CLAIM: Final = "revoked"
+"""The first claim of an unclaimed cluster after a restore. It is the digest of no secret."""
+
 IDLE_MS: Final = 30 * 24 * 60 * 60 * 1000
 """The log time after which an unused session expires."""
 
@@ -452,6 +455,17 @@ def offer_claim(state: State, _progress: Progress, command: commands.OfferClaim,
     update_user_version(state.database.conn)
     state.cache.auth = None
     return Done()
+
+
+def revoke_restored_claims(state: State) -> None:
+    """End the claims in a backup, in the caller's transaction: their secrets may have been used since.
+
+    A cluster without an administrator stays unclaimed, so it still requires login, and each node offers a new secret.
+    """
+    auth = load_auth_mode(state)
+    _end_claims(state)
+    if auth.needs_sessions and not auth.administrators:
+        state.database.conn.execute("INSERT INTO claims (claim) VALUES (?)", (REVOKED_CLAIM,))
 
 
 def _end_claims(state: State) -> None:

@@ -7,8 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from impl.chat import commands
 from impl.chat.commands import CreateUser, Rejected, UserCreated, encode_command
 from impl.chat.node.data_directory import DATABASE, open_chat_directory
+from impl.chat.rules.accounts import REVOKED_CLAIM
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin
 from impl.chat.tests.logs import exported
@@ -364,3 +366,29 @@ def test_a_node_without_its_entries_gives_no_backup(tmp_path):
     with pytest.raises(CannotSave):
         save(stopped_follower(tmp_path, stored=0, applied=0), tmp_path / "saved")
     assert not [*tmp_path.glob("saved*")]
+
+
+@pytest.mark.parametrize("is_claimed", [False, True])
+def test_restore_revokes_pending_claims_and_login_stays_required(tmp_path, is_claimed):
+    user_id = 2 << 22
+    session_id = 3 << 22
+    writes = [
+        commands.AskForSessions("first"),
+        commands.Register("t", "ann", "hash"),
+        commands.LogIn(user_id, "hash", "secret", ""),
+        commands.WriteInSession(session_id, commands.ClaimAdministration(user_id, "first" if is_claimed else "wrong")),
+        commands.OfferClaim("offered", is_requested=is_claimed),
+    ]
+    with closing(ChatStateMachine.open(tmp_path / "old.db", Origin("before", 0, 1))) as old:
+        for index, write in enumerate(writes, 1):
+            old.apply([Entry(index, 1, encode_command(commands.stamped(write, index << 22)))])
+        assert (old.offered_claims, bool(old.auth.administrators)) == ({"offered"}, is_claimed)
+        store = SnapshotStore(RealDisk(), tmp_path / "snapshots", Identity("before", 7))
+        saved = store.save(Base(len(writes), 1, initial_configuration((7,))), old.export_snapshot)
+
+    at = config(tmp_path, 1)
+    restore(at, saved.path)
+    with closing(open_chat_directory(RealDisk(), at, at.data_dir / "chat.db")) as opened:
+        assert opened.machine.needs_sessions
+        assert not opened.machine.offered_claims
+        assert opened.machine.claim == ("" if is_claimed else REVOKED_CLAIM)
