@@ -1,9 +1,11 @@
-"""Runs a system under faults from a test, such as one of pytest."""
+"""Runs a system under faults, or simulates a service, from a test, such as one of pytest."""
 
 from __future__ import annotations
 
+import inspect
 import json
 import os
+import pickle
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -11,6 +13,8 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import Any
 
+from harness.simulation.service.definition import Service
+from harness.simulation.service.loading import import_file
 from impl.runtime.output import EXIT_USAGE
 from impl.runtime.shutdown import parent_death_hook
 
@@ -22,6 +26,16 @@ from {module} import {name} as Base
 
 class {name}(Base):
     pass
+"""
+
+SERVICE_ADAPTER = """import pickle
+import sys
+
+from {loader} import import_file
+
+sys.path[:0] = [path for path in {paths!r} if path not in sys.path]
+module = import_file({file!r}, {module!r})
+service = {expression}
 """
 
 
@@ -55,8 +69,6 @@ def assert_valid_under_faults(
     ``invalid`` or ``unknown``, and ``ValueError`` for wrong arguments.
     """
     __tracebackhide__ = True
-    if isinstance(seeds, range) and (seeds.step != 1 or not seeds):
-        raise ValueError(f"Invalid seeds {seeds!r}; expected one or more consecutive seeds")
     if not isinstance(options or {}, Mapping):
         raise ValueError(f"Invalid options {options!r}; expected a dictionary of names and values")
 
@@ -65,13 +77,51 @@ def assert_valid_under_faults(
         seeds = 1
     flags |= {
         "system": _write_adapter(system, folder) if isinstance(system, type) else os.fspath(system),
-        "seeds": f"{seeds[0]}..{seeds[-1]}" if isinstance(seeds, range) else seeds,
+        "seeds": _seeds_flag(seeds),
         "out": folder,
         "no_shrink": not shrink,
-        "json": True,
     }
-    command = [sys.executable, "-P", "-m", "impl", "harness", "run"]
-    command += [f"--option={name}={value}" for name, value in (options or {}).items()]
+    return _run_campaign(["run", *(f"--option={name}={value}" for name, value in (options or {}).items())], flags)
+
+
+def assert_valid_in_simulation(
+    service: Service | str | os.PathLike[str],
+    *,
+    seeds: int | range | None = None,
+    out: str | os.PathLike[str] = "runs",
+    shrink: bool = True,
+    **flags: object,
+) -> dict[str, Any]:
+    """Simulate a service, given as an object or as for ``--service``. Return the campaign's summary.
+
+    Other keywords are flags of ``telegraft harness simulate``, as in ``minutes=2, jobs=4``. Without ``seeds`` or
+    ``minutes``, seeds 1 to 12 run. Raises ``AssertionError`` with the counterexample if the verdict is ``invalid`` or
+    ``unknown``, and ``ValueError`` for wrong arguments or a mistake in the description of the service.
+    """
+    __tracebackhide__ = True
+    folder = Path(out).absolute()
+    if any(frame.function == import_file.__name__ for frame in inspect.stack(0)):
+        raise ValueError("the simulator imports this file, so call assert_valid_in_simulation only inside a function")
+    if isinstance(service, Service):
+        service = _write_service_adapter(service, sys._getframe(1).f_globals, folder)
+    elif not isinstance(service, str | os.PathLike):
+        raise ValueError(f"Invalid service {service!r}; expected Service(machine, operations) or the path of a file")
+
+    flags |= {"service": os.fspath(service), "seeds": _seeds_flag(seeds), "out": folder, "no_shrink": not shrink}
+    return _run_campaign(["simulate"], flags)
+
+
+def _seeds_flag(seeds: int | range | None) -> int | str | None:
+    if not isinstance(seeds, range):
+        return seeds
+    if seeds.step != 1 or not seeds:
+        raise ValueError(f"Invalid seeds {seeds!r}; expected one or more consecutive seeds")
+    return f"{seeds[0]}..{seeds[-1]}"
+
+
+def _run_campaign(arguments: list[str], flags: Mapping[str, object]) -> dict[str, Any]:
+    __tracebackhide__ = True
+    command = [sys.executable, "-P", "-m", "impl", "harness", *arguments, "--json"]
     for name, value in flags.items():
         command += _arguments(name, value)
 
@@ -89,7 +139,33 @@ def _write_adapter(system: type, folder: Path) -> Path:
     if system.__module__ == "__main__" or system.__qualname__ != system.__name__:
         raise ValueError(f"{system.__qualname__} cannot be imported; define it at the top level of a module")
     text = ADAPTER.format(paths=list(map(os.path.abspath, sys.path)), module=system.__module__, name=system.__name__)
-    path = folder / "adapters" / blake2b(text.encode(), digest_size=6).hexdigest() / f"{system.__name__}.py"
+    return _save_adapter(text, system.__name__, folder)
+
+
+def _write_service_adapter(service: Service, caller: Mapping[str, Any], folder: Path) -> Path:
+    """Write a file that imports the calling module, given by its globals, and finds or rebuilds the service."""
+    if caller["__name__"] == "__main__" or "__file__" not in caller:
+        raise ValueError("a service in the main program cannot be imported; pass the path of its file instead")
+
+    names = [name for name, value in caller.items() if value is service]
+    try:
+        expression = f"module.{names[0]}" if names else f"pickle.loads({pickle.dumps(service)!r})"
+    except (pickle.PicklingError, AttributeError, TypeError) as error:
+        advice = "Define the Service, or else each of its classes and functions, at the top level of a module"
+        raise ValueError(f"the service cannot be passed to another process: {error}. {advice}") from None
+
+    text = SERVICE_ADAPTER.format(
+        loader=import_file.__module__,
+        paths=list(map(os.path.abspath, sys.path)),
+        file=os.path.abspath(caller["__file__"]),
+        module=caller["__name__"],
+        expression=expression,
+    )
+    return _save_adapter(text, "simulated_service", folder)
+
+
+def _save_adapter(text: str, name: str, folder: Path) -> Path:
+    path = folder / "adapters" / blake2b(text.encode(), digest_size=6).hexdigest() / f"{name}.py"
     path.parent.mkdir(parents=True, exist_ok=True)
     (unfinished := path.with_suffix(f".{os.getpid()}")).write_text(text, encoding="utf-8")
     return unfinished.replace(path)

@@ -53,6 +53,7 @@ MODULES = (
     "telegraft.spec.raft",
     "telegraft",
     "telegraft.embedded",
+    "telegraft.simulation",
     "telegraft.state_machine",
 )
 """The modules that the docs import from, and those that define the client's arguments and results. The list records

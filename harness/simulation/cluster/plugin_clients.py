@@ -57,6 +57,8 @@ PROBES = (
 )
 """One request of each kind that the workload sends."""
 
+ADVICE = "Check the file. For a state machine of telegraft.embedded, use --service"
+
 
 def program_problem(program: Path) -> str:
     """Start a state machine and send it one request of each kind. Return why it cannot be simulated, or ""."""
@@ -70,7 +72,7 @@ def program_problem(program: Path) -> str:
                     refusal = f"the state machine {program} refuses {msgspec.json.encode(request).decode()}: {error}"
                     return f"{refusal}. It must accept put, compare and get, as docs/examples/kv.py does"
         except ProcessFailed as failure:
-            return f"the state machine {program} cannot be simulated: its process {failure}. Check the file"
+            return f"the state machine {program} cannot be simulated: its process {failure}. {ADVICE}"
     return ""
 
 

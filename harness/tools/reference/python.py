@@ -25,7 +25,11 @@ CHECKER = {
     "linearizability.recording": "Recording",
     "linearizability.pytest_plugin": "Linearizable",
 }
-EMBEDDED = {"telegraft.embedded": "open_node Options Node StateMachine *", "telegraft.state_machine": "run State"}
+EMBEDDED = {
+    "telegraft.embedded": "open_node Options Node StateMachine *",
+    "telegraft.simulation": "Service Client *",
+    "telegraft.state_machine": "run State",
+}
 
 CLIENTS = ("Client", "SyncClient", "Events", "SyncEvents")
 

@@ -1,0 +1,1 @@
+"""Simulates an embedded state machine with its user's operations. See docs/embedding/simulation.md."""

@@ -1,0 +1,100 @@
+"""Loads the ``Service`` that a plan names: ``FILE``, ``FILE:NAME`` or ``BUILT_IN``."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+from harness.simulation.service.definition import Service
+from harness.simulation.service.diagnosis import ServiceUnusable, described
+
+BUILT_IN = "built-in"
+
+
+def split_reference(reference: str) -> tuple[str, str]:
+    """Return the file and the name in a reference to a service. Either may be empty."""
+    if reference == BUILT_IN:
+        return "", ""
+    file, colon, name = reference.rpartition(":")
+    return (file, name) if colon and name.isidentifier() else (reference, "")
+
+
+def load_service(reference: str) -> Service:
+    """Run the file of a service, and return the service. Raises ``ServiceUnusable``."""
+    if reference == BUILT_IN:
+        from harness.simulation.service.built_in import SERVICE
+
+        return SERVICE
+
+    file, name = split_reference(reference)
+    with blaming(f"{file} cannot be loaded"):
+        module = import_file(file, f"_service_{Path(file).stem.replace('.', '_')}")
+
+    services = {key: value for key, value in vars(module).items() if isinstance(value, Service)}
+    if not services:
+        raise ServiceUnusable(f"{file} has no `service = Service(...)`; see docs/embedding/simulation.md")
+    if not name and len(services) == 1:
+        (name,) = services
+    if name not in services:
+        raise ServiceUnusable(f"choose a service as {file}:NAME, where NAME is one of {', '.join(services)}")
+
+    service = services[name]
+    _check_machine(service.machine)
+    if service.upgrade is not None:
+        _check_machine(service.upgrade)
+    return service
+
+
+def import_file(file: str, name: str) -> ModuleType:
+    """Run a file as the module ``name``. Like a script, it can import the modules beside it."""
+    folder = str(Path(file).absolute().parent)
+    if "." not in name and folder not in sys.path:
+        sys.path.insert(0, folder)
+
+    module = ModuleType(name)
+    module.__file__ = file
+    module.__package__ = name.rpartition(".")[0]
+    sys.modules[name] = module  # dataclasses and pickle look classes up there
+    # Assertions are the user's checks, so they stay even under ``python -O``.
+    exec(compile(Path(file).read_bytes(), file, "exec", dont_inherit=True, optimize=0), vars(module))
+    return module
+
+
+@contextmanager
+def blaming(problem: str) -> Iterator[None]:
+    """Turn an exception of the user's code into ``ServiceUnusable``."""
+    try:
+        yield
+    except (Exception, SystemExit) as error:
+        raise ServiceUnusable(f"{problem}: {described(error)}") from None
+
+
+def _check_machine(factory: Callable[[], Any]) -> None:
+    with blaming("the state machine cannot be created without arguments"):
+        machine = factory()
+        other = factory()
+
+    for name, counts in (("apply", (1, 2)), ("query", (1,)), ("snapshot", (0,)), ("restore", (1,))):
+        method = getattr(machine, name, None)
+        if not callable(method) or inspect.iscoroutinefunction(method):
+            raise ServiceUnusable(f"{type(machine).__name__} needs a synchronous method {name}()")
+        if not any(_takes(method, count) for count in counts):
+            expected = " or ".join(map(str, counts))
+            raise ServiceUnusable(f"{type(machine).__name__}.{name}() must have {expected} parameters besides self")
+    if machine is other:
+        raise ServiceUnusable("each node needs its own state machine, but the function returns the same object twice")
+
+
+def _takes(method: Callable[..., object], count: int) -> bool:
+    try:
+        inspect.signature(method).bind(*[None] * count)
+    except TypeError:
+        return False
+    except ValueError:
+        pass  # a compiled method has no signature
+    return True

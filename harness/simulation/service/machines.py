@@ -1,0 +1,137 @@
+"""Runs production embedded nodes on the simulated machines."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any, TypeVar, cast
+
+from harness.simulation.cluster.machines import (
+    CLUSTER_NAME,
+    DATA_DIR,
+    PEER_PORT,
+    Machine,
+    NodeProcess,
+    SimulatedCluster,
+    node_host,
+)
+from harness.simulation.disk import SimulatedDisk
+from harness.simulation.service.committed_commands import CommittedCommands, ObservedMachine
+from impl.embedded.backup import restore_node
+from impl.embedded.config import EmbeddedConfig, configure
+from impl.embedded.lifecycle import run_node
+from impl.embedded.member import EmbeddedMember
+from impl.embedded.node import Node
+from impl.node import reasons
+from impl.node.service import NotDone, OutcomeUnknown
+
+KEEP_RESPONSE_BYTES = 2**40
+"""Clients retry until they have a result, so none may be dropped."""
+
+T = TypeVar("T")
+
+
+def peer_address(node_id: int) -> str:
+    return f"{node_host(node_id)}:{PEER_PORT}"
+
+
+class _Server:
+    """The parts of a chat node's server that do not concern the chat, which are all that generic checks use."""
+
+    def __init__(self, member: EmbeddedMember) -> None:
+        self.node = self
+        self.network = member.network
+        self.raft = member.raft
+        self.config = member.config
+        self.status = member.raft.status
+
+
+class ServiceMachine(Machine):
+    """A host whose program opens an embedded node, and closes it at SIGTERM."""
+
+    cluster: ServiceCluster
+
+    def __init__(self, cluster: SimulatedCluster, node_id: int) -> None:
+        super().__init__(cluster, node_id)
+        self._open: tuple[NodeProcess, Node] | None = None
+
+    def config(self) -> EmbeddedConfig:
+        members = (self.node_id,) if self.joins else self.cluster.initial_members
+        options = {
+            "cluster": self.cluster.name,
+            "version": self.cluster.version_of(self.node_id),
+            "keep_response_bytes": KEEP_RESPONSE_BYTES,
+        }
+        peers = {member: peer_address(member) for member in members}
+        return configure(self.node_id, peers, DATA_DIR, self.cluster.options | options)
+
+    def restore(self, backup: bytes) -> None:
+        """Give the stopped machine a new disk, with a data directory that is restored from a backup."""
+        file = Path("/backup")
+        self.disk = SimulatedDisk(self._random.getrandbits(32))
+        self.disk.put(file, backup)
+        restore_node(self.config(), file, self._environment(NodeProcess(self)))
+        self.disk = self.disk.crash(self._random)  # a finished restore must be durable
+
+    async def _serve(self, process: NodeProcess) -> None:
+        config = self.config()
+        machine = ObservedMachine(self.cluster.commands, process, config.version)
+
+        def on_start(member: EmbeddedMember) -> None:
+            if process.has_ended:
+                return  # it was killed during its recovery
+            process.server = cast("Any", _Server(member))
+            machine.observe(member.replica)
+            for observe in self.cluster.on_start:
+                observe(process)
+
+        async with run_node(machine, config, self._environment(process), on_start=on_start) as node:
+            with process.signals.receiver(signal.SIGTERM) as signals:
+                if not process.has_ended:
+                    self._open = (process, node)
+                await anext(signals)
+
+    @property
+    def is_open(self) -> bool:
+        return self._open is not None and self._open[0] is self.process
+
+    async def call(self, function: Callable[[Node], Awaitable[T]]) -> T:
+        """Make a call in the program on this machine. If that is killed meanwhile, the outcome is unknown."""
+        if self._open is None or not self.is_open:
+            raise NotDone(reasons.STOPPED, "its program is not running")
+
+        process, node = self._open
+        try:
+            with process.entered():
+                result = await function(node)
+        except Exception:
+            if not process.has_ended:
+                raise
+        if process.has_ended:
+            raise OutcomeUnknown("its program has ended")
+        return result
+
+
+class ServiceCluster(SimulatedCluster):
+    """A cluster of embedded nodes. Call ``install`` before it runs."""
+
+    machine_class = ServiceMachine
+    runs_chat = False
+
+    def install(self, commands: CommittedCommands, version: int, name: str = CLUSTER_NAME) -> None:
+        """Choose the program of all machines."""
+        self.commands = commands
+        self.name = name
+        self.version = version
+        self.upgraded: set[int] = set()
+        """The machines that have the next version, while an upgrade is in progress."""
+        self.members = list(self.initial_members)
+        """The nodes that the operator has added and not removed."""
+
+    def version_of(self, node_id: int) -> int:
+        """Return the version with which a machine's program starts."""
+        return self.version + 1 if node_id in self.upgraded else self.version
+
+    def machine(self, node_id: int) -> ServiceMachine:
+        return cast("ServiceMachine", self.machines[node_id])

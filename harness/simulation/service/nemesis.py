@@ -1,0 +1,62 @@
+"""Executes the faults and operator actions of a plan on an embedded cluster."""
+
+from __future__ import annotations
+
+import trio
+
+from harness.simulation.cluster.faults import FAULT_KINDS
+from harness.simulation.cluster.machines import SimulatedCluster
+from harness.simulation.cluster.nemesis import Nemesis
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.faults.injection import Injection
+from harness.simulation.runtime.scheduler import wait_out
+from harness.simulation.service.clients import ServiceClients
+from harness.simulation.service.operators import SERVICE_ACTIONS, ServiceOperator
+
+
+class ServiceNemesis(Nemesis):
+    """Times and aims faults as for the chat, with an operator who needs no HTTP."""
+
+    def __init__(self, plan: Plan, clients: ServiceClients) -> None:
+        super().__init__(plan, clients.cluster, clients.journal)
+        self._service_cluster = clients.cluster
+        self.operator = ServiceOperator(clients.cluster, clients)
+        self.limit_s = self._liveness.limit_s
+        """The time in which a healthy cluster must recover."""
+        self._unfinished: list[str] = []  # the kinds of the actions that run or wait
+        self._turn = trio.StrictFIFOLock()
+
+    def _set_up_operator(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
+        """Leave out the chat's operator."""
+
+    async def settle(self) -> None:
+        await self._liveness.wait_until_settled(lambda: self._service_cluster.members)
+
+    async def run_and_heal(self) -> None:
+        """Inject each fault at its time. Then heal them, and wait for the operator and the cluster."""
+        await self._run_faults(None)
+        self.operator.has_faults = False
+        self.operator.outage.close()
+        for machine in self._cluster.machines.values():
+            machine.set_clock(0)
+        await self.supervisor.wait_until_undisturbed([*self._cluster.machines])
+
+        limit_s = self.limit_s * (len(self._unfinished) + 1)
+        if await wait_out(lambda: self._unfinished, limit_s):
+            detail = f"{limit_s:g} s after the last fault, the operator's {self._unfinished[0]} is not done"
+            self._journal.fail("liveness", f"{detail}: {self.operator.problem}")
+        await self.settle()
+
+    async def _execute(self, injection: Injection) -> None:
+        kind = injection.fault.kind
+        if kind in SERVICE_ACTIONS:
+            self._unfinished.append(kind)
+            self._cluster.nursery.start_soon(self._act, injection)  # the end of the faults does not cancel it
+        else:
+            await FAULT_KINDS[kind](injection)
+
+    async def _act(self, injection: Injection) -> None:
+        async with self._turn:
+            await SERVICE_ACTIONS[injection.fault.kind](self.operator, injection)
+        self._unfinished.remove(injection.fault.kind)

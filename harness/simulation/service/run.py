@@ -1,0 +1,153 @@
+"""Runs one plan on embedded nodes.
+
+The clients work under the faults, then on the healed cluster, and then on a new one that is restored from its backup.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import trio
+from msgspec.structs import replace
+
+from harness.randomness import substream
+from harness.simulation.cluster.machines import NodeProcess
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.run import MAX_OVERTIME_S, Simulation, new_cluster
+from harness.simulation.runtime.guard import forbid_escapes
+from harness.simulation.runtime.scheduler import VirtualClock, wait_out
+from harness.simulation.service import coverage
+from harness.simulation.service.clients import ServiceClients
+from harness.simulation.service.committed_commands import CommittedCommands
+from harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
+from harness.simulation.service.history import model_of
+from harness.simulation.service.loading import BUILT_IN, load_service
+from harness.simulation.service.machines import ServiceCluster
+from harness.simulation.service.nemesis import ServiceNemesis
+from harness.simulation.service.operators import Backup
+from harness.simulation.service.other_process import check_in_other_process
+from impl.node.comparison import SNAPSHOTS_DIFFER
+
+HEALTHY_COMMANDS = 8
+"""The commands on a healthy cluster, because the faults may have prevented all earlier ones."""
+
+
+class ServiceSimulation(Simulation):
+    """A simulation with the same machines, faults and checks of Raft, and a service in place of the chat."""
+
+    def __init__(self, plan: Plan, folder: Path) -> None:
+        self.plan = plan
+        self.clock = VirtualClock()
+        self.journal = Journal(self.clock)
+        self._folder = folder
+
+    def run(self, out: Path) -> None:
+        try:
+            with _seeded_global_generator(self.plan.seed):
+                self._run(out)
+        except ServiceUnusable as error:
+            self.journal.fail(UNUSABLE, str(error))
+        self.journal.conclude()
+
+    def _run(self, out: Path) -> None:
+        plan = self.plan
+        service = load_service(plan.service)
+        model = None if service.model is None else model_of(service.model)
+        self._commands = CommittedCommands(service, self.clock, self.journal)
+        if self.journal.failure is not None:
+            return
+
+        cluster = self._new_cluster(plan, "first")
+        cluster.install(self._commands, service.version)
+        cluster.explanations.append(self._explains)
+        self._clients = ServiceClients(plan, cluster, self.journal)
+        self._nemesis = ServiceNemesis(plan, self._clients)
+        self.cluster = cluster
+        self.nemesis = self._nemesis
+        self._observe_nodes(plan, cluster)
+
+        history = self._clients.history
+        self._simulate(out, history.file)
+        self.operations = history.recorder.operations_completed
+        if self.journal.failure is None and plan.hash_seed:
+            with self._commands.diagnosing():
+                check_in_other_process(plan.service, self._commands.reference, plan.hash_seed, self._folder)
+        if self.journal.failure is None and model is not None:
+            history.check(model, self.journal)
+
+    def _new_cluster(self, plan: Plan, name: str) -> ServiceCluster:
+        cluster = new_cluster(ServiceCluster, plan, self.clock, self._folder / name)
+        cluster.network.on_send.append(self._digest_segment)
+        return cluster
+
+    def _explains(self, _process: NodeProcess, _message: str, fields: Mapping[str, Any]) -> bool:
+        """A user's equal states may have different snapshots. The reference checks that they are equal."""
+        return fields.get("alarm") == SNAPSHOTS_DIFFER.name and self.plan.service != BUILT_IN
+
+    async def _main(self) -> None:
+        with forbid_escapes(), self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._clients.run)
+                async with self.cluster.running():
+                    await self._nemesis.settle()
+                    self._clients.resume()
+                    await self._nemesis.run_and_heal()
+                    await self._serve_without_faults()
+                    await self._check_at_rest()
+                    backup = await self._last_backup() if self.plan.restored_voters else None
+                if backup is not None:
+                    await self._restore(backup)
+                nursery.cancel_scope.cancel()
+
+    async def _serve_without_faults(self) -> None:
+        """Let the clients make a few more calls, and require that all their calls end."""
+        limit_s = self._nemesis.limit_s
+        wanted = len(self._commands.by_index) + HEALTHY_COMMANDS
+        self._clients.resume()
+        await wait_out(lambda: len(self._commands.by_index) < wanted, limit_s)
+        await self._clients.pause(limit_s)
+
+    async def _check_at_rest(self) -> None:
+        await self._nemesis.settle()
+        if self.plan.service == BUILT_IN:  # its equal states have equal bytes
+            await self._raft.check_final_states()
+
+    async def _last_backup(self) -> Backup | None:
+        operator = self._nemesis.operator
+        with trio.move_on_after(self._nemesis.limit_s):
+            backup = await operator.back_up(substream(self.plan.seed, "last backup"))
+            # A call that the operations have canceled may still have been committed after the backup.
+            return backup if backup.last_index >= max(self._commands.by_index, default=0) else None
+        self.journal.fail("liveness", f"a healthy cluster takes no backup: {operator.problem}")
+        return None
+
+    async def _restore(self, backup: Backup) -> None:
+        """Move the clients to a new cluster, which must continue where the first has stopped."""
+        plan = replace(self.plan, voters=self.plan.restored_voters, clock_errors_ms=())
+        cluster = self._new_cluster(plan, "restored")
+        cluster.install(self._commands, self._clients.cluster.version, "restored")
+        self.journal.note("operator", "the operator restores the backup as a new cluster", *cluster.members)
+        for node_id in cluster.members:
+            cluster.machine(node_id).restore(backup.content)
+
+        self._commands.continue_from(backup.last_index)
+        self._clients.cluster = cluster
+        async with cluster.running():
+            await self._serve_without_faults()
+        self.journal.coverage[coverage.RESTORED] += 1
+
+
+@contextmanager
+def _seeded_global_generator(seed: int) -> Iterator[None]:
+    """Make a run repeatable even if its operations use the module ``random`` in place of their client's generator."""
+    state = random.getstate()
+    random.seed(seed)
+    try:
+        yield
+    finally:
+        random.setstate(state)
