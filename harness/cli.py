@@ -393,6 +393,10 @@ def simulate_command(
     minutes: Minutes = None,
     jobs: Jobs = None,
     bug: Annotated[str, typer.Option("--bug", help=f"Inject a bug: {', '.join(DEMONSTRATED)}, {FALSE_FAILURE}.")] = "",
+    service: Annotated[
+        str | None,
+        typer.Option("--service", metavar="FILE[:NAME]", help="Simulate the embedded service that a file describes."),
+    ] = None,
     state_machine: StateMachine = None,
     scheduler: Scheduler = None,
     keep_going: KeepGoing = False,
@@ -419,14 +423,18 @@ def simulate_command(
         telegraft harness simulate
         telegraft harness simulate --seeds 1..20 --bug early-ack
         telegraft harness simulate --minutes 30 --keep-going
+        telegraft harness simulate --service my_simulation.py
     """
-    from harness.campaign.simulated.processes import FORK_SERVER
+    from harness.campaign.simulated.processes import FORK_SERVER, SERVICE_FORK_SERVER
 
+    if service is not None and (state_machine or guided or bug):
+        raise typer.BadParameter("it excludes --state-machine, --guided and --bug", param_hint="--service")
+    service = "" if service is None else _absolute_service(service)
     if scheduler is None:
-        FORK_SERVER.start()  # it warms up during the imports below
+        (SERVICE_FORK_SERVER if service else FORK_SERVER).start()  # it warms up during the imports below
     from harness.campaign.cli import choose_seeds
     from harness.campaign.simulated.campaign import Campaign
-    from harness.campaign.simulated.cli import DEFAULT_BUDGET_S, DEFAULT_SEEDS, simulate
+    from harness.campaign.simulated.cli import DEFAULT_BUDGET_S, DEFAULT_SEEDS, DEFAULT_SERVICE_SEEDS, simulate
     from harness.simulation.cluster.plugin_clients import program_problem
     from model_checks.mutants.node import BUGS
 
@@ -437,11 +445,13 @@ def simulate_command(
             raise typer.BadParameter(problem, param_hint="--state-machine")
 
     is_default = seeds is None and minutes is None
-    chosen = (DEFAULT_SEEDS, DEFAULT_BUDGET_S) if is_default else choose_seeds(seeds, minutes)
+    default_seeds = DEFAULT_SERVICE_SEEDS if service else DEFAULT_SEEDS
+    until_covered = is_default and not bug and not service
+    chosen = (default_seeds, DEFAULT_BUDGET_S) if is_default else choose_seeds(seeds, minutes)
     if guided is None:
-        guided = minutes is not None
+        guided = minutes is not None and not service
     status = simulate(
-        Campaign(*chosen, bug, program, keep_going, until_covered=is_default and not bug, guided=guided),
+        Campaign(*chosen, bug, program, keep_going, until_covered=until_covered, guided=guided, service=service),
         jobs=jobs,
         scheduler=scheduler,
         out=out,
@@ -452,6 +462,16 @@ def simulate_command(
         shrink_s=0 if no_shrink else SHRINK_S,
     )
     raise typer.Exit(status)
+
+
+def _absolute_service(service: str) -> str:
+    """Return a reference to a service that holds in any working directory. Raises ``BadParameter``."""
+    from harness.simulation.service.loading import split_reference
+
+    file, name = split_reference(service)
+    if not Path(file).is_file():
+        raise typer.BadParameter(f"{file or service!r} is not a file", param_hint="--service")
+    return str(Path(file).resolve()) + (f":{name}" if name else "")
 
 
 @harness_app.command("new-system")

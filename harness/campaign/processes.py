@@ -19,7 +19,7 @@ import sys
 import threading
 import traceback
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -113,9 +113,10 @@ def _receive(connection: Connection) -> Any:
 class ForkServer:
     """The caller's handle on its fork server, which runs until the caller exits. Thread-safe."""
 
-    def __init__(self, *warm_up: Callable[[], None]) -> None:
+    def __init__(self, *warm_up: Callable[[], None], environment: Mapping[str, str] | None = None) -> None:
         """The server imports and calls the functions in ``warm_up`` one after the other."""
         self._warm_up = [f"{step.__module__}:{step.__name__}" for step in warm_up]
+        self._environment = environment or {}
         self._lock = threading.RLock()
         self._process: subprocess.Popen[bytes] | None = None
         atexit.register(self.stop)
@@ -135,6 +136,7 @@ class ForkServer:
                     [sys.executable, "-P", "-c", program],
                     stdin=subprocess.PIPE,  # never written to: its end tells every supervisor to stop
                     stdout=subprocess.DEVNULL,
+                    env={**os.environ, **self._environment},
                     pass_fds=[theirs.fileno()],
                     start_new_session=True,  # Ctrl-C must not interrupt the cleanup
                 )

@@ -31,6 +31,9 @@ from harness.simulation.cluster.draw import CYCLE, draw_plan
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.code_coverage import CodeCoverage, coverage_of
+from harness.simulation.service import coverage as service_coverage
+from harness.simulation.service.diagnosis import UNUSABLE, ServiceUnusable
+from harness.simulation.service.loading import split_reference
 from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
 
@@ -49,6 +52,7 @@ VERSIONS_FILE = "versions.json"
 
 class Summary(BaseSummary, kw_only=True):
     counterexample: Counterexample | None = None
+    service: str = ""
     guided: bool = False
     code: CodeCoverage | None = None
     """None if the campaign was too short to have every theme, or ran a user's state machine."""
@@ -83,6 +87,17 @@ class Campaign:
     """Whether to stop once every required event has occurred."""
     guided: bool = False
     """Whether every second cycle of seeds gives way to variants of the plans that reached new code."""
+    service: str = ""
+
+    def required_events(self) -> tuple[str, ...]:
+        if self.plan:
+            return (service_coverage.COMMAND_SUCCEEDED,) if self.service else ()
+        if self.service:
+            return service_coverage.COVERAGE
+        return required_events(has_state_machine=bool(self.state_machine))
+
+    def _draw(self, seed: int) -> Plan:
+        return draw_plan(seed, bug=self.bug, state_machine=self.state_machine, service=self.service)
 
     def results(self, runner: Runner[Plan, Outcome], corpus: Corpus) -> Results[Plan, Outcome]:
         """Run the plans, and yield their results in order. The caller adds each to ``corpus``.
@@ -93,7 +108,7 @@ class Campaign:
 
         def plans(seeds: range, variants: dict[int, Plan]) -> Iterator[Plan]:
             for seed in seeds:
-                yield self.plan or variants.get(seed) or draw_plan(seed, bug=self.bug, state_machine=self.state_machine)
+                yield self.plan or variants.get(seed) or self._draw(seed)
                 if time.monotonic() >= deadline:
                     return
 
@@ -125,11 +140,19 @@ class Campaign:
             words += ["--bug", self.bug]
         if self.state_machine:
             words += ["--state-machine", self.state_machine]
+        if self.service:
+            words += ["--service", self.service]
         if self.keep_going:
             words.append("--keep-going")
         if self.guided:
             words.append("--guided")
         return shlex.join(words)
+
+
+def program_of(subject: Campaign | Plan) -> str:
+    """Return the user's file that is simulated, or ""."""
+    file, _ = split_reference(subject.service)
+    return file or subject.state_machine
 
 
 def run_campaign(
@@ -138,13 +161,16 @@ def run_campaign(
     folder: RunFolder,
     on_progress: Callable[[Summary], None] = lambda _: None,
 ) -> Summary:
-    """Run the campaign's plans with ``runner``, and record it in ``folder``. Ctrl-C ends it early, with a summary."""
-    required = () if campaign.plan else required_events(has_state_machine=bool(campaign.state_machine))
+    """Run the campaign's plans with ``runner``, and record it in ``folder``. Ctrl-C ends it early, with a summary.
+
+    Raises ``ServiceUnusable`` if a run shows a mistake in the description of a service.
+    """
     summary = Summary(
         first_seed=campaign.seeds[0],
         bug=campaign.bug,
         state_machine=campaign.state_machine,
-        coverage=dict.fromkeys(required, 0),
+        service=campaign.service,
+        coverage=dict.fromkeys(campaign.required_events(), 0),
         run_dir=str(folder.path),
         guided=campaign.guided,
     )
@@ -153,6 +179,10 @@ def run_campaign(
 
     def add(plan: Plan, result: Outcome | NoResult) -> bool:
         """Count a result, and return whether the campaign can end early."""
+        if isinstance(result, Outcome) and campaign.service:
+            _check_usable(result, summary)
+            if not campaign.plan:
+                _require_listed_events(result, summary)
         _add_to_summary(summary, plan, result, folder)
         if isinstance(result, Outcome):
             corpus.add(plan, result)
@@ -178,8 +208,21 @@ def run_campaign(
         summary.verdict, summary.reason = _check_coverage(summary, campaign)
 
     folder.write_json(folder.verdict, summary)
-    _save_digest(summary.digest, campaign.state_machine, folder, folder.path)
+    _save_digest(summary.digest, program_of(campaign), folder, folder.path)
     return summary
+
+
+def _check_usable(outcome: Outcome, summary: Summary) -> None:
+    """Raise ``ServiceUnusable`` for a mistake in a service's description, unless a real failure is already known."""
+    failure = outcome.failure
+    if failure is not None and failure.property == UNUSABLE and not summary.failures:
+        raise ServiceUnusable(f"with seed {outcome.seed}, {failure.detail}" if failure.time_s else failure.detail)
+
+
+def _require_listed_events(outcome: Outcome, summary: Summary) -> None:
+    for event in outcome.coverage:
+        if event.startswith(service_coverage.PREFIX):
+            summary.coverage.setdefault(event, 0)
 
 
 def _add_to_summary(summary: Summary, plan: Plan, result: Outcome | NoResult, folder: RunFolder) -> None:
@@ -219,12 +262,12 @@ def _add_to_summary(summary: Summary, plan: Plan, result: Outcome | NoResult, fo
 def save_plan(plan: Plan, outcome: Outcome | None, folder: RunFolder, path: Path) -> None:
     """Write a plan and the digest of its run into ``path``, a folder of the campaign."""
     folder.write_json(path / PLAN_FILE, plan)
-    _save_digest(outcome.digest if outcome else "", plan.state_machine, folder, path)
+    _save_digest(outcome.digest if outcome else "", program_of(plan), folder, path)
 
 
-def _save_digest(digest: str, state_machine: str, folder: RunFolder, path: Path) -> None:
+def _save_digest(digest: str, program: str, folder: RunFolder, path: Path) -> None:
     (path / DIGEST_FILE).write_text(f"{digest}\n")
-    folder.write_json(path / VERSIONS_FILE, versions(state_machine))
+    folder.write_json(path / VERSIONS_FILE, versions(program))
 
 
 def _save(plan: Plan, outcome: Outcome | None, folder: RunFolder) -> Path:
@@ -270,6 +313,8 @@ def _check_coverage(summary: Summary, campaign: Campaign) -> tuple[Verdict, str]
     if len(missing) > MISSING_EVENTS_NAMED:
         named += f"; and {len(missing) - MISSING_EVENTS_NAMED} more"
     advice = "Run more seeds with --seeds or --minutes"
+    if any(event.startswith(service_coverage.PREFIX) for event in missing):
+        advice = "Check that the operations make calls that the state machine accepts, or run more seeds"
     if campaign.until_covered and summary.seeds < len(campaign.seeds):
         advice = f"The {campaign.budget_s:g} s ran out first; without a limit: {campaign.command(campaign.seeds)}"
     return Verdict.UNKNOWN, f"{passed}, but {plural(len(missing), 'required event')} never occurred: {named}. {advice}"

@@ -19,19 +19,22 @@ from harness.campaign.cli import (
 )
 from harness.campaign.processes import Runner
 from harness.campaign.simulated import replay
-from harness.campaign.simulated.campaign import Campaign, Summary, run_campaign
+from harness.campaign.simulated.campaign import Campaign, Summary, program_of, run_campaign
 from harness.campaign.simulated.counterexample import as_text
 from harness.campaign.simulated.processes import run_plans
 from harness.campaign.simulated.report import write_report
 from harness.run.run_folder import NotARunFolder, RunFolder, mark_latest, new_folder
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.service.diagnosis import ServiceUnusable
 from impl.runtime.output import ERROR, print_error
 from impl.runtime.shutdown import sigterm_as_interrupt
 from linearizability.report.formatting import plural
 
 DEFAULT_SEEDS = range(1, 61)
 """The default campaign runs these until every required event has occurred."""
+
+DEFAULT_SERVICE_SEEDS = range(1, 13)
 
 DEFAULT_BUDGET_S = 90.0
 """About twice the time in which two cores reach every required event."""
@@ -56,7 +59,7 @@ def simulate(
     """
     jobs = jobs or usable_cores()
     original_digest = replay.recorded_digest(original) if original else ""
-    runner = choose_runner(run_plans, jobs, scheduler, campaign.state_machine)
+    runner = choose_runner(run_plans, jobs, scheduler, program_of(campaign))
 
     try:
         folder = new_folder(out, "replay" if original else "simulate", campaign.seeds[0])
@@ -67,13 +70,15 @@ def simulate(
         summary = _run_and_explain(campaign, runner, folder, jobs, shrink_s)
         if report:
             write_report(folder.path)
+    except ServiceUnusable as error:
+        return print_error(str(error))
     except OSError as error:
         return print_error(f"the campaign cannot be run or recorded: {error}. Check --out and --jobs")
 
     details = "\n".join(_details(summary, campaign.plan, report=report))
     if original and original_digest and not shrink_s:
         digest = replay.recorded_digest(folder.path) if campaign.plan else summary.digest
-        repetition = replay.describe_repetition(original, original_digest, digest, campaign.state_machine)
+        repetition = replay.describe_repetition(original, original_digest, digest, program_of(campaign))
         details += f"\n{'run':12}{repetition}"
     if original and shrink_s and summary.verdict == "valid":
         details = f"The plan does not fail, so there is nothing to shrink.\n\n{details}"

@@ -8,6 +8,8 @@ import signal
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
+from importlib import import_module
+from itertools import chain
 from multiprocessing.connection import Connection
 from pathlib import Path
 
@@ -18,6 +20,7 @@ from harness.chat.workloads.subscribers import Behavior
 from harness.simulation.cluster.outcome import Failure, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.code_coverage import instrument_imports, reached_so_far
+from harness.simulation.service.loading import BUILT_IN
 
 WARM_UP = Plan(seed=5, duration_s=0.2, voters=2, auth="sessions", clients=1, subscribers=(Behavior(),))
 """Imports what most plans need. With this seed, that includes the transport of httpx2."""
@@ -40,7 +43,11 @@ DEFAULT_SANDBOX = Sandbox()
 
 def run_plans(plans: Iterable[Plan], jobs: int, sandbox: Sandbox = DEFAULT_SANDBOX) -> Results[Plan, Outcome]:
     """Simulate up to ``jobs`` plans at a time, and yield each with its result, in order."""
-    return run_in_processes(plans, jobs, FORK_SERVER, partial(run_in_child, sandbox))
+    remaining = iter(plans)
+    first = next(remaining, None)
+    if first is not None:
+        server = FORK_SERVER if first.service in ("", BUILT_IN) else SERVICE_FORK_SERVER
+        yield from run_in_processes(chain([first], remaining), jobs, server, partial(run_in_child, sandbox))
 
 
 def warm_up() -> None:
@@ -53,7 +60,14 @@ def warm_up() -> None:
         run_plan(WARM_UP)
 
 
+def warm_up_for_services() -> None:
+    import_module("harness.simulation.service.run")
+
+
 FORK_SERVER = ForkServer(instrument_imports, warm_up)
+
+SERVICE_FORK_SERVER = ForkServer(warm_up_for_services, environment={"PYTHONHASHSEED": "0", "PYTHONOPTIMIZE": ""})
+"""For a user's service, which must replay exactly even if it iterates over sets, and whose checks are assertions."""
 
 
 def run_in_child(sandbox: Sandbox, plan: Plan, *callers: Connection) -> Outcome | NoResult:

@@ -67,9 +67,13 @@ def load_campaign(path: Path, *, needs_plan: bool = False) -> Campaign:
     if not needs_plan and path.is_dir() and not (path / PLAN_FILE).exists():
         summary = load_summary(path, Summary)
         seeds = range(summary.first_seed, summary.first_seed + max(summary.seeds, 1))
-        return Campaign(seeds, bug=summary.bug, state_machine=summary.state_machine, guided=summary.guided)
+        return Campaign(
+            seeds, bug=summary.bug, state_machine=summary.state_machine, guided=summary.guided, service=summary.service
+        )
     plan = load_plan(path)
-    return Campaign(range(plan.seed, plan.seed + 1), bug=plan.bug, state_machine=plan.state_machine, plan=plan)
+    return Campaign(
+        range(plan.seed, plan.seed + 1), bug=plan.bug, state_machine=plan.state_machine, plan=plan, service=plan.service
+    )
 
 
 def recorded_digest(path: Path) -> str:

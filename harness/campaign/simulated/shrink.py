@@ -21,7 +21,9 @@ from harness.simulation.cluster.validation import check_plan
 
 MIN_DURATION_S = 0.2
 
-FIXED = frozenset({"seed", "theme", "variant", "timing_seed", "duration_s", "faults", "mode", "bug", "state_machine"})
+FIXED = frozenset(
+    {"seed", "theme", "variant", "timing_seed", "duration_s", "faults", "mode", "bug", "state_machine", "service"}
+)
 """Fields that are not reset to their defaults: they have a pass of their own, or say what is being tested."""
 
 FIXED_IF_CALM = frozenset({"voters", "learners", "attempt_timeout_s", "operation_timeout_s"})
@@ -29,6 +31,12 @@ FIXED_IF_CALM = frozenset({"voters", "learners", "attempt_timeout_s", "operation
 
 COUNTS = frozenset({"voters", "clients", "rate_per_client"})
 """Fields whose values below the default are simpler still."""
+
+
+def _without_other_process(plan: Plan) -> Iterator[Plan]:
+    """Comes first, because that process would cost each later attempt more than a short run does."""
+    if plan.hash_seed:
+        yield replace(plan, hash_seed=0)
 
 
 def _shorter_runs(plan: Plan) -> Iterator[Plan]:
@@ -104,7 +112,15 @@ def _is_valid(plan: Plan) -> bool:
     return True
 
 
-PASSES = (_shorter_runs, _fewer_faults, _fewer_steps, _simpler_fields, _shorter_runs, _simpler_faults)
+PASSES = (
+    _without_other_process,
+    _shorter_runs,
+    _fewer_faults,
+    _fewer_steps,
+    _simpler_fields,
+    _shorter_runs,
+    _simpler_faults,
+)
 
 
 class Shrinker(BaseShrinker[Plan, Outcome]):

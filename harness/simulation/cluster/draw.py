@@ -11,6 +11,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.service.plans import draw_embedded, draw_service_plan
 from harness.simulation.themes import disks, episodes, general, operations, storm, tour
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
@@ -29,6 +30,8 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     # the API
     "episodes": episodes.draw_episodes,
     "tour": tour.draw_tour,
+    # embedded nodes
+    "embedded": draw_embedded,
 }
 """Each function takes the seed and its *turn*: the number of lower seeds that have the same theme."""
 
@@ -39,8 +42,11 @@ CYCLE = (
 """The theme of a seed, by its remainder."""
 
 
-def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
+def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str = "") -> Plan:
     """Return the plan for a seed."""
+    if service:
+        return replace(draw_service_plan(seed, service), bug=bug)
+
     cycles, remainder = divmod(seed, len(CYCLE))
     theme = CYCLE[remainder]
     if state_machine:

@@ -100,13 +100,13 @@ class Nemesis:
             session = await client.log_in(ADMINISTRATOR, PASSWORD)
         self._operator.http.headers["Authorization"] = f"Bearer {session.token}"
 
-    async def _run_faults(self, clients: Clients) -> None:
+    async def _run_faults(self, clients: Clients | None) -> None:
         """Run each fault in its own task until the plan's duration has passed."""
         with trio.move_on_after(self._plan.duration_s):  # a canceled fault heals itself
             async with trio.open_nursery() as nursery:
                 for fault in self._plan.faults:
                     nursery.start_soon(self._inject, fault, trio.current_time())
-                    if fault.load:
+                    if fault.load and clients is not None:
                         nursery.start_soon(self._send_burst, fault, clients)
                 await trio.sleep_forever()
 
@@ -145,6 +145,10 @@ class Nemesis:
             return  # the target's machine has not been added yet
 
         injection = Injection(fault, self._cluster, self.supervisor, self._journal, target, random, occasion=occasion)
+        await self._execute(injection)
+
+    async def _execute(self, injection: Injection) -> None:
+        fault = injection.fault
         injection.is_action = fault.kind in ALL_ACTIONS
         try:
             if fault.kind in FAULT_KINDS:

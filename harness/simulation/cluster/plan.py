@@ -101,3 +101,10 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     """The name of an injected bug, as for ``--bug``."""
     state_machine: str = ""
     """The path of a user's state machine, as for ``--state-machine``."""
+
+    service: str = ""
+    """The embedded service that the nodes run in place of the chat, as for ``--service``."""
+    restored_voters: int = 0
+    """The size of the cluster that is restored from the service's backup at the end; 0 for none."""
+    hash_seed: int = 0
+    """The ``PYTHONHASHSEED`` of a process that repeats the service's commands at the end; 0 for none."""

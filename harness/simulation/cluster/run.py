@@ -11,7 +11,9 @@ import tempfile
 import time
 import traceback
 from contextlib import nullcontext
+from io import BytesIO
 from pathlib import Path
+from typing import TypeVar
 
 import trio
 
@@ -59,6 +61,8 @@ MAX_OVERTIME_S = 300.0
 COMPANION_KILL_RATE = 0.1
 """The share of its batches and commits after which a separate state-machine process dies, while faults last."""
 
+C = TypeVar("C", bound=SimulatedCluster)
+
 
 def scratch_folder(parent: Path | None = None) -> tempfile.TemporaryDirectory[str]:
     """Create a temporary folder in ``parent``; by default in memory, if possible."""
@@ -74,7 +78,7 @@ def run_plan(plan: Plan, out: Path | None = None, *, scratch: Path | None = None
         scratch_folder(scratch) as folder,
         injected(BUGS[plan.bug]) if plan.bug else nullcontext(),
     ):
-        simulation = Simulation(plan, Path(folder))
+        simulation = _new_simulation(plan, Path(folder))
         simulation.run(out or Path(folder))
 
     journal = simulation.journal
@@ -84,20 +88,28 @@ def run_plan(plan: Plan, out: Path | None = None, *, scratch: Path | None = None
         digest=journal.digest.hexdigest(),
         faults=dict(sorted(journal.faults.items())),
         coverage=dict(sorted(journal.coverage.items())),
-        operations=simulation.clients.recorder.operations_completed,
+        operations=simulation.operations,
         simulated_s=simulation.clock.now,
         cpu_s=time.process_time() - started_s,
         events=tuple(journal.events),
     )
 
 
-def _new_cluster(plan: Plan, clock: VirtualClock, folder: Path) -> SimulatedCluster:
+def _new_simulation(plan: Plan, folder: Path) -> Simulation:
+    if not plan.service:
+        return Simulation(plan, folder)
+    from harness.simulation.service.run import ServiceSimulation  # it extends this module
+
+    return ServiceSimulation(plan, folder)
+
+
+def new_cluster(kind: type[C], plan: Plan, clock: VirtualClock, folder: Path) -> C:
     """Return the cluster that a plan describes, with all machines stopped. SQLite's files go into ``folder``."""
     options = dict(plan.options)
     if plan.out_of_process and not plan.state_machine:
         options["chat_process"] = "separate"
 
-    cluster = SimulatedCluster(
+    cluster = kind(
         clock,
         folder,
         plan.voters,
@@ -120,12 +132,15 @@ def _new_cluster(plan: Plan, clock: VirtualClock, folder: Path) -> SimulatedClus
 class Simulation:
     """The cluster, clients, faults and checks of one plan."""
 
+    operations = 0
+    """How many operations the clients have completed, once ``run`` has returned."""
+
     def __init__(self, plan: Plan, folder: Path) -> None:
         self.plan = plan
         self.clock = VirtualClock()
         self.journal = Journal(self.clock)
         self._kills = substream(plan.seed, "state machine kills")
-        cluster = _new_cluster(plan, self.clock, folder)
+        cluster = new_cluster(SimulatedCluster, plan, self.clock, folder)
         cluster.network.on_send.append(self._digest_segment)
         self.cluster = cluster
 
@@ -164,6 +179,13 @@ class Simulation:
 
     def run(self, out: Path) -> None:
         """Run the simulation. Leave its results in ``journal``, and the nodes' logs and the history in ``out``."""
+        self._simulate(out, self.clients.history)
+        self.operations = self.clients.recorder.operations_completed
+        if self.journal.failure is None:
+            self.clients.check_history(out / "history.jsonl")
+        self.journal.conclude()
+
+    def _simulate(self, out: Path, history: BytesIO) -> None:
         scheduling_seed = self.plan.seed + (self.plan.timing_seed << 32)
         try:
             with self._logs.capturing():
@@ -172,11 +194,8 @@ class Simulation:
             self._fail_with(error, "exception", "a client or the simulation raised")
 
         (out / "nodes.log").write_text("".join(self._logs.lines), encoding="utf-8", errors="backslashreplace")
-        (out / "history.jsonl").write_bytes(self.clients.history.getvalue())
-        self.journal.digest.update(self.clients.history.getvalue())
-        if self.journal.failure is None:
-            self.clients.check_history(out / "history.jsonl")
-        self.journal.conclude()
+        (out / "history.jsonl").write_bytes(history.getvalue())
+        self.journal.digest.update(history.getvalue())
 
     async def _main(self) -> None:
         """Run the phases of the simulation in order. The first failure cancels them."""

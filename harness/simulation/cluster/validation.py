@@ -15,6 +15,7 @@ from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.plugin_clients import program_problem
 from harness.simulation.cluster.small_limits import limits_of
 from harness.simulation.cluster.workloads import WORKLOADS
+from harness.simulation.service.plans import check_service_plan
 from impl.runtime.config import NodeConfig
 from model_checks.mutants.node import BUGS
 
@@ -38,7 +39,10 @@ FIXED_OPTIONS: dict[str, Any] = {
 
 def check_plan(plan: Plan) -> None:
     """Raise ``ValueError`` if the plan has an unknown name or a value out of range."""
-    _check_names("fault kind", (fault.kind for fault in plan.faults), (*FAULT_KINDS, *ALL_ACTIONS))
+    if plan.service:
+        check_service_plan(plan)
+    else:
+        _check_names("fault kind", (fault.kind for fault in plan.faults), (*FAULT_KINDS, *ALL_ACTIONS))
     _check_names("trigger", (fault.trigger for fault in plan.faults if fault.trigger), MOMENTS)
     if plan.bug:
         _check_names("bug", [plan.bug], BUGS)
@@ -62,6 +66,8 @@ def _check_ranges(plan: Plan) -> None:
     ranges: tuple[tuple[str, Iterable[float], float, float], ...] = (
         ("seed and timing_seed", (plan.seed, plan.timing_seed), 0, 2**32),
         ("voters, alone and with the learners,", (plan.voters, plan.voters + plan.learners), 1, MAX_NODES),
+        ("restored_voters", (plan.restored_voters,), 0, MAX_NODES),
+        ("hash_seed", (plan.hash_seed,), 0, 2**32 - 1),
         ("clients", (plan.clients,), 1, MAX_CLIENTS),
         ("duration_s and the times of faults", (plan.duration_s, *fault_times_s), 0, MAX_DURATION_S),
         ("latency_s and disk_latency_s", (*plan.latency_s, plan.disk_latency_s), 0.00001, MAX_LATENCY_S),

@@ -1,0 +1,6 @@
+"""Simulates your embedded state machine under faults. See docs/embedding/simulation.md."""
+
+from harness.campaign.testing import assert_valid_in_simulation
+from harness.simulation.service.definition import Client, Service
+
+__all__ = ["Client", "Service", "assert_valid_in_simulation"]
