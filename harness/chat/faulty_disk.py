@@ -101,14 +101,15 @@ class FaultyConnection(sqlite3.Connection):
         self._changes_before = 0  # the current transaction
 
     def execute(self, sql: str, parameters: Any = (), /) -> sqlite3.Cursor:
-        self._check_space(sql)
+        self._before_statement(sql)
         return super().execute(sql, parameters)
 
     def executemany(self, sql: str, parameters: Any, /) -> sqlite3.Cursor:
-        self._check_space(sql)
+        self._before_statement(sql)
         return super().executemany(sql, parameters)
 
-    def _check_space(self, sql: str) -> None:
+    def _before_statement(self, sql: str) -> None:
+        """Raise the error with which a statement fails, if any."""
         if not self.in_transaction:
             self._changes_before = self.total_changes
             return
@@ -118,7 +119,7 @@ class FaultyConnection(sqlite3.Connection):
 
         if sql == "COMMIT":
             self.rollback()
-            raise _disk_full_error()
+            raise sqlite_error("SQLITE_FULL")
         if self._random is None:
             return
 
@@ -126,12 +127,16 @@ class FaultyConnection(sqlite3.Connection):
         if draw < SPILL_RATE / 2:
             self.rollback()
         if draw < SPILL_RATE:
-            raise _disk_full_error()
+            raise sqlite_error("SQLITE_FULL")
 
 
-def _disk_full_error() -> sqlite3.OperationalError:
-    error = sqlite3.OperationalError("database or disk is full")
-    error.sqlite_errorcode = sqlite3.SQLITE_FULL
+def sqlite_error(name: str) -> Exception:
+    """Return the exception that Python raises for one of SQLite's result codes."""
+    if name == "SQLITE_NOMEM":
+        return MemoryError()
+    kind = sqlite3.DatabaseError if name == "SQLITE_CORRUPT" else sqlite3.OperationalError
+    error = kind("database or disk is full" if name == "SQLITE_FULL" else name)
+    error.sqlite_errorcode = getattr(sqlite3, name)
     return error
 
 

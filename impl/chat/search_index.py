@@ -175,9 +175,9 @@ class SearchIndex:
             if self._status().has_expired(expired_ms):
                 self._extend_replacement(state, expired_ms)
             return None, self._status()
-        except sqlite3.DatabaseError as error:
+        except (sqlite3.DatabaseError, MemoryError) as error:  # the latter is how SQLite's lack of memory arrives
             self.close()
-            is_damaged = not isinstance(error, sqlite3.OperationalError)
+            is_damaged = not isinstance(error, sqlite3.OperationalError | MemoryError)
             # An index that cannot follow the state would miss deletions, and keep their words.
             may_hold_expired_words = self._current.clean_until_ms < expired_ms
             if is_damaged or may_hold_expired_words:
@@ -211,7 +211,7 @@ class SearchIndex:
                 self._current.replace_with(self._next)
                 self._old_at_s = self._timer_s() + MAX_AGE_S
                 log.info("replaced the search index", reason="erasure" if must_erase else "age")
-        except (sqlite3.Error, OSError):
+        except (sqlite3.Error, OSError, MemoryError):
             self._old_at_s = self._timer_s() + MAX_AGE_S  # each attempt may fill the disk, and pauses indexing
             self._next.remove()
             if must_erase:

@@ -70,7 +70,7 @@ MAX_RUNNING_ROUNDS = 2
 """The rounds that a member works on at a time. The next may be announced before it has finished the last."""
 
 OPERATOR_ATTEMPTS = 5
-"""The rounds for an operator's request while members abandon their exports, as the chat does under heavy writes."""
+"""The rounds for an operator's request while members are busy, or abandon their exports under heavy writes."""
 
 KEPT_ROUNDS = 16
 """The rounds for which late digests are still accepted."""
@@ -273,7 +273,9 @@ class Comparisons:
             raise NotDone(
                 reasons.EARLIER_RELEASE, "a member runs an earlier release that cannot compare states: upgrade it"
             )
-        for _ in range(OPERATOR_ATTEMPTS):
+        for attempt in range(OPERATOR_ATTEMPTS):
+            if attempt:
+                await trio.sleep(ASK_S)
             part = await self._complete_round()
             results = {part.tally.result(member) for member in part.round.invited}
             was_abandoned = any(reading.was_abandoned for reading in part.tally.readings.values())
@@ -397,7 +399,7 @@ class Comparisons:
             del self._rounds[oldest.round.round_id]
 
         if len(self._running) >= MAX_RUNNING_ROUNDS or self.must_abstain:
-            self._report(part, Reading())
+            self._report(part, Reading(was_abandoned=not self.must_abstain))  # if only busy, it can join the next
             part.done.set()
             return
 

@@ -52,8 +52,6 @@ RESEND_S = 1.0
 
 REMEDY = "it serves again once a majority has confirmed or replaced the state. Check its disk and memory"
 
-UNVERIFIED_DETAIL = f"{UNVERIFIED}; {REMEDY}"
-"""The detail of the alarm of a node whose state is only suspect."""
 
 log = structlog.get_logger()
 

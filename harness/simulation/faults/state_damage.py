@@ -16,13 +16,13 @@ from random import Random
 
 import trio
 
-from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.machines import DATA_DIR, Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.faults.damaged_node import aim_at_damaged_node, damaged_node
 from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import POLL_S, wait_out
 from impl.chat.node.data_directory import DATABASE
-from impl.node.rebuild import UNVERIFIED_DETAIL
+from impl.node.state_marker import UNVERIFIED, read_marker
 from impl.runtime.limits import DEFAULT_LIMITS
 from impl.storage.errors import SnapshotDamaged
 from impl.storage.snapshot_file import verify_snapshot
@@ -142,12 +142,12 @@ def _has_wrong_row(process: NodeProcess | None) -> bool:
     return connection is not None and bool(connection.execute(select, (WRONG_ROW,)).fetchall())
 
 
-def explains_alarm(process: NodeProcess, alarm: str, detail: str) -> bool:
+def explains_alarm(process: NodeProcess, alarm: str) -> bool:
     """Return whether a damaged file explains an alarm. Only the damaged node may conclude that it has diverged."""
     cluster = process.machine.cluster
     if alarm == "state-diverged" and process.node_id != damaged_node(cluster):
         return False
-    return alarm in ALARMS and (cluster.has_wrong_row or detail == UNVERIFIED_DETAIL)
+    return alarm in ALARMS and (cluster.has_wrong_row or read_marker(process.machine.disk, DATA_DIR) == UNVERIFIED)
 
 
 class StateDamage:

@@ -19,16 +19,15 @@ from impl.node import reasons
 from impl.node.node import Node
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import NORMAL
+from impl.runtime.limits import DEFAULT_LIMITS
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
 
 HOUR_MS: Final = 3_600_000
 
-LOG_TIME_CHECK_S: Final = 600.0
-"""Interval at which the leader checks how long the log has been idle."""
 
-MAX_IDLE_MS: Final = LOG_TIME_STEP_MS - 2 * int(LOG_TIME_CHECK_S * 1000)
+MAX_IDLE_MS: Final = LOG_TIME_STEP_MS - 2 * int(DEFAULT_LIMITS.log_time_check_s * 1000)
 """Idle time after which the leader proposes an entry. Two more checks fit into the hour, in case one fails."""
 
 PROPOSAL_TIMEOUT_S: Final = 5.0
@@ -66,7 +65,7 @@ async def advance_log_time(node: Node[AnyMachine], id_time_ms: Callable[[], int]
     session that does not exist. Time without a leader still counts as one hour at most.
     """
     while True:
-        await trio.sleep(LOG_TIME_CHECK_S)
+        await trio.sleep(node.limits.log_time_check_s)
         if node.driver.core.role != "leader" or id_time_ms() - node.machine.stamp_ms < MAX_IDLE_MS:
             continue
         if await node.applier.between_batches(lambda machine: machine.has_sessions()):

@@ -100,13 +100,20 @@ class Process:
             if status > 0:  # a negative status means that a signal killed the child, which is then restarted
                 raise StateUnusable(f"the state machine process exited with status {status}; see the log")
 
+        self._child = self._spawn()
+
+    def _spawn(self) -> subprocess.Popen[bytes]:
         # A new session, so that Ctrl-C reaches only the node, which then stops the process.
-        self._child = subprocess.Popen(
+        return subprocess.Popen(
             [*COMMAND, str(self._database.parent), "--parent-id", str(os.getpid())],
             stdin=subprocess.DEVNULL,
             stdout=STANDARD_ERROR,
             start_new_session=True,
         )
+
+    def pause(self) -> None:
+        """Wait before the next attempt to connect."""
+        time.sleep(POLL_S)
 
     def set_timeout(self, delay_s: float, on_timeout: Callable[[], None]) -> Callable[[], None]:
         """Call ``on_timeout`` on another thread after a delay. Return a function that cancels the call."""
@@ -172,7 +179,7 @@ class StateMachineProxy(BaseStateMachine):
                 self._channel.call(protocol.Release())
             except (OSError, Disconnected):
                 self._disconnect()
-                time.sleep(POLL_S)
+                self._process.pause()
 
     def open(self, origin: Origin) -> None:
         """Make the process open the database, which must be fully committed. Raises as ``ChatStateMachine.open``."""
@@ -247,7 +254,8 @@ class StateMachineProxy(BaseStateMachine):
     def close(self) -> None:
         """Commit the open transaction, and stop the state-machine process if this node started it. Idempotent."""
         self.abort()
-        with suppress(Disconnected, OSError, sqlite3.Error, StateUnusable):
+        # The commit repeats the error of a failed checkpoint, which arrives as ``RuntimeError``.
+        with suppress(Disconnected, OSError, sqlite3.Error, StateUnusable, RuntimeError):
             if self._channel is not None:
                 if self._is_open:
                     self._channel.call(protocol.Commit())

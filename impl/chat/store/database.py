@@ -409,7 +409,7 @@ def _uri(path: Path, mode: str) -> str:
     return f"{path.absolute().as_uri()}?mode={mode}&vfs=unix-excl"
 
 
-def open_reader(path: Path, mode: str = "rw") -> sqlite3.Connection:
+def open_reader(path: Path, mode: str = "rw", connect: Connect = sqlite3.connect) -> sqlite3.Connection:
     """Open an additional connection that keeps seeing the current state despite later writes.
 
     Use it from one thread at a time. It never checkpoints while the writer is open.
@@ -417,7 +417,7 @@ def open_reader(path: Path, mode: str = "rw") -> sqlite3.Connection:
     With ``mode`` "rw", the last connection to close deletes the -wal file by name, even if that file now belongs to a
     database that has replaced this one. Mode "ro" avoids that, but requires another connection to be open already.
     """
-    connection = sqlite3.connect(
+    connection = connect(
         _uri(path, mode),  # a read-only connection that is the first of its process would map a -shm file
         uri=True,
         timeout=LOCK_TIMEOUT_S,
@@ -635,8 +635,9 @@ class Checkpoints:
     thread.
     """
 
-    def __init__(self, path: Path | None) -> None:
+    def __init__(self, path: Path | None, connect: Connect = sqlite3.connect) -> None:
         self._path = path
+        self._connect = connect
         self._lock = threading.Lock()
         self._is_closed = False
         self._begun = 0  # the number of commits that have begun
@@ -665,7 +666,7 @@ class Checkpoints:
             if self._committed <= self._begun_at_checkpoint:
                 return
 
-            connection = open_reader(self._path)
+            connection = open_reader(self._path, connect=self._connect)
             try:
                 connection.execute("COMMIT")  # ends the read transaction that ``open_reader`` began
                 connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()

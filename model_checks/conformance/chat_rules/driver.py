@@ -31,7 +31,10 @@ class Driver:
         self._coverage = coverage
         self._counts = counts
         self._names = 0
-        with coverage.recording():
+        self._open()
+
+    def _open(self) -> None:
+        with self._coverage.recording():
             self._executor = Executor()
 
     def close(self) -> None:

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Hashable, Iterator, Sequence
 from functools import partial
 from itertools import product
+from random import Random
 from typing import Any, NamedTuple
 
 from model_checks.conformance.chat_rules import steps
@@ -116,6 +117,27 @@ def role_scenarios(*, in_every_state: bool) -> Iterator[Scenario]:
             last_tried_in[situation] = state
         if pairs:
             yield partial(_try_pairs, path=path, pairs=pairs)
+
+
+def random_roles(driver: Driver, random: Random) -> None:
+    """Take a random path through the permissions model, and try the commands that depend on the roles at its end."""
+    constants = permissions.Constants(users=len(USERS))
+    (state,) = permissions.initial(constants)
+    path = []
+    for _ in range(random.randint(4, 16)):
+        following = {
+            action: permissions.step(constants, state, action) for action in permissions.actions(constants, state)
+        }
+        # Most paths would otherwise soon end without users or members.
+        choices = [action for action, after in following.items() if after.members and len(after.accounts) > 1]
+        if not choices:
+            break
+        weights = [len(following[action].accounts) ** 3 * len(following[action].members) for action in choices]
+        path += random.choices(choices, weights)
+        state = following[path[-1]]
+
+    pairs = [Pair(actor, user, _rights_of(state, actor, user), ONE_PER_RIGHT) for actor, user in product(USERS, USERS)]
+    _try_pairs(driver, path, pairs)
 
 
 def _rights_of(state: permissions.State, actor: int, user: int) -> Sequence[Any]:

@@ -4,9 +4,9 @@ import pytest
 import trio
 
 from impl.chat.commands import FindSession, LogIn, Register
-from impl.chat.node import maintenance
 from impl.chat.rules import accounts
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from impl.runtime.limits import Limits
 
 pytestmark = pytest.mark.long
 
@@ -18,9 +18,8 @@ STEPS = 10
 
 @pytest.mark.usefixtures("everywhere")
 async def test_session_expires_in_an_idle_cluster(tmp_path, virtual_clock, monkeypatch):
-    monkeypatch.setattr(maintenance, "LOG_TIME_CHECK_S", 0.1)
     monkeypatch.setattr(accounts, "IDLE_MS", STEPS * STEP_MS)
-    async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
+    async with ScriptedCluster(tmp_path, 1, seed=1, limits=Limits(log_time_check_s=0.1)).running() as cluster:
         node = await cluster.leader()
 
         async def pass_time(steps):

@@ -61,7 +61,7 @@ def test_a_checkpoint_begins_only_after_a_commit_that_began_after_the_last_one(t
         def close(self):
             pass
 
-    monkeypatch.setattr(database, "open_reader", lambda path: Copying())
+    monkeypatch.setattr(database, "open_reader", lambda path, connect: Copying())
     state.run()
     assert copied == []
     state.commit_begins()

@@ -1,0 +1,77 @@
+"""Holds a log with the specification's state and replies at each index, and finds erased words in files."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from harness.chat.replay.specified_log import commands_in, execute
+from impl.chat.store.database import SEARCH_SUFFIX
+from impl.raft.messages import Entry
+from spec.chat import accounts
+from spec.chat.account_types import State
+
+_MARKER = re.compile("zq[a-z0-9]{1,12}?qz")
+
+
+class History:
+    """A committed log. Its lists are indexed by log index."""
+
+    def __init__(self) -> None:
+        self.entries = [Entry(0, 0, b"")]
+        self.states = [accounts.initial()]
+        self.replies: list[list[Any]] = [[]]
+
+    @property
+    def last_index(self) -> int:
+        return len(self.entries) - 1
+
+    def term_at(self, index: int) -> int:
+        return self.entries[index].term
+
+    def append(self, entry: Entry) -> list[Any]:
+        """Add the next entry, and return the reply to each of its commands."""
+        state = self.states[-1]
+        replies = []
+        for command in commands_in(entry):
+            state, reply = execute(state, *command)
+            replies.append(reply)
+
+        self.entries.append(entry)
+        self.states.append(state)
+        self.replies.append(replies)
+        return replies
+
+
+def marker(name: str) -> str:
+    """Return a word by which a text is recognized in any file."""
+    return f"zq{name}qz"
+
+
+def markers_in(content: bytes) -> set[str]:
+    return set(_MARKER.findall(content.decode("latin-1")))
+
+
+def markers_in_state(state: State) -> set[str]:
+    return set(_MARKER.findall(" ".join(message.text for chat in state.chat.chats for message in chat.messages)))
+
+
+def markers_in_index(database: Path) -> set[str]:
+    """Return the markers in the search index of a database and in its replacement. They store words compressed."""
+    words = []
+    with TemporaryDirectory(dir=database.parent.parent) as folder:
+        files = database.parent.glob(f"{database.name}{SEARCH_SUFFIX}*")
+        copies = [shutil.copyfile(file, Path(folder, file.name)) for file in files]
+        for copy in copies:
+            if copy.name.endswith(("-wal", "-journal")):
+                continue
+            with closing(sqlite3.connect(copy)) as index:
+                if index.execute("SELECT 1 FROM sqlite_schema WHERE name = 'texts'").fetchall():
+                    index.execute("CREATE VIRTUAL TABLE temp.terms USING fts5vocab(main, texts, row)")
+                    words += [term for (term,) in index.execute("SELECT term FROM terms")]
+    return set(_MARKER.findall(" ".join(words)))

@@ -1,0 +1,138 @@
+"""Drives the chat's rules with a random part of the scenarios of ``telegraft model chat``, amid rollbacks and restarts.
+
+HTTP requests cost too much to reach the rules' rare branches and limits. Each step of this workload is one scenario.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Hashable, Iterable, Iterator
+from contextlib import closing, contextmanager
+from functools import partial
+from itertools import islice
+from random import Random
+from typing import Any
+
+from harness.chat.replay.differences import shortened
+from harness.simulation.workloads.state.verdict import SHOWN_STEPS, Steps
+from harness.simulation.workloads.workload import Workload
+from model_checks.conformance.chat_lockstep import request_of
+from model_checks.conformance.chat_rules import boundaries, grants, roles, sequences, steps, texts, timelines
+from model_checks.conformance.chat_rules.branches import BranchCoverage
+from model_checks.conformance.chat_rules.driver import Driver, Scenario
+from model_checks.conformance.chat_rules.steps import Event, Step
+from spec.chat import RULES_V7, accounts
+from spec.chat.account_types import Command
+
+FAULTS = (Event.ROLL_BACK, Event.RESTART, Event.NEW_TERM)
+FAULT_RATE = 0.01
+
+MAIN_VARIANT = {"step_limit": 1, "administrators": 1, "granted_under": RULES_V7, "ended_under": RULES_V7}
+"""The arguments with which a scenario takes the most branches. This variant always runs."""
+
+OTHER_VARIANTS = 5
+
+ROLE_PATHS = 8
+
+LARGE = (boundaries.unread_segments, boundaries.many_direct_chats)
+"""The scenarios that cost as much as ten others for one limit each. They run as seldom as other variants."""
+
+UNSAMPLED_READS = 30
+UNSAMPLED_TEXTS = 100
+"""A scenario's nth read of one kind, or its nth text, is checked with a chance of this number divided by n."""
+
+MAX_UNSAMPLED_TRIALS = 20
+"""Of a longer list of commands to try, those with a common outcome are sampled."""
+
+
+class _SamplingDriver(Driver):
+    """Skips many of the steps that resemble earlier ones and on which no later step depends, and adds faults."""
+
+    def __init__(self, random: Random) -> None:
+        super().__init__(BranchCoverage([]), Counter())
+        self._random = random
+        self._seen: Counter[Hashable] = Counter()
+        self._is_in_trial = False
+
+    def _is_sampled(self, kind: Hashable, certain: int, exponent: int = 1) -> bool:
+        self._seen[kind] += 1
+        return self._random.random() * math.pow(self._seen[kind], exponent) < certain
+
+    def take(self, step: Step) -> Any:
+        if self._is_in_trial:
+            return super().take(step)
+
+        match step:
+            case steps.Tokenize() if not self._is_sampled(steps.Tokenize, UNSAMPLED_TEXTS):
+                return None
+            case steps.Query(command) if not self._is_sampled(type(request_of(command)), UNSAMPLED_READS):
+                return None
+            case steps.Write() if self._random.random() < FAULT_RATE:
+                super().take(self._random.choice(FAULTS))
+        return super().take(step)
+
+    @contextmanager
+    def trial(self) -> Iterator[None]:
+        self._is_in_trial = True
+        with super().trial():
+            yield
+        self._is_in_trial = False
+
+    def try_each(self, commands: Iterable[Command]) -> None:
+        chosen = list(commands)
+        if len(chosen) > MAX_UNSAMPLED_TRIALS:
+            self._random.shuffle(chosen)
+            chosen = [command for command in chosen if self._is_worth_trying(command)]
+        super().try_each(chosen)
+
+    def _is_worth_trying(self, command: Command) -> bool:
+        request = request_of(command)
+        after, reply = accounts.apply(self.state, command, self.step_limit, self.rules_version)
+        outcome = (type(request), getattr(request, "kind", ""), type(reply), getattr(reply, "reason", ""))
+        # A command with an effect needs a comparison of the states, which costs as much as twenty commands.
+        has_effect = after._replace(chat=after.chat._replace(responses=self.state.chat.responses)) != self.state
+        if has_effect:
+            return self._is_sampled((outcome, has_effect), 1, exponent=2)
+        return self._is_sampled(outcome, 3)
+
+
+def _is_main_variant(scenario: Scenario) -> bool:
+    arguments = scenario.keywords if isinstance(scenario, partial) else {}
+    return all(arguments.get(name, value) == value for name, value in MAIN_VARIANT.items())
+
+
+def draw_scenarios(random: Random) -> list[Scenario]:
+    """Return the main variants of the scenarios and a few others, in random order."""
+    drawn: list[Scenario] = [texts.longest_texts, partial(texts.random_texts, seed=str(random.random()))]
+    drawn += [partial(roles.random_roles, random=random)] * ROLE_PATHS
+    other_variants = []
+    for scenarios in (
+        sequences.SCENARIOS,
+        timelines.SCENARIOS,
+        grants.scenarios(),
+        roles.caller_scenarios(),
+        boundaries.scenarios(),
+    ):
+        for scenario in scenarios:
+            if _is_main_variant(scenario) and scenario not in LARGE:
+                drawn.append(scenario)
+            else:
+                other_variants.append(scenario)
+
+    drawn += random.sample(other_variants, OTHER_VARIANTS)
+    return random.sample(drawn, len(drawn))
+
+
+async def run(workload: Workload) -> None:
+    recent = Steps(workload)
+    with recent.judging():
+        for scenario in islice(draw_scenarios(workload.random), workload.steps):
+            with closing(_SamplingDriver(workload.random)) as driver:
+                try:
+                    scenario(driver)
+                    driver.take(Event.COMMIT)
+                    driver.take(Event.COMPARE_STATES)
+                finally:
+                    for step in driver.trace[-SHOWN_STEPS:]:
+                        recent.note(shortened(steps.describe(step)))
