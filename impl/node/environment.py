@@ -48,7 +48,7 @@ class Environment:
     database_dir: Path | None = None
     """The folder of SQLite's files, which do not go through ``disk``. None means the data directory."""
     connect_database: Callable[..., sqlite3.Connection] = sqlite3.connect
-    """Opens the SQLite connections that write."""
+    """Opens a running node's SQLite connections."""
     process: Callable[[Path], Any] | None = None
     """Returns the process of an out-of-process state machine, given its database. None means a real process."""
     clock_ms: Callable[[], int] = unix_ms

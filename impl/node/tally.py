@@ -34,7 +34,7 @@ class Reading(msgspec.Struct, frozen=True, array_like=True):
 
     digest: StateDigest | None = None
     is_damaged: bool = False
-    was_abandoned: bool = False  # the state machine ended the export; another attempt may succeed
+    was_abandoned: bool = False  # the member was busy, or its export was ended; another attempt may succeed
 
 
 class Tally:

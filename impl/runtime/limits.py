@@ -122,6 +122,8 @@ class Limits:
 
     startup_check_bytes: int = 16 * 1024 * 1024
     """The largest database, and log since the snapshot, that a starting node compares: seconds of work at most."""
+    log_time_check_s: float = 600.0
+    """The interval at which the leader checks how long the log has been idle."""
     step_units: int = 250
     """The work of one log entry of a large deletion (``impl.chat.rules.steps``): a few milliseconds. The leader writes
     it into the entry, so replicas need not agree on it."""

@@ -22,6 +22,7 @@ from harness.simulation.checks import (
 from harness.simulation.cluster import dense_actions, nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
 from harness.simulation.workloads.operations import kinds as operations
+from harness.simulation.workloads.state import machines
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
@@ -43,6 +44,7 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *common,
         *attempts.COVERAGE,
         *audits.COVERAGE,
+        *machines.COVERAGE,
         *subscriptions.COVERAGE,
         *bounds.COVERAGE,
         *timestamps.COVERAGE,

@@ -121,7 +121,7 @@ class NodeLogs:
         # Alarms are expected if the simulation has set a wrong clock or damaged the node's state.
         if timestamps.explains_alarm(self._cluster, fields.get("alarm")):
             return
-        if explains_alarm(process, fields.get("alarm", ""), fields.get("detail", "")):
+        if explains_alarm(process, fields.get("alarm", "")):
             return
 
         if has_traceback and isinstance(sys.exception(), InjectedBug):

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
 from harness.simulation.themes import disks, episodes, general, operations, storm, tour
+from harness.simulation.themes.state import draw_database, draw_replicas, draw_rules
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
     # Raft and requests
@@ -27,6 +28,9 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     "lifecycle": operations.draw_lifecycle,
     "membership": operations.draw_membership,
     # the chat's state
+    "rules": draw_rules,
+    "database": draw_database,
+    "replicas": draw_replicas,
     # the API
     "episodes": episodes.draw_episodes,
     "tour": tour.draw_tour,

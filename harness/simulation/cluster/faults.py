@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.simulation.faults import call_errors, disks, network, processes, sockets
+from harness.simulation.faults import call_errors, database_errors, disks, network, processes, sockets
 from harness.simulation.faults.injection import FaultKinds
 
 GENERAL_KINDS: FaultKinds = network.KINDS | processes.KINDS | disks.KINDS
@@ -11,6 +11,7 @@ GENERAL_KINDS: FaultKinds = network.KINDS | processes.KINDS | disks.KINDS
 FAULT_KINDS: FaultKinds = {
     **GENERAL_KINDS,
     **call_errors.KINDS,
+    **database_errors.KINDS,
     **sockets.KINDS,
 }
 """All faults. Those that are not general need the conditions that a narrow theme sets up."""

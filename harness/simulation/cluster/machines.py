@@ -15,16 +15,15 @@ import shutil
 import signal
 from collections.abc import AsyncIterator, Callable, Iterator, MutableMapping
 from contextlib import asynccontextmanager
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import trio
 
-from harness.chat.faulty_disk import FaultyConnection
 from harness.randomness import substream
 from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.database_files import lose_unsynced_commits
+from harness.simulation.cluster.databases import NOT_IN_CLUSTERS, Databases
 from harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
 from harness.simulation.cluster.state_machine_process import SimulatedProcess
 from harness.simulation.cluster.tls import client_context, tls_options, use_fixed_size_tickets
@@ -207,7 +206,9 @@ class Machine:
             process=start_state_machine_process,
             disk=process.disk,
             database_dir=self.database_dir,
-            connect_database=partial(FaultyConnection, is_database_full, substream(self._random.getrandbits(64))),
+            connect_database=Databases(
+                self.cluster.call_sites, substream(self._random.getrandbits(64)), is_database_full, NOT_IN_CLUSTERS
+            ).connect,
             wall_clock_s=lambda: (START_MS + self.clock_offset_ms) / 1000 + clock.now,
             timer_s=clock.current_time,
             clock_ms=lambda: START_MS + self.clock_offset_ms + int(clock.now * 1000),

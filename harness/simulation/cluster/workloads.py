@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from harness.simulation.workloads.operations import kinds as operations
+from harness.simulation.workloads.state import comparisons, machines, maintenance, rules
 from harness.simulation.workloads.workload import WorkloadKinds
 
 WORKLOADS: WorkloadKinds = {
@@ -12,5 +13,9 @@ WORKLOADS: WorkloadKinds = {
     # operations
     **operations.KINDS,
     # the chat's state
+    "chat-rules": rules.run,
+    "state-machines": machines.run,
+    "comparisons": comparisons.run,
+    "maintenance": maintenance.run,
     # the API
 }
