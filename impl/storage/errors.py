@@ -49,6 +49,10 @@ class StorageFailed(StorageError):
             advice = f"{how[0].upper()}{how[1:]}, then start the node again: nothing synced is lost."
         elif error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):
             advice = "Give the user of this process write permission, then start the node again."
+        elif error.errno in (errno.EMFILE, errno.ENFILE):
+            advice = "Raise the limit on open files (`ulimit -n`, LimitNOFILE), then start the node again."
+        elif error.errno == errno.ENOMEM:
+            advice = "Free some memory, then start the node again."
         elif error.errno == errno.ENOENT:
             advice = "If the data directory was moved, move it back. If it was deleted, replace the node."
         else:

@@ -27,6 +27,7 @@ from impl.storage.codec import (
 from impl.storage.disk import Disk
 from impl.storage.errors import LogDamaged, QuarantineInterrupted, disk_operation
 from impl.storage.identity import (
+    IDENTITY_DRAFT,
     IDENTITY_FILE,
     Identity,
     list_data_directory,
@@ -106,6 +107,8 @@ def _read_owner(disk: Disk, directory: Path, names: list[str]) -> Identity:
         unreadable = error
     if found is not None:
         return found
+    if unreadable is None and IDENTITY_DRAFT in names and not any(name in RUNTIME_FILES for name in names):
+        check_formatted(disk, directory)  # the segment of an interrupted formatting does not name the former owner
     segments = [name for name in names if first_sequence_of(name) is not None]
     for name in segments:
         with disk_operation("read", directory / name):

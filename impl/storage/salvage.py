@@ -27,7 +27,7 @@ from impl.storage.codec import (
     frame_seed,
 )
 from impl.storage.disk import Disk
-from impl.storage.errors import FormatTooNew, WrongIdentity, disk_operation
+from impl.storage.errors import FormatTooNew, FormatTooOld, WrongIdentity, disk_operation
 from impl.storage.identity import Identity
 from impl.storage.recovery import end_of_data
 from impl.storage.sync_marker import read_synced_sequence
@@ -35,7 +35,7 @@ from impl.storage.torn_write import is_torn
 
 
 class Salvage:
-    """The intact parts of the segments ``names``. Raises ``WrongIdentity``, ``FormatTooNew`` or ``StorageFailed``."""
+    """The intact parts of the segments ``names``. Raises ``WrongIdentity``, a format error or ``StorageFailed``."""
 
     def __init__(self, disk: Disk, directory: Path, names: Sequence[str], identity: Identity) -> None:
         self.hard_state = HardState()
@@ -89,7 +89,8 @@ class Salvage:
         try:
             header, offset, self._crc = decode_segment_header(data)
         except UnsupportedFormat as other:
-            raise FormatTooNew(path, other.version, FORMAT_VERSION) from other
+            kind = FormatTooNew if other.version > FORMAT_VERSION else FormatTooOld
+            raise kind(path, other.version, FORMAT_VERSION) from other
         except InvalidEncoding:
             self._note_gap()
             return 0, math.inf

@@ -88,7 +88,7 @@ def read_header(disk: Disk, path: Path) -> tuple[Header, int]:
         if isinstance(found, int) and found > SNAPSHOT_FORMAT:
             raise FormatTooNew(path, found, SNAPSHOT_FORMAT)
         return _header_decoder.decode(body), len(start) + length
-    except (msgspec.MsgspecError, IndexError, TypeError) as error:
+    except (msgspec.MsgspecError, LookupError, TypeError) as error:
         raise SnapshotDamaged(path, len(start), f"its header cannot be read: {error}") from error
 
 
