@@ -23,6 +23,7 @@ from harness.simulation.cluster import dense_actions, nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
 from harness.simulation.workloads.operations import kinds as operations
 from harness.simulation.workloads.state import machines
+from harness.simulation.workloads.storage import kinds as storage_workloads
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
@@ -49,6 +50,7 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *bounds.COVERAGE,
         *timestamps.COVERAGE,
         *storage.COVERAGE,
+        *storage_workloads.COVERAGE,
         *traces.COVERAGE,
         *membership.COVERAGE,
         *dense_actions.COVERAGE,

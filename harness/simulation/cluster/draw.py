@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
-from harness.simulation.themes import disks, episodes, general, operations, storm, tour
+from harness.simulation.themes import disks, episodes, general, operations, storage, storm, tour
 from harness.simulation.themes.state import draw_database, draw_replicas, draw_rules
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
@@ -22,6 +22,8 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     # storage
     "disk-errors": disks.draw_disk_errors,
     "disk-outages": disks.draw_disk_outages,
+    "log": storage.draw_log,
+    "files": storage.draw_files,
     # connections
     # operations
     "calm": operations.draw_calm,
