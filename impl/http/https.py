@@ -59,7 +59,7 @@ class _HttpsStream(ClientStream):
             if self._codec is None:
                 break
             plaintext = self._decrypt(self._codec, data)
-            if not self._codec.is_ready:  # after the handshake, TLS output goes out with the next response
+            if self._codec.peer_awaits_output:  # other TLS output goes out with the next response
                 with suppress(trio.BrokenResourceError):
                     await super().send(self._codec.to_send())
             if plaintext is not None:

@@ -37,9 +37,10 @@ async def _fail_calls(injection: Injection) -> None:
 async def _corrupt(injection: Injection) -> None:
     """Flip a bit in what the target next sends to each peer."""
     connections = injection.cluster.network.connections_of(injection.target.host)
+    # The first message of TLS is random and not yet protected, so the effect on it would differ between runs.
     streams = [sock for sock in connections if sock.dialed[1] == PEER_PORT and sock.written_bytes]
-    if injection.cluster.tls or not streams:
-        return  # the effect on ciphertext would differ between runs
+    if not streams:
+        return
 
     for sock in streams:
         assert sock.peer is not None

@@ -1,5 +1,6 @@
 """The server over TLS: in memory for timeouts, and on real sockets for plaintext clients."""
 
+import ssl
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
@@ -210,3 +211,13 @@ async def test_certificate_refused_by_clients_is_logged(tmp_path, autojump_clock
 async def test_the_rejection_of_a_plain_head_request_has_no_body(tmp_path, autojump_clock):
     async with serving(tmp_path) as server:
         await assert_only_get_has_a_body(server.connect, request_bytes("", "/"), 400)
+
+
+@pytest.mark.long
+async def test_tls_1_2_client_completes_its_handshake_and_is_answered(tmp_path, autojump_clock):
+    context = client_context()
+    context.maximum_version = ssl.TLSVersion.TLSv1_2
+    async with serving(tmp_path) as server:
+        stream = trio.SSLStream(server.connect(), context, server_hostname="localhost")
+        assert (await PlainClient(stream).ask(STATUS)).json["node_id"] == 2
+        assert stream.version() == "TLSv1.2"

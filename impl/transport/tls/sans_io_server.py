@@ -21,17 +21,21 @@ class Codec:
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self.is_ready = False
         """Whether the handshake is over."""
+        self.peer_awaits_output = False
+        """Whether the peer cannot go on until it has ``to_send`` of the last ``decrypt``."""
         self.has_ended = False
         """Whether the peer has closed the TLS session."""
 
     def decrypt(self, data: bytes) -> bytes:
         """Return the plaintext, which is empty for an incomplete record or handshake data."""
         self._incoming.write(data)
+        self.peer_awaits_output = not self.is_ready
         plaintext = []
         try:
             if not self.is_ready:
                 self._tls.do_handshake()
                 self.is_ready = True
+                self.peer_awaits_output = self._tls.version() == "TLSv1.2"  # there, the server finishes last
             while self._incoming.pending or self._tls.pending():
                 piece = self._tls.read(READ_BYTES)
                 if not piece:

@@ -133,7 +133,9 @@ class SecureStream(trio.abc.Stream):
 def ssl_error_of(error: trio.BrokenResourceError) -> ssl.SSLError | None:
     """Return the TLS error that broke a stream, or None if it ended for another reason."""
     cause = error.__cause__
-    return cause if isinstance(cause, ssl.SSLError) and not isinstance(cause, ssl.SSLEOFError) else None
+    if not isinstance(cause, ssl.SSLError) or isinstance(cause, ssl.SSLEOFError):
+        return None
+    return None if "UNEXPECTED_EOF" in str(cause) else cause  # as early releases of Python 3.11 report the end
 
 
 async def _is_plaintext(stream: trio.SocketStream) -> bool:

@@ -1,0 +1,1 @@
+"""Workloads that drive the transport, TLS, the HTTP server and the verification of peers by themselves."""

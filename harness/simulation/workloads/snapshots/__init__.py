@@ -1,0 +1,1 @@
+"""Workloads for the snapshots of whole nodes."""
