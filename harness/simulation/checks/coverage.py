@@ -14,6 +14,7 @@ from harness.simulation.checks import (
     node_logs,
     raft,
     recovery,
+    snapshots,
     storage,
     subscriptions,
     timestamps,
@@ -21,7 +22,9 @@ from harness.simulation.checks import (
 )
 from harness.simulation.cluster import dense_actions, nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
+from harness.simulation.workloads.connections import kinds as connections
 from harness.simulation.workloads.operations import kinds as operations
+from harness.simulation.workloads.snapshots import contents, steps
 from harness.simulation.workloads.state import machines
 from harness.simulation.workloads.storage import kinds as storage_workloads
 
@@ -48,6 +51,10 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *machines.COVERAGE,
         *subscriptions.COVERAGE,
         *bounds.COVERAGE,
+        *connections.COVERAGE,
+        *snapshots.COVERAGE,
+        *contents.COVERAGE,
+        *steps.COVERAGE,
         *timestamps.COVERAGE,
         *storage.COVERAGE,
         *storage_workloads.COVERAGE,

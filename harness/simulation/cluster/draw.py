@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
-from harness.simulation.themes import disks, episodes, general, operations, storage, storm, tour
+from harness.simulation.themes import connections, disks, episodes, general, operations, storage, storm, tour
 from harness.simulation.themes.state import draw_database, draw_replicas, draw_rules
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
@@ -25,6 +25,10 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     "log": storage.draw_log,
     "files": storage.draw_files,
     # connections
+    "links": connections.draw_links,
+    "handshakes": connections.draw_handshakes,
+    "snapshots": connections.draw_snapshots,
+    "transfers": connections.draw_transfers,
     # operations
     "calm": operations.draw_calm,
     "lifecycle": operations.draw_lifecycle,

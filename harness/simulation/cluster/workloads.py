@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from harness.simulation.workloads.connections.kinds import CONNECTION_WORKLOADS
 from harness.simulation.workloads.operations import kinds as operations
+from harness.simulation.workloads.snapshots.contents import compare_contents
+from harness.simulation.workloads.snapshots.steps import disturb_snapshots
 from harness.simulation.workloads.state import comparisons, machines, maintenance, rules
 from harness.simulation.workloads.storage import kinds as storage
 from harness.simulation.workloads.workload import WorkloadKinds
@@ -12,6 +15,9 @@ WORKLOADS: WorkloadKinds = {
     # storage
     **storage.KINDS,
     # connections
+    **CONNECTION_WORKLOADS,
+    "snapshots": disturb_snapshots,
+    "snapshot-contents": compare_contents,
     # operations
     **operations.KINDS,
     # the chat's state
