@@ -33,7 +33,7 @@ from impl.api.common_headers import CommonHeaders, client_request_id
 from impl.api.endpoints.base import Context, expect
 from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.parameters import CONSISTENCIES
-from impl.api.quotas import Quotas, Turn, quota_key
+from impl.api.quotas import LONG_WAIT_S, Quotas, Turn, quota_key
 from impl.api.rate_limiter import Key
 from impl.api.routing import Operation, operations_of
 from impl.chat import commands
@@ -53,8 +53,8 @@ from impl.http.responses import CompleteResponse, encoded, header_lines
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.runtime.limits import DEFAULT_LIMITS
 
-Handler: TypeAlias = Callable[[ChatService, Key, int, bytes, bytes], Awaitable[bytes | None]]
-"""Serves a request, given the caller's service, quota key and id, the target and the body. Returns the response body,
+Handler: TypeAlias = Callable[[ChatService, Key, int, Head, bytes], Awaitable[bytes | None]]
+"""Serves a request, given the caller's service, quota key and id, the head and the body. Returns the response body,
 or None if the request is not in the plain form."""
 
 LARGE_PAGE_BYTES = 64 * 1024
@@ -187,7 +187,7 @@ class FastPath:
 
         request_id = headers.request_id or self._make_id().encode("ascii")
         try:
-            content = await serve(service, client, actor, head.target, body)
+            content = await serve(service, client, actor, head, body)
             if content is None:
                 return None
         except (Problem, NotDone, OutcomeUnknown) as error:
@@ -212,12 +212,12 @@ class FastPath:
 
     # --- the handlers of the three operations ------------------------------------------------------------------------
 
-    async def _send(self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes) -> bytes | None:
+    async def _send(self, service: ChatService, client: Key, actor: int, head: Head, content: bytes) -> bytes | None:
         """Send one message as ``ChatEndpoints.send`` does, and return the response body.
 
         Return None, without side effects, unless the target is well-formed and the body has only a valid ``text``.
         """
-        route = _SEND_TARGET.fullmatch(target)
+        route = _SEND_TARGET.fullmatch(head.target)
         if route is None:
             return None
         chat = _parse_id(route["chat"])
@@ -248,13 +248,13 @@ class FastPath:
             reply = expect(command, reply, Posted)
         return schemas.sent(reply)
 
-    async def _read(self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes) -> bytes | None:
+    async def _read(self, service: ChatService, client: Key, actor: int, head: Head, content: bytes) -> bytes | None:
         """Read a page of messages as ``ChatEndpoints.read`` does, and return the response body.
 
         Return None, without side effects, if the request is invalid or has parameters that the fast path does not
         handle.
         """
-        route = _READ_TARGET.fullmatch(target)
+        route = _READ_TARGET.fullmatch(head.target)
         if route is None or content:
             return None
         chat = _parse_id(route["chat"])
@@ -271,7 +271,10 @@ class FastPath:
         quota = self._quotas.reads
         timeout_s = self._timeout_s
         if not quota.try_enter(client, units, weight):
-            timeout_s -= await quota.enter(client, units, weight, self._quotas.wait_s)
+            waited_s = await quota.enter(client, units, weight, self._quotas.wait_s)
+            if waited_s >= LONG_WAIT_S and head.has_ended():
+                raise quota.abandon(client, units, weight)
+            timeout_s -= waited_s
 
         try:
             reply = await service.execute(query, timeout_s=timeout_s, consistency=consistency)
@@ -289,10 +292,10 @@ class FastPath:
         return page
 
     async def _send_many(
-        self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes
+        self, service: ChatService, client: Key, actor: int, head: Head, content: bytes
     ) -> bytes | None:
         """Send a batch of messages and return the response body, or None to leave the request to the application."""
-        if target != b"/v1/messages":
+        if head.target != b"/v1/messages":
             return None
         units = costs.body_cost(content)
         refusal = overload(self._service, units)  # before parsing, to keep rejections cheap

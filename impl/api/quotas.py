@@ -173,6 +173,12 @@ class Quota:
                 del self._waiting[client]
             self.leave(client, 0)  # releases no weight, but wakes the next request in the queue
 
+    def abandon(self, client: Key, units: int, weight: int) -> NotDone:
+        """Undo the admission of a read whose client has given up, and return the error to raise."""
+        self.rate.take(client, -min(units, self.rate.burst), on_credit=True)
+        self.leave(client, weight)
+        return NotDone(reasons.OVERLOADED, "the client closed the connection while the request waited for its quota")
+
     def leave(self, client: Key, weight: int) -> None:
         """Subtract a weight from the client's work in flight, and wake its next request if there is room."""
         in_flight = self._in_flight.pop(client, 0) - weight
@@ -250,9 +256,7 @@ class Turn:
         self.waited_s = await self._quota.enter(self.client, self.units, self._weight, self._timeout_s)
         is_abandoned_read = self.waited_s >= LONG_WAIT_S and not self._is_write and self.has_ended()
         if is_abandoned_read:
-            self.charge(-min(self.units, self._quota.rate.burst))  # refunds what ``enter`` took
-            self.release()
-            raise NotDone(reasons.OVERLOADED, "the client closed the connection while the request waited for its quota")
+            raise self._quota.abandon(self.client, self.units, self._weight)
         return self
 
     async def __aexit__(self, *_: object) -> None:

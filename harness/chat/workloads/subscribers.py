@@ -95,6 +95,9 @@ class Behavior(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """Whether it subscribes as a visitor, if the run has any. Their chats and sessions change in every way."""
     node: int = 0
     """The only node that it connects to until the faults end; 0 for any."""
+    before_login: bool = False
+    """Whether it only opens a stream without a token at each node, just before logins become required. It needs a
+    simulation."""
 
 
 @dataclass

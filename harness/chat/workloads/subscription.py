@@ -63,7 +63,9 @@ class SubscriptionEnded(SocketClosed):
         self.reason = reason
 
 
-Notice: TypeAlias = Literal["requested", "accepted", "closed"] | Page | Gap | ChatPresence | End
+Notice: TypeAlias = (
+    Literal["requested", "accepted", "invitations", "keep-alive", "closed"] | Page | Gap | ChatPresence | End
+)
 """A step of a subscription."""
 
 Observer: TypeAlias = Callable[["Subscription", Notice], None]
@@ -86,6 +88,7 @@ class Subscription:
     only_chat: int = 0
     wants_presence: bool = False
     stall_s: float = 0.0
+    wants_invitations: bool = False
     events: list[Event] = field(default_factory=list)
     presence: dict[int, ChatPresence] = field(default_factory=dict)
     credits: float = math.inf  # negative if the node has sent more than it may
@@ -113,6 +116,7 @@ class Subscription:
             "since": self.since,
             "chat": self.only_chat or None,
             "people": "true" if self.wants_presence else None,
+            "invitations": "true" if self.wants_invitations else None,
         }
         query = "&".join(f"{name}={value}" for name, value in (defaults | more).items() if value is not None)
         return f"/v1/{self.transport}?{query}"
@@ -210,6 +214,10 @@ class Subscription:
 
         if name == b"people":
             self._notify(msgspec.json.decode(data, type=ChatPresence, strict=False))
+        elif name == b"invitations":
+            self._notify("invitations")
+        elif not fields:
+            self._notify("keep-alive")
         elif name == b"gap":
             self._notify(Gap(int(msgspec.json.decode(data)["after"]), position))
             raise SocketClosed("gap")  # the next subscription fetches the skipped messages
@@ -255,6 +263,8 @@ class Subscription:
             decoded = msgspec.json.decode(frame, type=dict[str, list[ChatPresence]], strict=False)
             for presence in decoded["people"]:
                 self._notify(presence)
+        elif frame.startswith(b'{"invitations"'):
+            self._notify("invitations")
         else:
             page = _page_of(frame)
             self.credits -= len(page.events)

@@ -149,6 +149,8 @@ def _is_helpful(operation: Operation, problem: Any) -> bool:
     detail: str = problem["detail"]
     if problem["status"] == 504:  # changes of the cluster have no transaction ids
         return ("GET /v1/cluster" in detail) == operation.path.startswith("/v1/cluster")
+    if problem["status"] == 413:
+        return f"{problem['limit_bytes']:,} bytes" in detail
     if problem["status"] == 503:
         return detail.endswith(".") and not detail[0].islower()
     if problem.get("reason") in ("session-ended", "not-a-member", "unknown-chat"):

@@ -111,6 +111,9 @@ class HttpLayerCheck:
         if served.is_abandoned and response.is_success:
             yield "http-refusal", "serves a read whose client closed the connection during a long wait"
 
+        if served.is_half_closed and any(map(_outlasts_client, served.calls[:-1])):
+            yield "service-call", "continues a deletion for a client that has closed the connection"
+
         yield from (("request-cost", text) for text in self._cost_errors(served))
         if served.calls and not question.request.extensions.get("is_invalid"):
             try:
@@ -209,7 +212,7 @@ class HttpLayerCheck:
             yield "serves a request outside of its client's quota"
             return
         yield from self._client_errors(served)
-        if served.endpoint == "events":
+        if served.endpoint in ("events", "socket"):
             return  # it is still being charged
 
         size = len(response.content) if "json" in response.headers.get("Content-Type", "") else 0
@@ -321,6 +324,12 @@ class HttpLayerCheck:
         if has_room and from_s < calls[0].time_s < until_s:
             yield "looks up a token that it should have cached"
         self._cached_s[key] = calls[-1].end_s, calls[-1].end_s + limits.token_cache_ttl_s
+
+
+def _outlasts_client(call: Call) -> bool:
+    """Return whether a call is a partial step that took longer than the end of a connection needs to arrive."""
+    is_partial = any(isinstance(reply, commands.DoneInPart) for reply in call.outcomes)
+    return is_partial and call.end_s - call.time_s > ABANDONED_AFTER_S
 
 
 def _cost_of(call: Call) -> int:

@@ -4,8 +4,8 @@
 subscriber has access. These states begin with the last one before the request, and never go back.
 
 *Timeliness.* A node *owes* a subscriber the messages that it has applied, the end of a stream that may not continue,
-and keep-alives. It must send something within ``PATIENCE_S`` and a few latencies, unless it is paused, waits for a read
-of its state or cannot reach the client, or the client is not reading.
+and keep-alives. It must send something within ``PATIENCE_TICKS`` and a few latencies, unless it is paused, waits for a
+read of its state or cannot reach the client, or the client is not reading.
 """
 
 from __future__ import annotations
@@ -47,9 +47,9 @@ from spec.chat.account_types import State
 from spec.chat.sessions import open_session
 
 TICK_S: Final = 0.04
-"""The interval at which the timeliness of open subscriptions is checked."""
+"""The interval at which the timeliness of open subscriptions is checked, unless the nodes tick more slowly."""
 
-PATIENCE_S: Final = 0.05
+PATIENCE_TICKS: Final = 1.25
 
 STEP_GAP_S: Final = 0.3
 """More than the time between two steps of a node that is not paused."""
@@ -63,7 +63,8 @@ COVERAGE = (
     "subscriber fell behind",
     "subscriber served across a snapshot",
     "subscription ended: session-ended",
-    "presence confirmed",
+    "subscription ended: not-a-member",
+    "subscriber told of invitations",
 )
 
 
@@ -86,6 +87,11 @@ class _Watch:
     owed_since_s: float | None = None
     led_at_s: float = 0.0  # when the node last may have known a leader
     restores: int = 0
+    polled_at_s: float = 0.0  # a time by which the node had begun the wait of a poll
+    is_accepted: bool = False
+    notified_index: int = 0  # what the node had applied when the last notice of invitations arrived
+    keep_alives: int = 0
+    old_messages: int = 0  # those that it has received although they were posted before its request
     evidence: deque[Event] = field(default_factory=lambda: deque(maxlen=2))
 
     def has_access(self, state: State) -> bool:
@@ -161,6 +167,7 @@ class SubscriptionChecks:
         self._log = log
         self._journal = journal
         self._is_calm = is_calm
+        self._tick_s: float = max(TICK_S, cluster.options.get("tick_ms", 0) / 1000)
         self._leaderless: dict[NodeProcess, _Leaderless] = {}
         self._watches: dict[Subscription, _Watch] = {}
         self._applied: dict[NodeProcess, int] = {}
@@ -205,7 +212,17 @@ class SubscriptionChecks:
         watch = self._watches[subscription]
         if notice == "closed":
             del self._watches[subscription]
+        elif notice == "invitations":
+            self._note_invitations(watch)
+        elif notice == "keep-alive":
+            watch.keep_alives += 1
+            if (
+                watch.keep_alives * self._cluster.limits.stream_keep_alive_s
+                > self._cluster.clock.now - watch.requested_s
+            ):
+                self._fail(watch, "wrong-delivery", f"has received {watch.keep_alives} keep-alives, more than were due")
         elif notice == "accepted":
+            watch.is_accepted = True
             self._journal.coverage[f"route: GET /v1/{subscription.transport}"] += 1
             if not watch.has_access(self._log.states[watch.first_index]) and subscription.transport != "socket":
                 self._fail(watch, "wrong-delivery", "can subscribe although its session has ended")
@@ -222,6 +239,13 @@ class SubscriptionChecks:
             self._check_presence(watch, notice)
         elif isinstance(notice, End):
             self._check_end(watch, notice)
+
+    def _note_invitations(self, watch: _Watch) -> None:
+        self._journal.coverage["subscriber told of invitations"] += 1
+        if not watch.subscription.wants_invitations:
+            self._fail(watch, "wrong-delivery", "is told of invitations, for which it has not asked")
+        if watch.process is not None and not watch.process.has_ended:
+            watch.notified_index = max(watch.process.node.raft.machine.applied_index, watch.first_index)
 
     def _begin(self, subscription: Subscription) -> None:
         """Start tracking a subscription that a client has just requested, and schedule its timeliness checks."""
@@ -245,7 +269,7 @@ class SubscriptionChecks:
 
         self._watches[subscription] = watch
         self._move_to(watch, watch.first_index)
-        self._cluster.clock.call_later(TICK_S, self._tick, watch)
+        self._cluster.clock.call_later(self._tick_s, self._tick, watch)
 
     def _move_to(self, watch: _Watch, index: int) -> None:
         """Expect the messages of the state at ``index``. They are computed anew only if a chat has changed."""
@@ -374,6 +398,13 @@ class SubscriptionChecks:
             if all(other.seq != message.seq for other in visible):
                 return "although the node had applied its departure from that chat before"
 
+        if watch.machine is not None and watch.subscription.transport == "events":
+            limits = self._cluster.limits
+            if message.message_id <= self._log.states[watch.first_index].chat.last_id:
+                watch.old_messages += 1
+            if watch.old_messages >= limits.skip_events + limits.read_events:
+                return f"as old message number {watch.old_messages}, instead of a gap"
+
         if watch.subscription.credits < 0:
             return "in a frame with more messages than it had credits for"
         return ""
@@ -429,10 +460,8 @@ class SubscriptionChecks:
             chat_id = watch.subscription.only_chat
             return chat_id > 0 and any(watch.user_id not in chat_of(state.chat, chat_id).members for state in states)
 
-        # A read that needs the leader can fail with "no-leader" at any time. That applies to a subscription's
-        # first read, and to any read with a session token.
-        may_need_leader = not watch.has_begun or watch.subscription.client.token
-        if reason == "no-leader" and watch.process is not None and not may_need_leader:
+        # A subscription's first read needs the leader, and can fail with "no-leader" at any time.
+        if reason == "no-leader" and watch.process is not None and watch.has_begun:
             return self._leaderless[watch.process].was_due_since(watch.requested_s)
         if reason == "stopping" and watch.process is not None:
             return watch.process.signals.has_delivered
@@ -458,7 +487,7 @@ class SubscriptionChecks:
         if watch.subscription not in self._watches or process is None or process.has_ended:
             return
 
-        self._cluster.clock.call_later(TICK_S, self._tick, watch)
+        self._cluster.clock.call_later(self._tick_s, self._tick, watch)
         if process.server is not None:
             self._sample_node(watch, process)
             self._check_timeliness(watch, process)
@@ -480,7 +509,10 @@ class SubscriptionChecks:
 
     def _check_timeliness(self, watch: _Watch, process: NodeProcess) -> None:
         """Fail the run if a node has had something to send to a subscriber for too long, without a valid excuse."""
-        owed = "" if self._is_excused(watch, process) else self._pending_delivery(watch, process)
+        is_excused = self._is_excused(watch, process)
+        if is_excused or not watch.polled_at_s:
+            watch.polled_at_s = self._cluster.clock.now + self._tick_s
+        owed = "" if is_excused else self._pending_delivery(watch, process)
         if not owed:
             watch.owed_since_s = None
             return
@@ -490,7 +522,7 @@ class SubscriptionChecks:
         if watch.owed_since_s is None or watch.owed_since_s < watch.subscription.reading_since:
             # The wait starts now, or starts over because the client has begun a new read.
             watch.owed_since_s = now
-        elif now - watch.owed_since_s > PATIENCE_S + 4 * max_latency_s:
+        elif now - watch.owed_since_s > PATIENCE_TICKS * self._tick_s + 4 * max_latency_s:
             self._fail(watch, "late-delivery", f"is still waiting for {owed}")
 
     def _is_excused(self, watch: _Watch, process: NodeProcess) -> bool:
@@ -535,6 +567,8 @@ class SubscriptionChecks:
         node = f"node {process.node_id}"
         state = self._log.states[index]
 
+        if subscription.transport == "sync" and now > watch.polled_at_s + subscription.wait_s:
+            return f"the response to its poll, although its wait of {subscription.wait_s} s is over"
         if index > watch.first_index and not watch.has_access(state):
             return f"the end of its stream, although {node} has applied the end of its session"
         if dispatcher.close_reason and watch.has_begun:
@@ -543,6 +577,11 @@ class SubscriptionChecks:
             return f"the end of its stream, although {node} has had no leader for {now - watch.led_at_s:.1f} s"
         if watch.has_begun and now - subscription.reading_since > dispatcher.limits.stream_keep_alive_s + IDLE_CHECK_S:
             return f"a keep-alive from {node}"
+
+        if subscription.wants_invitations and watch.is_accepted and index > watch.notified_index:
+            known = _invitations_of(watch.user_id, self._log.states[watch.notified_index])
+            if not watch.notified_index or known != _invitations_of(watch.user_id, state):
+                return f"a notice that its invitations have changed, which {node} has applied"
 
         is_start_known = watch.has_position or watch.position != 0
         may_receive = subscription.credits > 0 and is_start_known
@@ -632,6 +671,10 @@ class SubscriptionChecks:
                 await expect("offline and no longer typing", False, RELEASE_S + presence.REPORT_EXPIRY_S)
             watching.cancel_scope.cancel()
         self._journal.coverage["presence confirmed"] += 1
+
+
+def _invitations_of(user_id: int, state: State) -> list[int]:
+    return [chat.chat_id for chat in state.chat.chats if chat.invitations and user_id in chat.invited]
 
 
 def _describe(event: spec.Event) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from io import BytesIO
@@ -14,6 +15,8 @@ import trio
 from harness.chat.replay.differences import shortened
 from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import Service
+from harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
+from harness.chat.workloads.subscription import Subscription
 from harness.chat.workloads.users import ChatUsers
 from harness.randomness import substream
 from harness.run.checker_process import check_history
@@ -188,7 +191,14 @@ class ChatClients(Clients):
         if self._plan.options.get("proxies"):
             # Behind a proxy, creating the first user takes a claim secret from a node's disk.
             claims.append(await first_claim(initial, self._log, self._journal))
-        await self.users.set_up(self.service, claims=lambda: claims)
+
+        def before_login() -> list[str]:
+            if any(behavior.before_login for behavior in self._plan.subscribers):
+                for machine in initial:
+                    self._cluster.nursery.start_soon(self._subscribe_without_token, machine.url)
+            return claims
+
+        await self.users.set_up(self.service, claims=before_login)
 
         if self._plan.mix:
             self.users.workload.mix = self._plan.mix
@@ -197,10 +207,20 @@ class ChatClients(Clients):
         self.workload = self.users.workload
 
         self._follow_nodes()
-        self.users.subscribe(self._cluster.nursery, self._plan.subscribers, self.subscriptions.observe)
+        behaviors = [behavior for behavior in self._plan.subscribers if not behavior.before_login]
+        self.users.subscribe(self._cluster.nursery, behaviors, self.subscriptions.observe)
         if self._plan.auth == "required":
             # Do not wait for the new claim secret, so that the node creates it under faults.
             request_claim(initial[0])
+
+    async def _subscribe_without_token(self, url: str) -> None:
+        client = self.service.client(0).as_user(int(self.users.workload.people[0].user_id))
+        subscription = Subscription(
+            client, "events", url, 0, substream(self._plan.seed, url), self.subscriptions.observe
+        )
+        with suppress(*CONNECTION_ERRORS):
+            async with await connect_to(url, self._cluster.tls) as stream:
+                await subscription.run(stream)
 
     async def run(self) -> None:
         """Make requests until ``stop`` is called."""

@@ -4,6 +4,10 @@ The transport of httpx2 takes a fifth of a run's CPU time, and reads the real cl
 runs therefore use a small HTTP/1.1 client that raises the same exceptions; the others use httpx2's without expiry.
 
 Some batches travel on a WebSocket instead, one message per frame, so that the checks of HTTP attempts cover that too.
+
+A request's extensions can make the small client unusual: ``target`` and ``version`` replace parts of the request line,
+``half_closes`` ends the sending half after the request, ``on_body`` sees each piece of a response that may break off,
+and ``send_on_socket`` is a function that sends a batch in its own way.
 """
 
 from __future__ import annotations
@@ -55,7 +59,7 @@ def new_transport(
     """
     uses_httpx = plan.seed % HTTPX_SEED_PERIOD == HTTPX_SEED_PERIOD - 1
     if not uses_httpx:
-        return _ObservedTransport(SmallTransport(tls), journal, process, tls)
+        return ObservedTransport(SmallTransport(tls), journal, process, tls)
 
     limits = httpx2.Limits(
         max_connections=LIMITS.max_connections,
@@ -63,18 +67,20 @@ def new_transport(
         keepalive_expiry=None,  # expiry would read the real clock
     )
     inner = httpx2.AsyncHTTPTransport(verify=tls or _NO_TLS, limits=limits, trust_env=False)
-    return _ObservedTransport(inner, journal, process, tls)
+    return ObservedTransport(inner, journal, process, tls)
 
 
 def uses_socket(request: httpx2.Request) -> bool:
     """Return whether a request is a batch that is sent on a WebSocket."""
+    if "send_on_socket" in request.extensions:
+        return True
     is_batch = request.method == "POST" and request.url.path == "/v1/messages"
     if not is_batch or "is_invalid" in request.extensions:
         return False
     return zlib.crc32(request.content) % SOCKET_PERIOD == 0
 
 
-class _ObservedTransport(httpx2.AsyncBaseTransport):
+class ObservedTransport(httpx2.AsyncBaseTransport):
     """Passes requests to the interceptor, and counts the successful responses by route."""
 
     def __init__(
@@ -88,6 +94,7 @@ class _ObservedTransport(httpx2.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         """Send a request, through ``INTERCEPTOR`` if it is an API operation, and count a success as route coverage."""
         send = self._send_on_socket if uses_socket(request) else self._inner.handle_async_request
+        send = request.extensions.get("send_on_socket", send)
         intercept = INTERCEPTOR.get()
         operation, path_parameters = find_operation(request.method, request.url.path)
 
@@ -166,13 +173,17 @@ class _Connection(httpx2.AsyncByteStream):
     async def exchange(self, request: httpx2.Request, timeouts: dict[str, float | None]) -> httpx2.Response:
         """Send a request, and return the response as soon as its headers have arrived."""
         self._read_timeout_s = timeouts.get("read")
-        lines = [b"%b %b HTTP/1.1" % (request.method.encode(), request.url.raw_path)]
+        self._extensions = request.extensions
+        target = request.extensions.get("target", request.url.raw_path)
+        lines = [b"%b %b HTTP/%b" % (request.method.encode(), target, request.extensions.get("version", b"1.1"))]
         lines += map(b": ".join, request.headers.raw)
         lines += [b"", request.content]
 
         # A server may respond and close before it has read the whole request.
         with suppress(httpx2.WriteError), _httpx_errors(timeouts.get("write"), httpx2.WriteTimeout, httpx2.WriteError):
             await self.stream.send_all(b"\r\n".join(lines))
+            if request.extensions.get("half_closes"):
+                self.socket.shutdown(trio.socket.SHUT_WR)
 
         data = b""
         while b"\r\n\r\n" not in data:
@@ -201,7 +212,7 @@ class _Connection(httpx2.AsyncByteStream):
             self._body = ChunkedBody()
         else:
             self._body = None
-        self._keeps_alive = by_name.get(b"connection") != b"close"
+        self._keeps_alive = (b"connection", b"close") not in headers and not self.socket.did_shutdown_SHUT_WR
         return httpx2.Response(status, headers=headers, stream=self)
 
     async def _receive(self, *, may_end: bool) -> bytes:
@@ -226,7 +237,10 @@ class _Connection(httpx2.AsyncByteStream):
                 excess = body.add(data)
             except Malformed as error:
                 raise httpx2.RemoteProtocolError("illegal chunk") from error
-            yield body.take()
+            piece = body.take()
+            if observe := self._extensions.get("on_body"):
+                observe(piece)
+            yield piece
             if body.is_complete:
                 self._is_reusable = self._keeps_alive and not excess
                 return

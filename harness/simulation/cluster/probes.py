@@ -1,22 +1,23 @@
 """Probes the API's validation with requests that differ in one way from a plain valid request.
 
 Each parameter and field of the OpenAPI description takes values just inside and just outside its limits. An invalid
-request must get the documented status, and a valid one is checked like any client's.
+request must get the documented status and be told its flaw, and a valid one is checked like any client's.
 """
 
 from __future__ import annotations
 
 import json
 import math
+import re
 from collections.abc import Iterator, Sequence
 from functools import cache
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple
 
 import httpx2
 
 from harness.chat.replay.differences import shortened
 from harness.chat.workloads.client_calls import Service
-from harness.simulation.checks.api_contract import conforms, described, resolved
+from harness.simulation.checks.api_contract import conforms, described, header_errors, resolved
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from impl.api.openapi import OPERATIONS, template
@@ -24,58 +25,122 @@ from impl.api.routing import Operation
 from impl.http.header_formats import TXN_HEADER, USER_HEADER
 from spec.chat.account_types import State
 
-Probe: TypeAlias = tuple[str, str, Any, int]
-"""A part of the request, a name in it, its value (a list repeats it), and the required status or ``VALID``."""
+
+class Probe(NamedTuple):
+    where: str  # a part of the request
+    name: str
+    value: Any  # a list repeats it
+    status: int  # or ``VALID``
+    hints: tuple[str, ...] = ()  # what the detail of the refusal must mention
+    fields: tuple[str, ...] = ()  # those that it must list as invalid, if known
+
 
 VALID = 0
 
 FILLER = "7kq2x9vw4z"
 """Repeated to any length, it is a valid username and a strong password."""
 
-MALFORMED = (b"", b"{", b"\x1f\x8b", b'"\xff"', "{}".encode("utf-16"), b"[" * 300, b'{"text":"a","text":"b"}')
+MALFORMED = {
+    b"": "is empty",
+    b"{": '"text"',
+    b"\x1f\x8b": "gzip",
+    b'{"text":"\xff"}': "byte 10, 0xFF, is not UTF-8:",
+    "{}".encode("utf-16"): "UTF-16:",
+    b"[" * 300: "not JSON",
+    b'["\\ud800"]': "not JSON",
+    b'{"kind":"text","text":"a","text":"b"}': "'text' appears twice",
+    **{b'{"text":"%b","text":"%b"}' % (text, text): "twice" for text in (b"a", b'\\"', b"\\\\")},
+    b'{"text":"\\\\","text":"\\\\","text":"\\\\"}': "twice",
+}
+"""Bodies that are not JSON, or are ambiguous, and what the response must say about each."""
+
+MESSAGE = {"chat_id": "1", "txn_id": "a", "text": "a"}
+TOO_LARGE = str(2**63)
 
 
-def _probes(where: str, name: str, values: Sequence[Any], status: int) -> list[Probe]:
-    return [(where, name, value, status) for value in values]
+def _probes(where: str, name: str, values: Sequence[Any], status: int, *hints: str) -> list[Probe]:
+    return [Probe(where, name, value, status, hints) for value in values]
+
+
+def _invalid(where: str, name: str, value: Any, field: str, *hints: str) -> Probe:
+    return Probe(where, name, value, 422, hints, (field,))
 
 
 RULES: dict[str, list[Probe]] = {
     "create_user": [
-        ("body", "", {"username": "a", "password": "Passw0rd1987"}, 422),
-        ("body", "", {"username": "a", "password": "0987654321"}, 422),
+        _invalid("body", "", {"username": "a", "password": "Passw0rd1987"}, "password"),
+        _invalid("body", "", {"username": "a", "password": "7kq2x9vw4"}, "password", "10"),
+        _invalid("body", "", {"username": "Ann"}, "username", "a-z"),
     ],
+    "set_profile": [_invalid("body", "", {field: "a\nb"}, field, "one line") for field in ("name", "about")],
     "send": [
-        *_probes("body", "", MALFORMED, 400),
-        *_probes("body", "", [{"text": "a", "about": 1}, {"text": "a", "kind": "edit"}, {"text": "\ud800"}], 422),
-        ("body", "", b'{"text":"a"}'.ljust(65536), VALID),
-        ("body", "", b'{"text":"a"}'.ljust(65537), 413),
-        *_probes("header", "Origin", ["http://example.test", "http://127.0.0.1:1", "null"], 403),
-        ("header", "Sec-Fetch-Site", "cross-site", 403),
-        ("header", "Sec-Fetch-Site", "same-origin", VALID),
+        *(Probe("body", "", body, 400, (hint,)) for body, hint in MALFORMED.items()),
+        _invalid("body", "", {"text": "a", "about": 1}, "about"),
+        _invalid("body", "", {"text": "a", "kind": "edit"}, "about"),
+        _invalid("body", "", {"text": "a" * 33, "kind": "react", "about": 1}, "text", "32"),
+        _invalid("body", "", {"text": "ab\ud800"}, "text", "ud800, at character 2"),
+        _invalid("body", "", {"\udc00": "a"}, "body", "udc00"),
+        _invalid("body", "", {"text": "a", "kind": "reply", "about": "1"}, "about", ": input should be"),
+        _invalid("body", "", b"[]", "body", "JSON object"),
+        Probe("body", "", b'{"text":"a"}'.ljust(65536), VALID),
+        Probe("body", "", b'{"text":"a"}'.ljust(65537), 413),
+        Probe("path", "chat", TOO_LARGE, 404),
+        Probe("path", "txn_id", "a/b%25", VALID),
+        _invalid("path", "txn_id", "ab%0A", "txn_id", "U+000A (a control character) as character 3"),
+        _invalid("path", "txn_id", "a%0Ab", "txn_id"),
+        _invalid("path", "txn_id", "a" * 129, "txn_id", "has 129"),
+        _invalid("path", "txn_id", "", "txn_id", "empty"),
+    ],
+    "send_many": [
+        _invalid("body", "", {"messages": [MESSAGE, MESSAGE | {"chat_id": TOO_LARGE}]}, "messages.1.chat_id"),
+        _invalid("body", "", {"messages": [MESSAGE, MESSAGE | {"text": "\ud800"}]}, "messages.1.text"),
+        Probe("body", "", b'{"messages":[{"chat_id":"1","txn_id":"a","text":"a","text":"b"}]}', 400),
+        Probe("body", "", json.dumps({"messages": [MESSAGE]}).encode().ljust(131073), 413),
     ],
     "read": [
-        ("query", "other", 1, 400),
-        ("query", "limit", [1, 1], 400),
-        ("body", "", b"1", 400),
-        ("body", "", {}, VALID),
-        *_probes("header", USER_HEADER, ["x", [], ["1", "1"], str(2**63)], 401),
-        ("header", "Authorization", "Bearer 1", 401),
-        ("header", "Via", "a", 403),
-        ("header", "Origin", "null", VALID),
+        Probe("query", "other", 1, 400, ("'other'", "limit")),
+        Probe("query", "limit", [1, 1], 400, ("twice",)),
+        Probe("body", "", b"1", 400, ("no body",)),
+        Probe("body", "", {}, VALID),
+        Probe("path", "chat", TOO_LARGE, 404),
+        *_probes("header", USER_HEADER, ["x", [], ["1", "1"], TOO_LARGE], 401, USER_HEADER),
+        Probe("header", "Authorization", "Bearer 1", 401),
+        Probe("header", "Via", "a", 403),
+        _invalid("suffix", "", "?before=1&after=1", "before"),
+        _invalid("suffix", "", "?before=1&around=1", "around"),
     ],
-    "join": [("header", TXN_HEADER, ["a", "b"], 422), ("method", "", "PATCH", 405)],
+    "timeline": [
+        _invalid("suffix", "", "?after=1&seqs=1", "seqs"),
+        _invalid("suffix", "", "?before=1&after=1", "after"),
+    ],
+    "join": [
+        _invalid("header", TXN_HEADER, ["a", "b"], TXN_HEADER),
+        Probe("method", "", "PATCH", 405, ("DELETE, PUT",)),
+    ],
     "members": [
-        *_probes("suffix", "", ["%0A", "/", "x", "/1/2"], 404),
-        *_probes("method", "", ["POST", "OPTIONS"], 405),
+        *_probes("suffix", "", ["%0A", "/", "x", "/1/2"], 404, "openapi.json"),
+        *_probes("method", "", ["POST", "OPTIONS"], 405, "GET, HEAD"),
     ],
-    "make_token": [("body", "", {"label": "a", "scope": "webhook"}, 422)],
-    "post_to_webhook": _probes("path", "token", ["x", "%C3%A9", f"tgs_1_{'a' * 43}"], 401),
-    "socket": [("header", "Origin", "null", 403), ("header", "Upgrade", "other", 426)],
+    "make_token": [
+        _invalid("body", "", {"label": "a", "scope": "webhook"}, "chat_id"),
+        Probe("body", "", {"label": "a", "chat_id": TOO_LARGE}, 404),
+    ],
+    "post_to_webhook": _probes("path", "token", ["x", "%C3%A9", "a%20b", f"tgs_1_{'a' * 43}"], 401, "webhook"),
+    "events": [_invalid("suffix", "", "?chat=1&invitations=true", "invitations")],
+    "sync": [_invalid("query", "since", "", "since"), Probe("query", "since", "007", VALID)],
     "search": [
-        ("query", "text", " ".join(map(str, range(32))), VALID),
-        ("query", "text", " ".join(map(str, range(33))), 422),
+        Probe("query", "text", " ".join(map(str, range(32))), VALID),
+        _invalid("query", "text", " ".join(map(str, range(33))), "text", "33 words"),
     ],
-    "users": [("query", "ids", ",".join("1" * 250), VALID), ("query", "ids", ",".join("1" * 251), 422)],
+    "users": [
+        Probe("query", "ids", ",".join("1" * 250), VALID),
+        Probe("suffix", "", "?username=" + "a" * 64, VALID),
+        _invalid("query", "ids", ",".join("1" * 251), "ids", "251"),
+        *(_invalid("suffix", "", query, "ids") for query in ("?", "?ids=1&username=a")),
+    ],
+    "custom_command": [_invalid("body", "", b'{"command":[NaN]}', "command")],
+    "custom_query": [_invalid("body", "", b'{"query":1e999}', "query"), Probe("header", USER_HEADER, [], VALID)],
+    "custom_digests": _probes("suffix", "", ["?", "?limit=1"], VALID),
 }
 """By endpoint, the probes of the rules in ``docs/chat/http_api.md`` that the description does not express."""
 
@@ -101,18 +166,48 @@ def _test_values(schema: Any) -> Iterator[Any]:
         yield [_valid_value(schema["items"])] * (high + 1)
     elif kind == "string":
         for size in sizes:
-            yield (FILLER * size)[:size]
-        if "pattern" in schema:
+            yield (FILLER * size)[size % 7 :][:size]  # so that a long password does not begin like a long username
+        if "pattern" in schema and conforms("a", schema):
             yield from ("1", "1 1", "a" * 128, "a" * 129)
+        elif "pattern" in schema:
+            yield from ("1", "0", "1 1")
         else:
             yield "x"
     else:
-        yield from (*sizes, True, "x")
+        yield from (*sizes, True)
+        if kind != "integer":
+            yield "x"
 
 
 def _valid_value(schema: Any) -> Any:
     """Return the first valid value for a schema."""
     return next(value for value in _test_values(schema) if conforms(value, schema))
+
+
+def _flaws(value: Any, schema: Any, path: str) -> Iterator[tuple[str, str]]:
+    """Yield the path of each invalid part of a value, with the limit or the word that explains its flaw."""
+    if conforms(value, schema):
+        return
+    schema, low, high = resolved(schema.get("anyOf", [schema])[0])
+    size = value if isinstance(value, int) else len(value)
+
+    if isinstance(value, dict):
+        for name in sorted({*value, *schema.get("required", ())}):
+            field = f"{path}.{name}".lstrip(".")
+            if name not in value:
+                yield field, "missing"
+            elif name not in schema["properties"]:
+                yield field, "unknown"
+            else:
+                yield from _flaws(value[name], schema["properties"][name], field)
+    elif not conforms(value, {"type": schema["type"], "items": True}):
+        yield path, ""
+    elif not low <= size <= high:
+        yield path, str(low if size < low else high)
+    elif isinstance(value, list):
+        yield from _flaws(value[0], schema["items"], f"{path}.0")
+    else:
+        yield path, schema.get("enum", [""])[0]
 
 
 def _schemas(operation: Operation) -> Iterator[tuple[str, str, Any]]:
@@ -141,7 +236,7 @@ def _may_send_as_valid(operation: Operation, where: str, name: str, value: Any) 
 
     The request must not change settings, open an endless stream, or break a rule that the schema does not express.
     """
-    if operation.admin_only or operation.endpoint in ("events", "socket") or name == "username":
+    if operation.admin_only or operation.endpoint in ("events", "socket", "close_own_account") or name == "username":
         return False
     if operation.endpoint == "send" and where == "body" and len(value) > 1:
         return False  # a message's optional fields depend on each other
@@ -155,9 +250,11 @@ def _probes_of(operation: Operation) -> Iterator[Probe]:
     for where, name, schema in _schemas(operation):
         for value in _test_values(schema):
             if not conforms(value, schema):
-                yield where, name, value, _rejection_status(operation, where, schema, value)
+                status = _rejection_status(operation, where, schema, value)
+                flaws = dict(_flaws(value, schema, name)) if status == 422 else {}
+                yield Probe(where, name, value, status, tuple(flaws.values()), tuple(flaws))
             elif _may_send_as_valid(operation, where, name, value):
-                yield where, name, value, VALID
+                yield Probe(where, name, value, VALID)
 
 
 @cache
@@ -168,11 +265,12 @@ def all_probes() -> Sequence[tuple[Probe, list[Operation]]]:
         for probe in _probes_of(operation):
             # Parameters are validated by common code, so operations can share those probes. Bodies are specific to
             # an operation, and reads have their own validation in the fast path.
-            where, *_ = probe
-            is_shared = where != "body" and operation.endpoint != "read"
+            is_shared = probe.where != "body" and operation.endpoint != "read"
             key = repr(probe)  # the probe itself may contain an unhashable value
             if not is_shared:
                 key += operation.endpoint
+            elif probe.where == "query" and probe.name != "consistency":  # a page's parameters are read together
+                key += repr([name for name in operation.query_names if name != "consistency"])
 
             _, operations = groups.setdefault(key, (probe, []))
             operations.append(operation)
@@ -207,8 +305,10 @@ def _valid_request(operation: Operation, chat_id: int, user_id: int) -> dict[str
     }
 
 
-async def _send(service: Service, url_template: str, parts: dict[str, dict[str, Any]], *, is_invalid: bool) -> int:
-    """Send the request in ``parts`` (see ``_valid_request``), and return the status of the response."""
+async def _send(
+    service: Service, url_template: str, parts: dict[str, dict[str, Any]], *, is_invalid: bool
+) -> httpx2.Response:
+    """Send the request in ``parts`` (see ``_valid_request``). A query in the suffix replaces the usual one."""
     headers = []
     for name, value in parts["header"].items():
         if isinstance(value, list):
@@ -217,15 +317,14 @@ async def _send(service: Service, url_template: str, parts: dict[str, dict[str, 
             headers.append((name, value))
 
     body = parts["body"][""]
-    response = await service.http.request(
+    return await service.http.request(
         parts["method"][""],
         url_template.format(**parts["path"]) + parts["suffix"][""],
-        params=parts["query"],
+        params=None if "?" in parts["suffix"][""] else parts["query"],
         headers=headers,
         content=body if isinstance(body, bytes) else json.dumps(body),
         extensions={"is_invalid": is_invalid},
     )
-    return response.status_code
 
 
 def _earlier_refusals(plan: Plan, state: State, operation: Operation, parts: dict[str, dict[str, Any]]) -> set[int]:
@@ -239,6 +338,24 @@ def _earlier_refusals(plan: Plan, state: State, operation: Operation, parts: dic
     if has_password or _has_low_quotas(plan):
         statuses.add(429)
     return statuses
+
+
+def _refusal_error(probe: Probe, response: httpx2.Response) -> str:
+    """Describe what is wrong with the response to an invalid request, or return ""."""
+    if response.status_code != probe.status:
+        return f"gets {response.status_code} instead of {probe.status}"
+
+    problem = response.json()
+    fields = sorted(error["field"] for error in problem.get("errors", ()))
+    if probe.fields and fields != sorted(probe.fields):
+        return f"is told that {fields} are invalid, instead of {list(probe.fields)}"
+    detail = re.sub(r"(?<=\d),(?=\d)", "", problem["detail"])  # without separators of thousands
+    if probe.status == 405:
+        detail = response.headers.get("Allow", "")
+    for hint in probe.hints:
+        if hint not in detail:
+            return f"is refused without a mention of {hint}"
+    return next(header_errors(response.request, response), "")
 
 
 async def send_probes(plan: Plan, service: Service, state: State, journal: Journal) -> None:
@@ -255,15 +372,15 @@ async def send_probes(plan: Plan, service: Service, state: State, journal: Journ
         urls = list(service.urls.values())
         url_template = urls[number % len(urls)] + template(operation.path)
 
-        where, name, value, expected = probe
         parts = _valid_request(operation, chat.chat_id, min(chat.members))
-        parts[where][name] = value
+        parts[probe.where][probe.name] = probe.value
         try:
-            status = await _send(service, url_template, parts, is_invalid=expected != VALID)
+            response = await _send(service, url_template, parts, is_invalid=probe.status != VALID)
         except httpx2.TransportError:
             continue
 
-        is_wrong = expected != VALID and status != expected
-        if is_wrong and status not in _earlier_refusals(plan, state, operation, parts):
-            request = f"{operation.endpoint} with the {where} {name} {shortened(repr(value))}"
-            journal.fail("invalid-request", f"{request} gets {status} instead of {expected}")
+        if probe.status == VALID or response.status_code in _earlier_refusals(plan, state, operation, parts):
+            continue
+        if error := _refusal_error(probe, response):
+            request = f"{operation.endpoint} with the {probe.where} {probe.name} {shortened(repr(probe.value))}"
+            journal.fail("invalid-request", f"{request} {error}: {shortened(response.text, 300)}")

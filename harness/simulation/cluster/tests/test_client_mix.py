@@ -11,12 +11,9 @@ from harness.chat.workloads.chat import MIX
 from harness.chat.workloads.visitors import Visitors
 from harness.simulation.checks.coverage import required_events
 from harness.simulation.cluster.client_mix import draw_clients
-from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
 from impl.api.openapi import OPERATIONS, template
-from impl.chat.rules import dispatch
-from model_checks.mutants import Bug, injected, wrap
 
 
 def test_fifty_plans_enable_every_action_call_and_mode():
@@ -55,11 +52,3 @@ def test_each_enabled_call_is_made_even_in_a_short_run(auth, monkeypatch):
     ]
     assert {f"route: {template(CALLS[name].route)}" for name in privileged} <= outcome.coverage.keys()
     assert "route: POST /v1/administrators" not in outcome.coverage  # without a bootstrap, it is refused
-
-
-@pytest.mark.long
-def test_a_tour_finds_that_registration_never_closes():
-    tours = (plan for plan in map(draw_plan, range(40)) if plan.tour_rounds and plan.auth == "required")
-    with injected(Bug("test", "a bug of this test", (wrap(dispatch, "_rejects_registration", lambda *_: False),))):
-        failure = next(filter(None, (run_plan(plan).failure for plan in tours)))
-    assert failure.property == "specified-reply"

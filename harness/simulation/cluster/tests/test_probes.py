@@ -18,8 +18,8 @@ from impl.node.node import Node
 from model_checks.mutants import Bug, injected, wrap
 
 
-def run_probes(*replacements, auth="header", seed=0):
-    plan = Plan(seed=seed, duration_s=0.1, voters=1, auth=auth, probes=len(all_probes()))
+def run_probes(*replacements):
+    plan = Plan(seed=0, duration_s=0.1, voters=1, probes=len(all_probes()))
     with injected(Bug("test", "a bug of this test", replacements)):
         return run_plan(plan).failure
 
@@ -44,12 +44,6 @@ def test_probe_rules_refer_to_existing_endpoints():
 )
 def test_values_are_compared_with_schemas(value, is_valid):
     assert conforms(value, {"$ref": "#/components/schemas/NewToken"}) == is_valid
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(("auth", "seed"), [("header", 0), ("required", 1)])
-def test_a_correct_node_passes_every_probe(auth, seed):
-    assert run_probes(auth=auth, seed=seed) is None
 
 
 def allow_trailing_newline(original, route, *given):

@@ -1,0 +1,1 @@
+"""The workloads that exercise the HTTP API and subscriptions with raw requests."""
