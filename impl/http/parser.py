@@ -11,6 +11,7 @@ as the first from Java's client) as the next request, and rejects unknown method
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from functools import lru_cache
 
 from impl.http import problems
@@ -130,10 +131,14 @@ def _length(named: dict[bytes, bytes]) -> int | None:
 class Head:
     """The request line and headers."""
 
-    __slots__ = ("method", "target", "minor_version", "fields")
+    __slots__ = ("method", "target", "minor_version", "fields", "has_ended")
 
-    def __init__(self, data: bytes) -> None:
-        """Parse a request head, given without its final empty line. Raises ``Malformed``."""
+    def __init__(self, data: bytes, has_ended: Callable[[], bool] = lambda: False) -> None:
+        """Parse a request head, given without its final empty line. Raises ``Malformed``.
+
+        ``has_ended`` returns whether the client has closed the connection.
+        """
+        self.has_ended = has_ended
         line, _, lines = data.partition(b"\r\n")
         found = _REQUEST_LINE.fullmatch(line)
         if found is None:

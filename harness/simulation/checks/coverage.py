@@ -9,9 +9,11 @@ from harness.simulation.checks import (
     attempts,
     audits,
     bounds,
+    dispatcher,
     lost_history,
     membership,
     node_logs,
+    quotas,
     raft,
     recovery,
     snapshots,
@@ -22,6 +24,7 @@ from harness.simulation.checks import (
 )
 from harness.simulation.cluster import dense_actions, nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
+from harness.simulation.workloads.api import catalog
 from harness.simulation.workloads.connections import kinds as connections
 from harness.simulation.workloads.operations import kinds as operations
 from harness.simulation.workloads.snapshots import contents, steps
@@ -50,6 +53,9 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *audits.COVERAGE,
         *machines.COVERAGE,
         *subscriptions.COVERAGE,
+        *dispatcher.COVERAGE,
+        *quotas.COVERAGE,
+        *catalog.COVERAGE,
         *bounds.COVERAGE,
         *connections.COVERAGE,
         *snapshots.COVERAGE,

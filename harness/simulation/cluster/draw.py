@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
-from harness.simulation.themes import connections, disks, episodes, general, operations, storage, storm, tour
+from harness.simulation.themes import api, connections, disks, general, operations, storage, storm
 from harness.simulation.themes.state import draw_database, draw_replicas, draw_rules
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
@@ -38,16 +38,18 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     "database": draw_database,
     "replicas": draw_replicas,
     # the API
-    "episodes": episodes.draw_episodes,
-    "tour": tour.draw_tour,
+    "requests": api.draw_requests,
+    "quotas": api.draw_quotas,
+    "subscribers": api.draw_subscribers,
+    "tour": api.draw_tour,
     # embedded nodes
     "embedded": draw_embedded,
 }
 """Each function takes the seed and its *turn*: the number of lower seeds that have the same theme."""
 
 CYCLE = (
-    *("mixed", "episodes", "tour", "mixed", "episodes", "storm"),
-    *("calm", "episodes", "tour", "mixed", "episodes", "storm"),
+    *("mixed", "subscribers", "tour", "mixed", "requests", "storm"),
+    *("calm", "quotas", "tour", "mixed", "subscribers", "storm"),
 )
 """The theme of a seed, by its remainder."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from harness.simulation.workloads.api.catalog import API_WORKLOADS
 from harness.simulation.workloads.connections.kinds import CONNECTION_WORKLOADS
 from harness.simulation.workloads.operations import kinds as operations
 from harness.simulation.workloads.snapshots.contents import compare_contents
@@ -26,4 +27,5 @@ WORKLOADS: WorkloadKinds = {
     "comparisons": comparisons.run,
     "maintenance": maintenance.run,
     # the API
+    **API_WORKLOADS,
 }
