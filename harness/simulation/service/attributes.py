@@ -89,7 +89,7 @@ def _parts(value: Any) -> dict[str, Any] | None:
 
 def contents_of(machine: object) -> Contents:
     """Return the attributes of a state machine, with the defaults that it takes from its class."""
-    defaults = {}
+    defaults: dict[str, object] = {}
     for owner in reversed(type(machine).__mro__):
         defaults |= {f".{name}": value for name, value in _variables(owner)}
     attributes = defaults | (_parts(machine) or {})

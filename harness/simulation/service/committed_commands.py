@@ -122,7 +122,7 @@ class CommittedCommands:
         try:
             yield
         except Diagnosis as found:
-            self.journal.fail(found.name, found.detail, traceback=found.traceback)
+            self.journal.fail(found.name, found.detail, self._evidence(found.steps), found.traceback)
 
 
 class ObservedMachine:
@@ -135,6 +135,7 @@ class ObservedMachine:
         self._twins = commands.reference.twins[version]
         self._instance = Instance(self._twins.factory)
         self._was_restored = False
+        self.is_damaged = False
         self._applied: list[int] = []  # the indexes of the commands in the current batch
         if self._instance.has_digest:
             self.state_digest = self._instance.digest
@@ -173,7 +174,7 @@ class ObservedMachine:
         self._applied.append(context.index)
 
         execution = self._commands.by_index.get(context.index)
-        if execution is not None and self._is_judged:
+        if execution is not None and self._is_judged and not self.is_damaged:
             if context != execution.step.context or context.version > self._version:
                 self._fail("wrong-context", f"gets {context}, but the log has {execution.step.context}")
             if step.request != msgpack.encode(msgpack.decode(execution.step.request)):
@@ -189,7 +190,7 @@ class ObservedMachine:
         question.answers.append((index, result))
         if self._is_judged:
             self._commands.run(step)
-            self._compare(step, result, self._twins.replayed(index).run(step))
+            self._compare(step, result, self._twins.answer(step, index))
         return _unwrapped(result)
 
     def _compare(self, step: Step, result: Result, expected: Result) -> None:
@@ -203,7 +204,13 @@ class ObservedMachine:
             return self._instance.snapshot()
         return b""  # the run has failed
 
+    def damage(self, snapshot: bytes) -> None:
+        """Replace the state without telling the node. None of its results may reach a client until it is restored."""
+        self._instance.restore(snapshot)
+        self.is_damaged = True
+
     def restore(self, snapshot: bytes) -> None:
+        self.is_damaged = False
         self._was_restored = True
         with self._commands.diagnosing():
             self._instance.restore(snapshot)

@@ -12,5 +12,6 @@ HISTORY_CHECKED = f"{PREFIX}the model accepted a history"
 
 REPLACED = "embedded member replaced"
 RESTORED = "embedded cluster restored from a backup"
+REBUILT = "embedded replica rebuilt"
 
 COVERAGE = (COMMAND_SUCCEEDED, REPLACED, RESTORED)

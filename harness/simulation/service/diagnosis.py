@@ -8,6 +8,7 @@ import traceback
 from collections.abc import Iterable
 from pathlib import Path
 from types import FrameType
+from typing import Any
 
 NOT_DETERMINISTIC = "not-deterministic"
 SHARED_STATE = "shared-state"
@@ -39,6 +40,8 @@ class Diagnosis(Exception):
         super().__init__(detail)
         self.name = name
         self.detail = detail
+        self.steps: list[Any] = []
+        """The commands and queries that lead to it, if it is found only after the run."""
         self.traceback = user_traceback(cause) if cause else ""
         self.place = _place_of(cause) if cause else ""
 

@@ -123,7 +123,8 @@ class History:
         if result.verdict == "unknown":
             raise RuntimeError(f"the history could not be checked against the model: {result.reason}")
         if result.verdict == "invalid":
-            evidence = tuple(self.calls[operation.index].event(f"#{operation.index} ") for operation in result.core)
+            culprits = result.core or filter(None, [result.offending])
+            evidence = tuple(self.calls[operation.index].event(f"#{operation.index} ") for operation in culprits)
             journal.fail("linearizability", result.reason, evidence)
 
 

@@ -51,6 +51,8 @@ class ServiceMachine(Machine):
     """A host whose program opens an embedded node, and closes it at SIGTERM."""
 
     cluster: ServiceCluster
+    observed: ObservedMachine
+    """The state machine of its latest process."""
 
     def __init__(self, cluster: SimulatedCluster, node_id: int) -> None:
         super().__init__(cluster, node_id)
@@ -77,6 +79,7 @@ class ServiceMachine(Machine):
     async def _serve(self, process: NodeProcess) -> None:
         config = self.config()
         machine = ObservedMachine(self.cluster.commands, process, config.version)
+        self.observed = machine
 
         def on_start(member: EmbeddedMember) -> None:
             if process.has_ended:

@@ -68,11 +68,11 @@ class ServiceOperator:
         self._journal.note("operator", f"the operator {text}", *nodes)
 
     async def _change(self, call: Callable[[Node], Awaitable[None]], injection: Injection, members: list[int]) -> None:
-        """Make a membership change, and check that the node that reports it as done then shows these voters."""
+        """Make a membership change, and wait until the cluster shows these voters."""
         await self._insist(call, injection.random, injection.target.node_id)
         self._cluster.members = sorted(members)
 
-        # The node with the latest configuration may be down, so only a log that is known to be current can tell.
+        # A deposed leader may still show the earlier ones.
         async def voters(node: Node) -> list[int]:
             view = await node.members(timeout_s=TIMEOUT_S)
             return sorted(member.node_id for member in view.members if member.role == "voter")

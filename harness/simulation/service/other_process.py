@@ -71,7 +71,9 @@ def _compare(twins: Twins, script: _Script, replay: _Replay, other: str) -> None
         theirs = replay.contents
         clues = changes(ours.values, theirs.values, DIFFERS) or changes(ours.layout, theirs.layout, DIFFERS)
         cause = listed(clues.values()) or ". Look for the iteration of a set, or a value that is computed on import"
-        raise twins.not_deterministic(f"{step} {result.text}, but in {other} it {replay.other_result}{cause}")
+        found = twins.not_deterministic(f"{step} {result.text}, but in {other} it {replay.other_result}{cause}")
+        found.steps = [*(earlier for earlier, _ in script[: replay.agreed] if earlier.context), step]
+        raise found
 
     if changed := twins.state_changes(twins.snapshot, replay.snapshot, DIFFERS):
         raise twins.not_deterministic(f"the same commands give another state in {other}{changed}")

@@ -26,6 +26,7 @@ SERVICE_FIELDS = (
     *("seed", "theme", "variant", "timing_seed", "duration_s", "voters", "options", "limits", "faults", "bug"),
     *("latency_s", "window_bytes", "split_rate", "disk_latency_s", "clock_errors_ms"),
     *("clients", "rate_per_client", "attempt_timeout_s", "service", "hash_seed", "restored_voters"),
+    "restored_commands",
 )
 
 SERVICE_OPTIONS = (
@@ -35,6 +36,9 @@ SERVICE_OPTIONS = (
 
 DURATION_S = 5.0
 
+DEEP_COMMANDS = 200
+"""Some bugs of a service need many commands and no fault. A single node applies them most cheaply."""
+
 SLOWDOWNS = (10, 1, 1, 1)
 """By the seed's remainder. A slow run does the same work in more time, in which the service's own timeouts expire."""
 
@@ -42,12 +46,14 @@ SLOWDOWNS = (10, 1, 1, 1)
 def draw_service_plan(seed: int, service: str) -> Plan:
     """Return the plan of a seed for a user's service."""
     plan = _draw(seed, service, calls_per_s=50, slowdown=SLOWDOWNS[seed % len(SLOWDOWNS)])
+    if seed % 3 == 1:
+        plan = replace(plan, restored_voters=1, restored_commands=DEEP_COMMANDS)
     return replace(plan, hash_seed=seed % (2**32 - 1) + 1)
 
 
 def draw_embedded(seed: int, turn: int) -> Plan:
     """Return a plan for the built-in service."""
-    return _draw(seed, BUILT_IN, calls_per_s=12, slowdown=1)
+    return replace(_draw(seed, BUILT_IN, calls_per_s=9, slowdown=1), restored_voters=2)
 
 
 def _draw(seed: int, service: str, *, calls_per_s: float, slowdown: int) -> Plan:

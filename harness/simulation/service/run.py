@@ -31,10 +31,14 @@ from harness.simulation.service.machines import ServiceCluster
 from harness.simulation.service.nemesis import ServiceNemesis
 from harness.simulation.service.operators import Backup
 from harness.simulation.service.other_process import check_in_other_process
+from harness.simulation.service.replica_damage import check_damaged_replica
 from impl.node.comparison import SNAPSHOTS_DIFFER
 
-HEALTHY_COMMANDS = 8
+HEALTHY_COMMANDS = 4
 """The commands on a healthy cluster, because the faults may have prevented all earlier ones."""
+
+MAX_HEALTHY_S = 40.0
+"""How long a run waits for those, because the operations may sleep."""
 
 
 class ServiceSimulation(Simulation):
@@ -104,17 +108,21 @@ class ServiceSimulation(Simulation):
                     await self._restore(backup)
                 nursery.cancel_scope.cancel()
 
-    async def _serve_without_faults(self) -> None:
+    async def _serve_without_faults(self, commands: int = 0) -> None:
         """Let the clients make a few more calls, and require that all their calls end."""
         limit_s = self._nemesis.limit_s
-        wanted = len(self._commands.by_index) + HEALTHY_COMMANDS
+        wanted = max(commands, HEALTHY_COMMANDS)
+        last_command = len(self._commands.by_index) + wanted
+        calls = self._clients.history.calls
+        last_call = len(calls) + 3 * wanted  # the operations may make far more queries than commands
         self._clients.resume()
-        await wait_out(lambda: len(self._commands.by_index) < wanted, limit_s)
+        await wait_out(lambda: len(self._commands.by_index) < last_command and len(calls) < last_call, MAX_HEALTHY_S)
         await self._clients.pause(limit_s)
 
     async def _check_at_rest(self) -> None:
         await self._nemesis.settle()
         if self.plan.service == BUILT_IN:  # its equal states have equal bytes
+            await check_damaged_replica(self._clients, self._nemesis.limit_s)
             await self._raft.check_final_states()
 
     async def _last_backup(self) -> Backup | None:
@@ -138,7 +146,7 @@ class ServiceSimulation(Simulation):
         self._commands.continue_from(backup.last_index)
         self._clients.cluster = cluster
         async with cluster.running():
-            await self._serve_without_faults()
+            await self._serve_without_faults(self.plan.restored_commands)
         self.journal.coverage[coverage.RESTORED] += 1
 
 

@@ -99,9 +99,8 @@ class Twins:
 
     def _check_query(self, step: Step, result: Result, before: bytes) -> None:
         if changed := self.state_changes(before, self.snapshot):
-            raise self._read_effects(f"{step} changes the snapshot") or self.explain(
-                f"two snapshots of one state differ{changed}", self._saved
-            )
+            found = self._read_effects(f"{step} changes the snapshot")
+            raise found or self.explain(f"two snapshots of one state differ{changed}", self._saved)
         again = self.main.run(step)
         if again != result:
             raise self.explain(f"{step} {result.text}, and if it is repeated, it {again.text}", self._saved)
@@ -113,7 +112,7 @@ class Twins:
         for twin in (self._plain, self._saved):
             if symptom := self._disagreement(step, result, twin, "another replica"):
                 raise self.explain(symptom, twin)
-        if changed := self.state_changes(self.snapshot, self._saved.snapshot(), DIFFERS):
+        if self.state_changes(self.snapshot, self._saved.snapshot()):
             raise self.explain(f"after {step}, the snapshots of two replicas differ", self._saved)
 
         if result.kind == "refused" and (changed := self.state_changes(before, self.snapshot)):
@@ -160,11 +159,15 @@ class Twins:
         unstable = changes(values, restored(first)) if found else {}  # such as the time of the object's creation
         return listed(clue for attribute, clue in found.items() if attribute not in unstable)
 
-    def replayed(self, index: int) -> Instance:
-        """Return a new copy with the commands up to a log index."""
+    def answer(self, query: Step, index: int) -> Result:
+        """Return the result of a query after the commands up to a log index."""
+        last_index = next((step.context.index for step in reversed(self.steps) if step.context), 0)
+        if index >= last_index and self.steps and self.steps[-1] is query:
+            return self.results[-1]
+
         copy = Instance(self.factory)
         copy.replay(step for step in self.steps if step.context and step.context.index <= index)
-        return copy
+        return copy.run(query)
 
     # --- explanations ------------------------------------------------------------------------------------------------
 

@@ -13,9 +13,11 @@ from harness.run.run_folder import new_folder
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.validation import check_plan
+from harness.simulation.service.coverage import REBUILT
 from harness.simulation.service.diagnosis import ServiceUnusable
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.responses import StoredResponses
+from impl.node.tally import Tally
 from telegraft.embedded import NotDone, Refused
 from telegraft.simulation import Service, assert_valid_in_simulation
 
@@ -128,6 +130,13 @@ def test_node_that_misreports_a_command_fails_without_a_model(monkeypatch, name)
 
     monkeypatch.setattr(EmbeddedMember, "execute", misreport)
     assert run_plan(plan_for("HASHED")).failure.property == name
+
+
+def test_damaged_replica_that_raises_no_alarm_fails(monkeypatch):
+    plan = plan_for("", service="built-in", voters=3)
+    assert run_plan(plan).coverage[REBUILT] == 1
+    monkeypatch.setattr(Tally, "has_odd_hint", lambda *_: False)
+    assert run_plan(plan).failure.property == "unnoticed-damage"
 
 
 def test_run_whose_commands_are_all_refused_is_unknown(tmp_path):
