@@ -83,7 +83,7 @@ def recorded_digest(path: Path) -> str:
     return ""
 
 
-def describe_repetition(original: Path, expected: str, found: str, state_machine: str) -> str:
+def describe_repetition(original: Path, expected: str, found: str, program: str) -> str:
     """Describe whether a replay was identical to the run saved in ``original``, and if not, what has changed.
 
     ``expected`` is the digest of the saved run, and ``found`` is the digest of the replay.
@@ -94,8 +94,9 @@ def describe_repetition(original: Path, expected: str, found: str, state_machine
     changed: list[str] = []
     with suppress(OSError, ValueError):
         recorded = msgspec.json.decode((original / VERSIONS_FILE).read_bytes(), type=dict[str, str])
-        changed = differences(recorded, versions(state_machine))
-    cause = "; ".join(changed) or "the plan was edited, or a run is not deterministic"
+        changed = differences(recorded, versions(program))
+    edited = "the plan or a file that your code imports" if program else "the plan"
+    cause = "; ".join(changed) or f"{edited} was edited, or a run is not deterministic"
     return f"differs from the recorded run: {cause}"
 
 

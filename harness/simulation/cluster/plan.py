@@ -106,5 +106,7 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     """The embedded service that the nodes run in place of the chat, as for ``--service``."""
     restored_voters: int = 0
     """The size of the cluster that is restored from the service's backup at the end; 0 for none."""
+    restored_commands: int = 0
+    """How many commands that cluster should get, if more than a few."""
     hash_seed: int = 0
     """The ``PYTHONHASHSEED`` of a process that repeats the service's commands at the end; 0 for none."""

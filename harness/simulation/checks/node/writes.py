@@ -62,7 +62,8 @@ class WriteCheck:
         intercept(raft.writes, "overload", self._overload)
         intercept(raft.requests, "run_on_leader", self._run_on_leader)
         intercept(raft.driver, "propose", self._propose)
-        if raft.writes.kind.execute_batch is not None:  # it was bound before the interception
+        # ``execute_batch`` was bound before the interception. An embedded node registers a kind of its own, without it.
+        if watch.process.machine.cluster.runs_chat:
             raft.requests.register(replace(raft.writes.kind, execute_batch=raft.writes.write_all))
 
         raft.driver.on_step.append(self._on_step)
