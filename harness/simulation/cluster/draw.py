@@ -47,23 +47,22 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
 }
 """Each function takes the seed and its *turn*: the number of lower seeds that have the same theme."""
 
-CYCLE = (
-    *("mixed", "subscribers", "tour", "mixed", "requests", "storm"),
-    *("calm", "quotas", "tour", "mixed", "subscribers", "storm"),
-)
+CYCLE = tuple(THEMES)
 """The theme of a seed, by its remainder."""
+
+CALM_PERIOD = 12
+"""One seed in this many of a plug-in is calm."""
 
 
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str = "") -> Plan:
     """Return the plan for a seed."""
     if service:
         return replace(draw_service_plan(seed, service), bug=bug)
-
-    cycles, remainder = divmod(seed, len(CYCLE))
-    theme = CYCLE[remainder]
     if state_machine:
         # Only mixed and calm plans work without the chat's clients.
-        return replace(general.draw_general(seed, state_machine, is_calm=theme == "calm"), bug=bug)
+        is_calm = seed % CALM_PERIOD == CALM_PERIOD // 2
+        return replace(general.draw_general(seed, state_machine, is_calm=is_calm), bug=bug)
 
-    turn = cycles * CYCLE.count(theme) + CYCLE[:remainder].count(theme)
+    turn, remainder = divmod(seed, len(CYCLE))
+    theme = CYCLE[remainder]
     return replace(THEMES[theme](seed, turn), bug=bug, theme=theme)
