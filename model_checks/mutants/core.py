@@ -193,9 +193,9 @@ def no_check_quorum(original: Original, configuration: Configuration, agreeing: 
 
 
 @bug("hashicorp/raft#503", (Durability, "tick"))
-def leader_with_hung_disk_stays(original: Original, self: Durability) -> None:
+def leader_with_hung_disk_stays(original: Original, self: Durability, count: int) -> None:
     """A leader whose disk has stalled fails to step down, and keeps sending heartbeats forever."""
-    original(self)
+    original(self, count)
     self.stalled_ticks = 0
 
 
@@ -441,7 +441,7 @@ def snapshot_without_group(original: Original, self: RaftLog, index: int) -> Any
 
 
 @bug(NO_SOURCE, (Leader, "_tick_snapshots"))
-def piece_not_sent_again(original: Original, self: Leader) -> None:
+def piece_not_sent_again(original: Original, self: Leader, count: int) -> None:
     """A leader fails to resend a lost snapshot chunk, so the snapshot transfer stalls."""
 
 

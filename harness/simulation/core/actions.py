@@ -341,6 +341,14 @@ class Actions(InvariantChecker):
             self.journal.append(("damage", node_id))
             partial.data = bytes([partial.data[0] ^ 1]) + partial.data[1:]
 
+    def send_snapshot(self, leader: NodeId, target: NodeId) -> None:
+        """Send a leader's newest snapshot in one chunk, whether or not the target needs it."""
+        core = self.core(leader)
+        if core.leader is not None and core.snapshot is not None:
+            self.journal.append(("send_snapshot", leader, target))
+            chunk = SendChunk(target, core.term, core.snapshot, 0, self.snapshot_bytes, core.leader.round)
+            self._send_chunk(self.members[leader], chunk)
+
     def _send_chunk(self, member: Member, request: SendChunk) -> None:
         """Send the snapshot chunk that a node's Raft core has asked for."""
         snapshot = member.snapshots.get(request.base.index)

@@ -288,6 +288,9 @@ class InvariantChecker:
         is_newly_joined = of_log and base.configuration_index == 0 and not base.configuration.members
         if base.configuration != self.configuration_at(base.index) and not is_newly_joined:
             raise Violation("snapshot_holds_the_prefix", f"{base}: not {self.configuration_at(base.index)}")
+        changed_at = max((index for index, _ in self.configurations if index <= base.index), default=0)
+        if base.configuration_index != changed_at:
+            raise Violation("snapshot_holds_the_prefix", f"{base}: its configuration is that of entry {changed_at}")
 
     def _check_configuration(self, member: Member, effects: Effects) -> None:
         """Check that a node uses the latest configuration in its log and, as leader, changes membership legally."""

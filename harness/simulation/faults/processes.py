@@ -10,6 +10,7 @@ import msgspec
 import trio
 
 from harness.simulation.cluster.machines import Machine
+from harness.simulation.cluster.supervisor import EXIT_S
 from harness.simulation.faults.injection import (
     RARE_OPERATIONS,
     SYNCS,
@@ -20,6 +21,7 @@ from harness.simulation.faults.injection import (
     stop_target,
 )
 from harness.simulation.faults.second_bootstrap import bootstrap_again
+from impl.raft.messages import Message
 
 HOUR_MS = 3_600_000
 CLOCK_ERRORS_MS = (-24 * HOUR_MS, -5000, 5000, HOUR_MS, 3 * HOUR_MS, 25 * HOUR_MS)
@@ -91,6 +93,36 @@ async def _pause(injection: Injection) -> None:
         process.resume()
 
 
+async def _out_of_memory(injection: Injection) -> None:
+    """Raise ``MemoryError`` in the target's next turn with a peer's message, and require that the node exits."""
+    process = injection.target.process
+    if process is None or process.server is None:
+        return
+    driver = process.node.raft.driver
+    error = MemoryError("injected")
+    accepts = driver.accepts
+
+    def forbid_step(*_: object) -> None:
+        injection.journal.fail("survived-error", f"{injection.target_name} steps its core after a failed turn")
+
+    def fail_if_armed(message: Message) -> bool:
+        if not is_armed:
+            return accepts(message)
+        injection.supervisor.exit_explanations.append(lambda _, cause: cause is error)
+        injection.supervisor.require_exit(process, EXIT_S, "survived-error", "a failed turn")
+        injection.journal.note("fault", f"{injection.target_name} runs out of memory", process.node_id)
+        injection.count()
+        driver.on_step.append(forbid_step)
+        raise error
+
+    is_armed = True
+    driver.accepts = fail_if_armed
+    try:
+        await process.ended.wait()
+    finally:
+        is_armed = False
+
+
 async def _wrong_clock(injection: Injection) -> None:
     """Restart a node with a wrong wall clock, and correct the clock while the node runs."""
     error_ms = injection.random.choice(CLOCK_ERRORS_MS)
@@ -124,6 +156,7 @@ KINDS: FaultKinds = {
     "crash-in-recovery": _crash_twice,
     "terminate": _terminate,
     "pause": _pause,
+    "out-of-memory": _out_of_memory,
     "second-bootstrap": bootstrap_again,
     "wrong-clock": _wrong_clock,
     "clock-step": _clock_step,

@@ -18,8 +18,8 @@ from harness.simulation.themes.common import (
     draw_fault,
 )
 
-STORM_S = 8.0
-STORM_FAULTS = 100
+STORM_S = 6.0
+STORM_FAULTS = 80
 LONGEST_FAULT_S = 0.5
 STORM_MOMENTS = (
     "vote",

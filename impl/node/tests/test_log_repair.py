@@ -11,6 +11,10 @@ from random import Random
 import pytest
 import trio
 
+from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
+from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.run import run_plan
+from harness.simulation.disk import PowerLost
 from harness.simulation.faults.file_damage import (
     DirectoryCopy,
     erase_log_end,
@@ -18,10 +22,6 @@ from harness.simulation.faults.file_damage import (
     segments_of,
     snapshots_of,
 )
-from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
-from harness.simulation.cluster.plan import Fault, Plan
-from harness.simulation.cluster.run import run_plan
-from harness.simulation.disk import PowerLost
 from impl.node.data_directory import open_directory
 from impl.node.log_guard import LogGuard
 from impl.node.tests.chatting import chatting

@@ -53,12 +53,19 @@ class ApplierCheck:
             is_awaited = core.role == "leader" or watch.has_subscribers()
             check.released(entries[-1].index, 0.0 if is_awaited else watch.raft.limits.max_batch_delay_s)
 
+        def take(original: Original, entries: Sequence[Entry], **options: int) -> None:
+            is_awaited = core.role == "leader" or watch.has_subscribers()
+            if options.get("may_delay", False) == is_awaited or options.get("evicted", 0) != core.log.evicted:
+                watch.fail("wrong-effect", f"misinforms its applier of who waits or of what is in memory: {options}")
+            original(entries, **options)
+
         def report(original: Original, index: int) -> None:
             check.reported(index)
             original(index)
 
         watch.on_effect["apply"].append(release)
         watch.on_effect["restore"].append(lambda base: check.released(base.index, 0.0))
+        intercept(applier, "take", take)
         intercept(watch.raft.driver, "applied", report)
 
     def released(self, index: int, delay_s: float) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
@@ -16,7 +16,7 @@ from harness.simulation.core.contract import CoreContract
 from harness.simulation.core.contract.leadership import HUNG_DISK, NO_QUORUM
 from harness.simulation.core.invariants import Violation
 from impl.node.driver import EffectHandlers
-from impl.raft import Core
+from impl.raft import CheckedCore, Core
 from impl.raft.events import Effects, Event, Tick
 from impl.raft.messages import NOBODY, AppendEntries, AppendEntriesResponse, InstallSnapshotResponse, Message
 from impl.runtime.checksum import crc32c
@@ -56,6 +56,17 @@ class DriverCheck:
         watch.on_effect["ticked"].append(self._note_tick)
         watch.inspections.append(self._inspect)
         watch.audits.append(self._audit)
+        self._check_settings()
+
+    def _check_settings(self) -> None:
+        """Check that the core runs with the node's options and limits, since its contract is stated in its own."""
+        raft = self._watch.raft
+        given = asdict(raft.limits) | dict(raft.config) | {"run_id": int(raft.run_id, 16)}
+        for name, value in structs.asdict(self._watch.core.settings).items():
+            if value != given.get(name, value):
+                self._watch.fail("wrong-setting", f"runs its core with {name} {value} in place of {given[name]}")
+        if isinstance(self._watch.core, CheckedCore) != raft.config.check_invariants:
+            self._watch.fail("wrong-setting", "ignores the option check_invariants")
 
     async def _run(self, original: Original, handlers: EffectHandlers) -> None:
         watch = self._watch

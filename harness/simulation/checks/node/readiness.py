@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from harness.simulation.checks.node.watch import NodeWatch, Original, intercept
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Receive, Tick, Transfer
@@ -17,10 +19,13 @@ class ReadinessCheck:
         self._catch_up = watch.raft.driver.catch_up
         self._term = 0  # of the last leader
         self._needed_index = 0  # an entry that this leader has shown the node to lack
-        self._ready_index: int | None = None  # at which the node was ready, unless it has fallen behind since
+        self._sufficient_index = 0.0  # the furthest end of a log that the node had a reason to catch up with
+        self._applied_index = 0
+        self._is_ready = False  # it has caught up, and not fallen behind since
         self._ticks_with_successor = 0
 
         watch.raft.driver.on_step.append(self._on_step)
+        watch.on_effect["leadership_changed"].append(self._on_leader_change)
         watch.inspections.append(self._inspect)
         if watch.process.machine.cluster.runs_chat:  # an embedded node shuts down without a signal
             intercept(watch.raft, "hand_over", self._hand_over)
@@ -31,44 +36,57 @@ class ReadinessCheck:
 
     def _on_step(self, core: Core, event: Event, _effects: Effects) -> None:
         if core.role == "leader":
-            self._note_leader(core.log.last_index)
             self._check_resignation(core, event)
             return
 
         self._ticks_with_successor = 0
         message = event.message if type(event) is Receive else None
         if type(message) is InstallSnapshot:
-            self._ready_index = None
+            self._fall_behind(math.inf)  # the next append may move the target again
             self._needed_index = max(self._needed_index, message.base.index)
         elif type(message) is AppendEntries and message.term == core.term:
-            self._note_leader(max(message.leader_commit, message.prev_log_index + len(message.entries)))
+            last_index = max(message.leader_commit, message.prev_log_index + len(message.entries))
+            self._note_leader(last_index)
             if message.leader_commit > core.log.last_index + self._watch.raft.limits.max_uncommitted_entries:
-                self._ready_index = None
+                self._fall_behind(last_index)
                 self._needed_index = message.leader_commit
             elif self._needed_index > self._catch_up.applied_index:
                 self._needed_index = min(self._needed_index, message.leader_commit)
+
+    def _fall_behind(self, index: float) -> None:
+        self._is_ready = False
+        self._sufficient_index = max(self._sufficient_index, index)
+
+    def _on_leader_change(self) -> None:
+        if self._watch.core.role == "leader":
+            self._note_leader(self._watch.core.log.last_index)
 
     def _note_leader(self, last_index: int) -> None:
         if self._term != self._watch.core.term:
             # A new leader need not have the last entries of the one before.
             self._needed_index = min(self._needed_index, last_index) if self._term else last_index
             self._term = self._watch.core.term
+            self._sufficient_index = max(self._sufficient_index, last_index)
 
     def _inspect(self) -> None:
         watch = self._watch
         applied = self._catch_up.applied_index
         backlog = self._catch_up.backlog
+        if applied < self._applied_index:
+            self._fall_behind(math.inf)  # its state was rebuilt
+        self._applied_index = applied
+
         if not backlog:
-            self._ready_index = applied
+            self._is_ready = True
+            self._sufficient_index = 0
             if not self._term or applied < self._needed_index or self._cannot_serve():
                 watch.fail("wrong-readiness", f"reports no backlog at entry {applied}, but is behind or out of service")
             self._needed_index = 0
             return
 
         watch.compare("entries in its backlog", backlog, max(watch.core.log.last_index - applied, 1))
-        if self._ready_index is not None and applied < self._ready_index:
-            self._ready_index = None  # its state was rebuilt
-        if self._ready_index is not None and not self._cannot_serve():
+        has_caught_up = self._is_ready or (self._term and applied >= self._sufficient_index)
+        if has_caught_up and not self._cannot_serve():
             watch.fail("wrong-readiness", "reports a backlog, although it had caught up and has not fallen far behind")
 
     def _check_resignation(self, core: Core, event: Event) -> None:

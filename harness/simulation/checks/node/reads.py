@@ -56,6 +56,7 @@ class ReadCheck:
         self._requests: dict[Token, _IndexRequest] = {}
         self._queued: set[Token] = set()  # not yet passed to the core
         self._last_request_s = -math.inf  # when one last ended
+        self._polled_index = 0  # the highest that it may have had a reason to poll for
         self._counts: Counter[str] = Counter()
 
         raft = watch.raft
@@ -116,6 +117,12 @@ class ReadCheck:
         watch = self._watch
         attempt = _QUERY.get()
         request = _IndexRequest("a read", may_use_lease=attempt is not None and attempt.consistency == "lease")
+        is_poll = attempt is None and deadline == math.inf
+        if is_poll and (watch.core.role == "leader" or watch.core.commit_index >= self._polled_index):
+            watch.fail(
+                "message-storm", "polls for a commit, although no subscriber has waited for an uncommitted entry"
+            )
+
         committed = self._commit_index()
         watch.require_end(request, "its deadline has passed", deadline)
         try:
@@ -151,8 +158,12 @@ class ReadCheck:
         if type(event) is Read:
             self._check_passed(event)
             self._watch.journal.cover_if(LEASE_READ, bool(event.lease and effects.reads and core.progress))
-        elif type(event) is Persisted and core.role != "leader" and self._watch.has_subscribers():
-            self._require_poll(core)
+        elif type(event) is Persisted:
+            has_subscribers = self._watch.has_subscribers()
+            if has_subscribers or self._polled_index:
+                self._polled_index = max(self._polled_index, core.log.stable, 1)
+            if has_subscribers:
+                self._require_poll(core)
         for ready in effects.reads:
             self._answer(ready.token, ready.index, "confirmed")
         for refused in effects.refused:

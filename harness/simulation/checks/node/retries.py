@@ -21,6 +21,7 @@ from harness.simulation.checks.node.watch import (
 from impl.node.futures import LeaderChanged
 from impl.node.request_routing import JOIN_WAIT_S, RequestKind
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.node.state_machine import Application
 
 TRANSIENT = ("no-leader", "not-leader", "lost-leadership", "transferring", "read-timeout", "not-ready")
 """The refusals that an election or a moment's wait can end."""
@@ -88,10 +89,12 @@ class RetryCheck:
         request = _Request("a request", deadline=deadline, has_effect=kind.has_effect)
         if kind.count:
             request.count = kind.count(body)
-        if kind.may_repeat:
-            request.may_repeat = kind.may_repeat(body)
-        if kind.hides_outcome:
-            request.hides_outcome = partial(kind.hides_outcome, body)
+        raft = self._watch.raft
+        rules: Application | RequestKind[Any, Any] = raft.application if kind is raft.writes.kind else kind
+        if rules.may_repeat:
+            request.may_repeat = rules.may_repeat(body)
+        if rules.hides_outcome:
+            request.hides_outcome = partial(rules.hides_outcome, body)
         if failed is not None:
             self._note_attempt(request, failed)
 

@@ -106,6 +106,8 @@ class ForwardingCheck:
             self._attempts.pop(attempt.token, None)
         if attempt.token:
             self._judge(attempt, kind, outcome)
+        elif outcome is None:
+            self._watch.fail("wrong-outcome", "executes a request itself, and returns no response")
         return unwrap(outcome)
 
     def _judge(self, attempt: _Attempt, kind: RequestKind[Any, Any], outcome: object) -> None:

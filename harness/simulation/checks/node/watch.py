@@ -160,7 +160,9 @@ class NodeWatch(Watch):
         self.open_requests = 0
 
     def has_subscribers(self) -> bool:
-        return self.process.machine.cluster.runs_chat and self.process.node.subscriptions.has_subscribers()
+        if self.process.machine.cluster.runs_chat:
+            return self.process.node.subscriptions.has_subscribers()
+        return self.raft.application.has_subscribers()
 
     def is_outsider(self) -> bool:
         """Return whether the node cannot expect to find a leader, because it is not a member."""

@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 
 from harness.simulation.checks.node.watch import INSTANT_S, NodeWatch, Original, intercept
-from impl.node.driver import SAMPLE_INTERVAL_S
+from impl.node.driver import SAMPLE_INTERVAL_S, SAMPLE_LIFETIME_S
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Propose, Refused, Token
 
@@ -90,14 +90,35 @@ class _LatencyCheck:
         self._sampler = watch.raft.driver.write_latency
         self._arrivals_s: list[float] = []  # of the writes that were proposed since the last sample
         self._sampled_s = -math.inf
+        self._sample_s = 0.0  # its value
+        self._begun_s = 0.0  # when the write of the next sample was proposed
         self._due_index = math.inf  # with which the next sample must end
         intercept(watch.raft.driver, "applied", self._applied)
         watch.on_effect["leadership_changed"].append(self._forget)
+        watch.audits.append(self._audit)
+
+    def _audit(self) -> None:
+        """Check that the reported latency is the last sample while that is fresh, and that it shows a stall."""
+        now_s = self._watch.clock.now
+        reported_s = self._sampler.latest_s(now_s) or 0.0
+        is_fresh = now_s - self._sampled_s < SAMPLE_LIFETIME_S
+        least_s = self._sample_s if is_fresh else 0.0
+        most_s = least_s
+        if self._due_index < math.inf:
+            most_s = max(least_s, now_s - min(self._arrivals_s))
+            if now_s - self._begun_s > self._sample_s + INSTANT_S:
+                least_s = now_s - self._begun_s
+        self._watch.compare("seconds of write latency", reported_s, least_s - INSTANT_S, most_s + INSTANT_S)
 
     def proposed(self, arrivals_s: Sequence[float], effects: Effects) -> None:
         self._arrivals_s += arrivals_s
-        if effects.accepted and self._watch.clock.now >= self._sampled_s + SAMPLE_INTERVAL_S:
-            self._due_index = min(self._due_index, effects.accepted[0].index)
+        if (
+            effects.accepted
+            and self._due_index == math.inf
+            and self._watch.clock.now >= self._sampled_s + SAMPLE_INTERVAL_S
+        ):
+            self._due_index = effects.accepted[0].index
+            self._begun_s = self._watch.clock.now
 
     def _forget(self) -> None:
         self._sampled_s = -math.inf
@@ -122,4 +143,5 @@ class _LatencyCheck:
                 watch.fail("wrong-accounting", f"reports a write latency of {latency_s:.4f} s, which no write had")
         self._arrivals_s.clear()
         self._sampled_s = now_s
+        self._sample_s = latency_s
         self._due_index = math.inf

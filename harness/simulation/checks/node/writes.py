@@ -17,7 +17,7 @@ from impl.node import reasons
 from impl.node.service import NotDone
 from impl.raft import Core
 from impl.raft.events import Accepted, Effects, Event, Refused, Token
-from impl.raft.messages import Entry
+from impl.raft.messages import Base, Entry
 
 OVERLOADED = f"not done ({reasons.OVERLOADED})"
 LOST = f"not done ({reasons.LOST_LEADERSHIP})"
@@ -53,6 +53,8 @@ class WriteCheck:
         self._watch = watch
         self._queue = WriteQueueCheck(watch)
         self._proposals: dict[Token, _Proposal] = {}
+        self._logged: dict[int, _Proposal] = {}  # by index, even after their calls have ended
+        self._lost: list[int] = []  # the client writes of each entry that another has replaced
         self._begun = 0  # client writes
         self._ended: Counter[str] = Counter()  # those of them that the statistics must count, by outcome
 
@@ -70,6 +72,7 @@ class WriteCheck:
         raft.on_applied.append(self._on_applied)
         watch.on_effect["refused"].append(self._on_refused)
         watch.on_effect["leadership_changed"].append(self._on_leader_change)
+        intercept(raft.writes, "restored", self._restored)
         watch.audits.append(self._audit)
 
     # --- calls -------------------------------------------------------------------------------------------------------
@@ -208,6 +211,7 @@ class WriteCheck:
         for accepted in effects.accepted:
             if accepted.token in self._proposals:
                 self._proposals[accepted.token].position = accepted
+                self._logged[accepted.index] = self._proposals[accepted.token]
         for refused in effects.refused:
             self._on_refused(refused)
 
@@ -221,16 +225,23 @@ class WriteCheck:
                 self._decide(proposal, "interrupted")
 
     def _on_applied(self, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
-        for proposal in self._proposals.values():
-            position = proposal.position
-            if proposal.fate or position is None or not entries[0].index <= position.index <= entries[-1].index:
+        for entry, reply in zip(entries, replies, strict=True):
+            proposal = self._logged.pop(entry.index, None)
+            if proposal is None or proposal.position is None:
                 continue
-            offset = position.index - entries[0].index
-            proposal.reply = replies[offset]
+            proposal.reply = reply
             if self._watch.raft.alarms.blocking is not None:
                 self._decide(proposal, "unknown")  # the reply may come from a damaged state
+            elif entry.term == proposal.position.term:
+                self._decide(proposal, "done")
             else:
-                self._decide(proposal, "done" if entries[offset].term == position.term else LOST)
+                self._lost.append(proposal.call.count)
+                self._decide(proposal, LOST)
+
+    def _restored(self, original: Original, base: Base) -> None:
+        for index in [index for index in self._logged if index <= base.index]:
+            self._decide(self._logged.pop(index), "interrupted")
+        original(base)
 
     def _audit(self) -> None:
         watch = self._watch
@@ -239,7 +250,7 @@ class WriteCheck:
         others = self._begun - ended["done"] - ended["refused"]  # open, canceled, timed out or interrupted
         watch.compare("applied writes", reported.applied, ended["done"], ended["done"] + others)
         watch.compare("refused writes", reported.refused, ended["refused"], ended["refused"] + others)
-        watch.compare("lost writes", reported.lost, ended[LOST], others)
+        watch.compare("lost writes", reported.lost, len(self._lost), sum(self._lost))
         if reported.overtaken < ended["interrupted"]:  # it may be higher, because each leader change counts
             watch.compare("overtaken writes", reported.overtaken, ended["interrupted"])
 

@@ -49,6 +49,10 @@ class ElectionRules:
                 self._check_following(message.source)
         elif type(message) is RequestVote:
             term = self._check_vote(message)
+            if (message.pre_vote or message.term <= term) and not (effects.send or history.unsynced):
+                raise history.violation(
+                    "wrong-vote", f"does not answer the request of node {message.source} for a vote"
+                )
         elif type(message) is RequestVoteResponse:
             must_stand = self._count_vote(message)
         elif type(message) is TimeoutNow:

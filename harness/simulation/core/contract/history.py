@@ -33,6 +33,7 @@ class Peer:
 
     incarnation: int
     append_at: int
+    previous_index: int = 0  # of that append
     chunk_at: int = 0
     answered_at: float = -math.inf
     acknowledged: int = 0

@@ -26,7 +26,7 @@ class ReplicationRules:
         self._core = history.core
         self._unanswered = 0  # appends, since all writes were last durable
         self._may_have_dropped = False  # responses, because too many waited for the disk
-        self._mismatches: dict[tuple[int, int], int] = {}  # the term of the leader's entry, by its own term and index
+        self._hints: dict[tuple[int, int], set[int | None]] = {}  # for appends that did not match, by term and index
 
     def check(self, event: Event, effects: Effects) -> None:
         history = self._history
@@ -40,6 +40,8 @@ class ReplicationRules:
             self._check_commit()
             if core.leader is not None:
                 self._check_progress(core.leader, event)
+        if core.leader is not None:
+            self._check_backtracking(core.leader, effects)
 
         for sent in effects.send:
             if isinstance(sent, PROMISES):
@@ -81,13 +83,36 @@ class ReplicationRules:
                 self._check_rejection(message)
 
     def _check_rejection(self, rejection: AppendEntriesResponse) -> None:
-        leaders_term = self._mismatches.get((rejection.term, rejection.index))
-        if leaders_term is None:
+        hint = rejection.hint_index
+        right_hints = self._hints.get((rejection.term, rejection.index))
+        if right_hints is None:
             detail = f"rejects an append after entry {rejection.index}, which matches its log"
             raise self._history.violation("wrong-replication", detail)
-        if rejection.hint_term > leaders_term or rejection.hint_index > rejection.index:
-            detail = f"proposes to continue after entry {rejection.hint_index}, where the logs cannot agree"
+        if hint not in right_hints and None not in right_hints:
+            detail = f"proposes to continue after entry {hint}, which is not the last at which the logs can agree"
             raise self._history.violation("wrong-replication", detail)
+
+    def _last_possible_match(self, append: AppendEntries) -> int | None:
+        log = self._core.log
+        for index in range(min(append.prev_log_index, log.last_index), log.base.index - 1, -1):
+            if (log.term_at(index) or 0) <= append.prev_log_term:
+                return index
+        return None
+
+    def _check_backtracking(self, leader: Leader, effects: Effects) -> None:
+        """Check that a leader whose latest append is rejected goes back as far as the follower proposes."""
+        history = self._history
+        answer = history.message
+        if type(answer) is AppendEntriesResponse and not answer.success and answer.term == history.term:
+            peer = history.peers[answer.source]
+            is_current = answer.index == peer.previous_index > peer.acknowledged
+            highest = max(answer.hint_index, peer.acknowledged, self._core.log.base.index)
+            if is_current and leader.progress[answer.source].next > highest + 1:
+                detail = f"does not go back to entry {highest} after a rejection by node {answer.source}"
+                raise history.violation("stalled-replication", detail)
+        for sent in effects.send:
+            if type(sent) is AppendEntries:
+                history.peers[sent.target].previous_index = sent.prev_log_index
 
     def _check_append(self, append: AppendEntries, effects: Effects) -> None:
         history = self._history
@@ -96,7 +121,7 @@ class ReplicationRules:
         previous = append.prev_log_index
         is_match = previous < log.base.index or log.term_at(previous) == append.prev_log_term
         if not is_match:
-            self._mismatches[append.term, previous] = append.prev_log_term
+            self._hints.setdefault((append.term, previous), set()).add(self._last_possible_match(append))
 
         verified = previous + len(append.entries) if is_match else 0
         expected = max(history.commit_index, min(append.leader_commit, verified))

@@ -1,0 +1,129 @@
+"""Makes bursts of requests inside the nodes' processes, at a fraction of the cost of HTTP.
+
+``harness.simulation.checks.node`` judges them. Their deadlines are mixed, and some callers give up early.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from functools import partial
+from random import Random
+from typing import cast
+
+import trio
+
+from harness.simulation.checks.node.watch import outcome_of
+from harness.simulation.cluster.machines import NodeProcess
+from harness.simulation.runtime.scheduler import wait_out
+from harness.simulation.workloads.raft.scripted import ScriptedRequests
+from harness.simulation.workloads.workload import Workload, WorkloadKinds
+from impl.chat.commands import FindSession, ListMembers, UseSession
+from impl.chat.store.logical_state import NEVER_AN_ID
+from impl.node import reasons
+from impl.node.service import Consistency, NotDone, OutcomeUnknown
+
+INTERVAL_S = 0.04
+"""The mean time between two steps."""
+
+TIMEOUTS_S = (0.0, 0.004, 0.02, 0.06, 0.15, 0.15, 0.3, 0.3, 0.3, 0.6, 2.0)
+BURSTS = (1, 1, 1, 2, 2, 3, 6)
+QUERIES = (FindSession(NEVER_AN_ID), FindSession(NEVER_AN_ID), ListMembers(1, 1))
+"""The last is a long one."""
+
+
+class _Callers:
+    def __init__(self, workload: Workload) -> None:
+        self._workload = workload
+        self._scripted = ScriptedRequests(workload.journal)
+        self._is_running = True
+        self._open = 0
+
+    async def run(self, weights: Mapping[str, float]) -> None:
+        cluster = self._workload.cluster
+        random = self._workload.random
+        if "scripted" in weights:
+            cluster.on_start.append(self._greet)
+            for process in cluster.processes():
+                self._greet(process)
+
+        for _ in range(self._workload.steps):
+            await trio.sleep(random.expovariate(1 / INTERVAL_S))
+            processes = [*cluster.processes()]
+            # A deposed leader is the most likely to answer wrongly.
+            processes += [process for process in processes if process.node.raft.driver.core.role == "leader"]
+            if processes:
+                (kind,) = random.choices([*weights], [*weights.values()])
+                self._start(random.choice(processes), kind, 1 if kind == "transfer" else random.choice(BURSTS))
+
+        self._is_running = False
+        await wait_out(lambda: self._open, max(TIMEOUTS_S))
+
+    def _greet(self, process: NodeProcess) -> None:
+        """Begin each process with slow requests, so that a late reply finds another request with its number."""
+        self._scripted.register(process)
+        if self._is_running:
+            process.clock.call_later(0.001, self._start, process, "slow", 3)
+
+    def _start(self, process: NodeProcess, kind: str, count: int) -> None:
+        for _ in range(count):
+            process.start_task(partial(self._call, process, kind, Random(self._workload.random.getrandbits(32))))
+
+    async def _call(self, process: NodeProcess, kind: str, random: Random) -> None:
+        patience_s = random.choice(TIMEOUTS_S) / 2 if random.random() < 0.15 else math.inf
+        self._open += 1
+        try:
+            with trio.move_on_after(patience_s):
+                await self._request(process, kind, random)
+        finally:
+            self._open -= 1
+
+    async def _request(self, process: NodeProcess, kind: str, random: Random) -> None:
+        raft = process.node.raft
+        now_s = trio.current_time()
+        deadline = now_s + random.choice(TIMEOUTS_S)
+        match kind:
+            case "shared-write" if raft.driver.core.role == "leader":
+                await outcome_of(raft.writes.write(UseSession(NEVER_AN_ID), deadline, count=3))
+            case "write" | "shared-write":
+                await self._write(process, deadline)
+            case "transfer":
+                target = random.choice((0, *raft.driver.core.configuration.voters))
+                await outcome_of(raft.transfer(target, timeout_s=0.5))
+            case "scripted":
+                await self._scripted.send(process, self._scripted.draw(random, random.choice((0.0, 0.03))), deadline)
+            case "slow":
+                await self._scripted.send(process, self._scripted.draw(random, random.uniform(0.3, 0.6)), now_s + 0.9)
+            case _:
+                outcome = await outcome_of(raft.query(random.choice(QUERIES), cast("Consistency", kind), deadline))
+                if isinstance(outcome, OutcomeUnknown):
+                    self._fail(process, "calls the outcome of a read unknown")
+
+    async def _write(self, process: NodeProcess, deadline: float) -> None:
+        """Write, and check that the node predicts an immediate refusal for overload, as the HTTP layer needs."""
+        raft = process.node.raft
+        now_s = trio.current_time()
+        is_full = raft.requests.open >= raft.limits.max_open_requests
+        is_slow = raft.driver.write_queue.wait_s(now_s) > raft.limits.long_wait_s
+        if (raft.overload(1) is not None) != (is_full or is_slow):
+            self._fail(process, "is wrong about whether it has room for a write")
+
+        outcome = await outcome_of(raft.execute(UseSession(NEVER_AN_ID), deadline))
+        if isinstance(outcome, NotDone) and outcome.reason == reasons.BAD_REQUEST:
+            self._fail(process, f"refuses a valid write: {outcome.detail}")
+
+    def _fail(self, process: NodeProcess, detail: str) -> None:
+        self._workload.journal.fail("wrong-outcome", f"node {process.node_id} {detail}")
+
+
+async def _make_requests(weights: Mapping[str, float], workload: Workload) -> None:
+    await _Callers(workload).run(weights)
+
+
+KINDS: WorkloadKinds = {
+    "direct-writes": partial(_make_requests, {"write": 5, "linearizable": 3, "transfer": 2}),
+    "direct-reads": partial(_make_requests, {"linearizable": 6, "lease": 9, "stale": 1, "write": 3, "transfer": 0.7}),
+    "direct-forwards": partial(
+        _make_requests, {"write": 9, "shared-write": 1.5, "scripted": 9, "linearizable": 1, "transfer": 0.4}
+    ),
+}
