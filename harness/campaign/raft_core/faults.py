@@ -80,6 +80,9 @@ class ActionWeights:
     pause: float  # stall or resume a member's disk
     stale_responses: float  # during reads, redeliver appends of earlier terms and old read-index responses
     late_confirmation: float  # confirm a paused leader just as the others are about to replace it
+    progress: float = 0.0  # complete most writes and deliveries once, and let time pass if there is no leader
+    diverge: float = 0.0  # let an isolated leader and its successor append different entries
+    overtaking_snapshot: float = 0.0  # let a snapshot reach a follower before the news that its entries are committed
 
 
 def draw_weights(rng: random.Random) -> ActionWeights:
@@ -237,6 +240,9 @@ class Campaign:
             "damage": self._damage,
             "pause": self._pause,
             "stale_responses": self._stale_responses,
+            "progress": self._progress,
+            "diverge": self._diverge,
+            "overtaking_snapshot": self._overtaking_snapshot,
         }
 
     def _random_live_node(self) -> int | None:
@@ -275,6 +281,53 @@ class Campaign:
                 world.tick(node, entropy=self.rng.randrange(1 << 16))
             if self.rng.random() < 0.7:
                 world.settle(nodes)
+
+    def _progress(self) -> None:
+        world = self.world
+        for node, member in world.members.items():
+            if world.leader() is None:
+                self._tick()
+            if member.up and self.rng.random() < 0.7:
+                world.flush(node)
+        for pair in world.links:
+            if pair not in world.cuts and self.rng.random() < 0.8:
+                world.deliver_all(*pair)
+
+    def _diverge(self) -> None:
+        world = self.world
+        leader = world.leader()
+        if not leader:
+            return
+        world.heal()
+        world.isolate(leader)
+        self._extend_log(leader)
+        if self.rng.random() < 0.5:
+            world.flush(leader)
+
+        self._depose()
+        self._propose()
+        if self.rng.random() < 0.7:
+            world.heal()
+
+    def _extend_log(self, leader: int) -> None:
+        self.world.propose(leader, count=self.rng.choice([1, 3, 6]))
+
+    def _overtaking_snapshot(self) -> None:
+        world = self.world
+        leader = world.leader()
+        if not leader or not world.core(leader).peers:
+            return
+
+        target = self.rng.choice(world.core(leader).peers)
+        world.propose(leader, count=3)
+        world.settle(
+            [leader, target] if self.rng.random() < 0.5 else [node for node in world.members if node != target]
+        )
+        world.compact(leader, world.members[leader].applied - self.rng.randrange(3))
+        world.send_snapshot(leader, target)
+        if link := world.links[leader, target]:
+            world.deliver(leader, target, len(link) - 1)
+            self._store()
 
     def _settle_majority(self) -> None:
         nodes = list(self.world.members)

@@ -83,6 +83,10 @@ class Membership(Campaign):
             expected_index = self.rng.choice([None, None, None, None, 0, core.configuration_index - 1])
             self.world.reconfigure(node, voters, learners, expected_index)
 
+    def _extend_log(self, leader: int) -> None:
+        self._change()
+        super()._extend_log(leader)
+
     def _draw_change(self, config: Configuration) -> tuple[set[int], set[int]]:
         """Return the voters and learners after a random change, or unchanged if the drawn change is impossible."""
         rng = self.rng

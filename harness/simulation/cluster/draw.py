@@ -12,13 +12,16 @@ from msgspec.structs import replace
 
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
-from harness.simulation.themes import api, connections, disks, general, operations, storage, storm
+from harness.simulation.themes import api, connections, disks, general, operations, raft, storage, storm
 from harness.simulation.themes.state import draw_database, draw_replicas, draw_rules
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
     # Raft and requests
     "mixed": general.draw_mixed,
     "storm": storm.draw_storm,
+    "consensus": raft.draw_consensus,
+    "reads": raft.draw_reads,
+    "forwarding": raft.draw_forwarding,
     # storage
     "disk-errors": disks.draw_disk_errors,
     "disk-outages": disks.draw_disk_outages,

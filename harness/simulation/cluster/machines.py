@@ -13,7 +13,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-from collections.abc import AsyncIterator, Callable, Iterator, MutableMapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, MutableMapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -83,11 +83,22 @@ class NodeProcess(Process):
         self.has_application = False
         """Whether all routes are built. Requests for them wait until then."""
         self.nursery: trio.Nursery | None = None
-        """That of the node's own tasks, while its driver runs and is checked. Workloads start direct requests in it."""
+        """That of the node's own tasks, while its driver runs and is checked."""
         self.signals = SimulatedSignals()
         self.ended = trio.Event()
         self.companion: SimulatedProcess | None = None
         """The process of its state machine, if that is a separate one."""
+
+    def start_task(self, function: Callable[[], Awaitable[None]]) -> None:
+        """Run a task among the node's own, so that it pauses and ends with them. Do nothing unless they run."""
+
+        async def run() -> None:
+            await trio.lowlevel.checkpoint_if_cancelled()
+            await function()
+
+        if self.nursery is not None:
+            with self.entered():
+                self.nursery.start_soon(run)
 
     @property
     def node(self) -> ChatNode:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from harness.simulation.workloads import raft
 from harness.simulation.workloads.api.catalog import API_WORKLOADS
 from harness.simulation.workloads.connections.kinds import CONNECTION_WORKLOADS
 from harness.simulation.workloads.operations import kinds as operations
@@ -13,6 +14,7 @@ from harness.simulation.workloads.workload import WorkloadKinds
 
 WORKLOADS: WorkloadKinds = {
     # Raft and requests
+    **raft.KINDS,
     # storage
     **storage.KINDS,
     # connections
