@@ -279,6 +279,9 @@ class ServingCheck:
             self._check_address(forwarded.message, reply)
         for forwarded, reply, outcome in zip(requests, served.replies, served.outcomes, strict=False):
             told = _summary_of_reply(reply)
+            is_withheld = summary(outcome) == "done" and told in ("unknown", "interrupted")
+            if is_withheld and not watch.process.machine.cluster.runs_chat:
+                continue  # an embedded leader also waits for a quorum to confirm the result
             if told != summary(outcome) or (told == "done" and reply.reply != forwarded.kind.encode_response(outcome)):
                 detail = f"tells node {reply.target} that its request is {told}, but the outcome was {outcome!r:.80}"
                 watch.fail("wrong-outcome", detail)
