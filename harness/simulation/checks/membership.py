@@ -19,7 +19,7 @@ from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from impl.node.futures import LeaderChanged
 from impl.node.membership import Change
-from impl.node.service import ClusterView, NotDone, OutcomeUnknown
+from impl.node.service import ClusterView, MemberView, NotDone, OutcomeUnknown
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Receive, Reconfigure, Transfer
 from impl.raft.leader import Leader
@@ -361,8 +361,18 @@ class _Requests:
         if index <= core.commit_index:
             self._shown.add((index, view.configuration_term))
 
-        if confirm and not attempt.has_waited(2 * self._answer_s):
-            for member in view.members:
-                if member.health.reachable and member.node_id not in attempt.answered:
-                    self._fail("wrong-health", f"shows node {member.node_id} as reachable without a new answer from it")
+        if view.changing != (core.configuration.joint or index > core.commit_index):
+            self._fail("operator-response", f"shows configuration {index} with changing = {view.changing}")
+
+        for member in view.members:
+            self._check_member(attempt, member)
         return view
+
+    def _check_member(self, attempt: _Attempt, member: MemberView) -> None:
+        must_have_answered = attempt.request and not attempt.has_waited(2 * self._answer_s)
+        if member.health.reachable and must_have_answered and member.node_id not in attempt.answered:
+            self._fail("wrong-health", f"shows node {member.node_id} as reachable without a new answer from it")
+
+        is_catching_up = _has_backlog(self._core, member.node_id) or not member.match_index
+        if member.health.state == "healthy" and is_catching_up:
+            self._fail("wrong-health", f"shows node {member.node_id} as healthy while it is catching up")

@@ -6,8 +6,10 @@ is judged by the end of the run, in which every machine must become a member, an
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from copy import copy
+from functools import partial
 from random import Random
 
 import httpx2
@@ -69,7 +71,7 @@ async def _change_voters(injection: Injection, operator: Operator) -> None:
     request["voters"] = sorted(random.sample(ids, random.randint(min(2, len(ids)), len(ids))))
     if random.random() < 0.7:
         request["expected_term"] = 0  # any leader accepts this, also after a snapshot
-    request["force"] = random.random() < 0.3
+    request["force"] = random.random() < 0.5
 
     note_action(injection, f"{'forces' if request['force'] else 'requests'} the voters {request['voters']}")
     injection.count()
@@ -192,10 +194,21 @@ async def _add_dead_node(injection: Injection, operator: Operator) -> None:
         await operator.enroll(machine, injection)
 
 
+async def _in_turn(
+    action: Callable[[Injection, Operator], Awaitable[None]], injection: Injection, operator: Operator
+) -> None:
+    """Run an action after the earlier ones have ended, or now and then in a race with them."""
+    if injection.random.random() < 0.15:
+        await action(injection, operator)
+        return
+    async with operator.turn:
+        await action(injection, operator)
+
+
 DENSE_ACTIONS: Actions = {
-    "change-voters": _change_voters,
+    "change-voters": partial(_in_turn, _change_voters),
     "request-transfer": _request_transfer,
-    "wrong-change": _request_wrong_change,
+    "wrong-change": partial(_in_turn, _request_wrong_change),
     "abandoned-action": _abandon,
     "dead-joiner": _add_dead_node,
 }

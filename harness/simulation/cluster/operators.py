@@ -38,6 +38,8 @@ class Operator:
         self._supervisor = supervisor
         self.responses = responses
         self.http = http
+        self.turn = trio.Lock()
+        """Held by dense actions that wait for each other. Most would otherwise be refused as outdated."""
         self.is_calm = False
         """Whether nothing but one action at a time disturbs the cluster."""
         self.settle: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint

@@ -15,10 +15,10 @@ from harness.simulation.themes.common import SLOW_RETRIES
 SLOW_TICKS = {"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 7}
 
 ACTIONS = {
-    "change-voters": (34, 0.25),
-    "request-transfer": (20, 0.06),
+    "change-voters": (28, 0.15),
+    "request-transfer": (16, 0.04),
     "wrong-change": (8, 0.03),
-    "abandoned-action": (6, 0.5),
+    "abandoned-action": (4, 0.4),
     "dead-joiner": (1, 0.8),
 }
 """For each action of a ``membership`` plan, how often it is done, and the average time until the next one."""
@@ -35,9 +35,9 @@ LIFECYCLE_STEPS = {
     "bootstrap": 3,
     "required-login": 1,
     "restores": 3,
-    "health": 11,
-    "clocks": 10,
-    "upgrades": 4,
+    "health": 12,
+    "clocks": 11,
+    "upgrades": 5,
     "downloads": 5,
     "trace-files": 18,
 }
@@ -91,7 +91,7 @@ def _draw_changes(random: Random, nodes: int) -> Iterator[Fault]:
                 seed=random.getrandbits(16),
             )
             yield fault
-            at_s += fault.duration_s / 2
+            at_s += fault.duration_s * 0.7
         at_s += random.uniform(0.2, 1.8) * ACTIONS[kind][1]
 
 
@@ -106,7 +106,7 @@ def draw_membership(seed: int, turn: int) -> Plan:
         mode="majority",
         voters=voters,
         learners=learners,
-        options=SLOW_TICKS | {"lease_ms": 200, "snapshot_entries": random.choice((25, 40)), "keep_entries": 0},
+        options=SLOW_TICKS | {"lease_ms": 200, "snapshot_entries": random.choice((40, 60)), "keep_entries": 0},
         limits=SLOW_RETRIES | random.choice(({}, {"max_entries_per_append": 1}, {"max_entries_per_append": 3})),
         disk_latency_s=random.choice((0.002, 0.01)),
         rate_per_client=0.8,

@@ -19,6 +19,7 @@ from harness.simulation.workloads.operations.operated_cluster import Account, Op
 from harness.simulation.workloads.workload import Workload
 from impl.chat import commands
 from impl.chat.snowflake import EPOCH_MS
+from impl.node.cluster_clock import TIME_KIND
 from impl.raft.messages import Entry
 from spec import chat
 from spec.chat.account_types import CorrectClock
@@ -64,10 +65,11 @@ class _Clocks:
     async def _check_date(self, margin_ms: float = PRECISION_MS) -> float:
         """Send a message and check its date. Return the replicated time, which expires sessions, less the true time."""
         cluster = self._cluster
-        message_id = await cluster.send(self._account)
+        await cluster.send(self._account)
+        stamp = cluster.history.commands[-1].proposed_id
         state = cluster.history.state.chat
-        elapsed_ms = cluster.clock.now * 1000
-        dated_ms = EPOCH_MS + (message_id >> chat.TIME_SHIFT) - chat.id_ahead_ms(state, message_id)
+        elapsed_ms = cluster.proposed_s * 1000
+        dated_ms = EPOCH_MS + (stamp >> chat.TIME_SHIFT) - chat.id_ahead_ms(state, stamp)
         self._expect_near("the error of a message's date", dated_ms - START_MS - elapsed_ms, self._agreed_ms, margin_ms)
         return state.time_ms - elapsed_ms
 
@@ -122,6 +124,8 @@ class _Clocks:
 
         if size_ms > JUMP_MS:  # a node that starts with the wrong time has never known a better one
             wrong.restart()
+            await trio.sleep(0.0001)  # it has started, but no peer has reached it
+            wrong.lose_messages(TIME_KIND, 3.5)
             await cluster.settled()
             await wrong.call(lambda node: node.transfer(wrong.node_id, timeout_s=2.0))
         await self._check_date(margin_ms)
@@ -155,8 +159,12 @@ class _Clocks:
             await trio.sleep(2 * CHECK_S if is_corrected else max(-size_ms / 1000, 2 * CHECK_S))
             await self._expect_alarms([machine for machine in cluster.members if machine not in machines])
 
-            gain_ms = await self._check_date() - lead_ms
             subject = f"after a jump of {size_ms / 1000:+g} s, "
+            if size_ms < -JUMP_MS:  # or sessions would not age until the next write
+                count = self._corrections() - corrections
+                cluster.expect("wrong-timestamp", subject + "the number of corrections while idle", count, 1)
+
+            gain_ms = await self._check_date() - lead_ms
             self._expect_near(subject + "the gain of the replicated time", gain_ms, 0 if is_corrected else size_ms)
             count = self._corrections() - corrections
             cluster.expect("wrong-timestamp", subject + "the number of corrections", count, int(is_corrected))
@@ -194,6 +202,17 @@ class _Clocks:
             if gain_ms > most_ms + PRECISION_MS:
                 self._expect_near("the greatest gain of the replicated time in an election", gain_ms, most_ms)
 
+    async def jump_unused(self) -> None:
+        """Make all clocks jump far ahead and back without a write in between. That must not use up ids."""
+        cluster = self._cluster
+        await self._check_date()
+        corrections = self._corrections()
+        self._set(cluster.members, 40 * YEAR_MS)
+        await trio.sleep(2 * CHECK_S)
+        await self.agree()
+        await self._check_date()
+        cluster.expect("wrong-timestamp", "the number of corrections", self._corrections(), corrections)
+
     async def dispute(self) -> None:
         """Let the only two running voters disagree. They must keep the agreed time, also after a restart."""
         cluster = self._cluster
@@ -208,6 +227,8 @@ class _Clocks:
                 leader.restart()
                 follower.restart()
                 await self._check_date()
+                await trio.sleep(CHECK_S)
+                self._check_offsets()
         cluster.journal.coverage["clocks without a majority"] += 1
 
     async def silence(self) -> None:
@@ -259,7 +280,7 @@ class _Clocks:
 
 
 async def run_clocks(workload: Workload) -> None:
-    """Each step is one kind of error; ten steps have all."""
+    """Each step is one kind of error; eleven steps have all."""
     with OperatedCluster(workload, NODE_IDS) as cluster:
         cluster.expected_errors.append("alarm raised clock-skew")
         cluster.start()
@@ -269,6 +290,7 @@ async def run_clocks(workload: Workload) -> None:
             partial(clocks.jump, JUMP_MS - 200, -JUMP_MS + 200),
             partial(clocks.jump, -JUMP_MS - 1600, JUMP_MS + 200, 25 * HOUR_MS),  # time passes until a jump is noticed
             clocks.jump_with_crashes,
+            clocks.jump_unused,
             clocks.slow_link,
             clocks.dispute,
             clocks.silence,

@@ -17,6 +17,7 @@ from harness.simulation.checks.operator_responses import overall_health
 from harness.simulation.workloads.operations.monitoring import Metrics, check_readiness
 from harness.simulation.workloads.operations.operated_cluster import Account, OperatedCluster, OperatedMachine, dealt
 from harness.simulation.workloads.workload import Workload
+from impl.node.member_health import REPORT_REQUEST_KIND
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.node.reasons import NO_PLACE
 from impl.node.service import OutcomeUnknown
@@ -228,6 +229,14 @@ class _Drill:
         outcome = await _change(leader, timeout_s=0.06)
         cluster.expect("needless-refusal", "the outcome of a harmless change", outcome, cluster.history.last_index)
 
+    async def lag_silently(self) -> None:
+        """Let a member fall behind that sends no reports, as one of an earlier release. Heartbeats must show that."""
+        leader, target, _ = await self.recovered()
+        target.lose_messages(REPORT_REQUEST_KIND, HANG_S)
+        with _hung_disk(target):
+            await self._cluster.send(self._account)
+            await self._expect_states(leader, self._healthy | {target.node_id: "lagging"})
+
     async def lose_space(self) -> None:
         """Fill the disks of both followers, so that nothing can be committed."""
         cluster = self._cluster
@@ -276,10 +285,18 @@ class _Drill:
         learner.start()
         await trio.sleep(0.05)
         await self._check_outsider(learner, "waiting")
+        outcome = await _change(leader, voters=(*NODE_IDS, learner.node_id))
+        cluster.expect_refusal(f"the promotion of {learner}, which is not a member,", outcome, "bad-change")
 
         cluster.journal.note("operator", f"the operator adds {learner}", learner.node_id)
         added = Member(learner.node_id, learner.incarnation, learner.config().reply_to, learner.url)
+        cluster.network.extra_latency_s[learner.host] = 0.05
         await _change(leader, members=(*members, added))
+        view = (await leader.request("GET", "/v1/cluster")).json()
+        del cluster.network.extra_latency_s[learner.host]
+        cluster.expect(
+            "wrong-health", f"whether the new {learner} is reachable", view["members"][-1]["reachable"], True
+        )
         await self._check_view_after(leader, learner, "healthy")
         await self._metrics.check(learner)
         is_guarded = learner.node.refuses_users(is_forwarded=True)
@@ -309,7 +326,7 @@ class _Drill:
 
 
 async def run_health(workload: Workload) -> None:
-    """Each step is one condition; eleven steps have all."""
+    """Each step is one condition; twelve steps have all."""
     with OperatedCluster(workload, NODE_IDS) as cluster:
         cluster.expected_errors += ["alarm raised clock-skew", MEMBERSHIP_LOST_MESSAGES["removed"]]
         metrics = Metrics(cluster)
@@ -317,6 +334,7 @@ async def run_health(workload: Workload) -> None:
         drill = _Drill(cluster, metrics, await cluster.create_user())
 
         steps: list[Callable[[], Awaitable[None]]] = [
+            drill.lag_silently,
             drill.transfer,
             drill.resign,
             drill.lose_space,

@@ -269,6 +269,13 @@ class OperatedMachine(Machine):
             yield
         self.disk.rename(DATA_DIR / "moved", DATA_DIR / IDENTITY_FILE)
 
+    def lose_messages(self, kind: int, duration_s: float) -> None:
+        """Make the node miss the one-way messages of one kind, as if they had met a full queue."""
+        self.cluster.journal.note("fault", f"{self} misses messages of kind {kind} for {duration_s:g} s", self.node_id)
+        handlers = self.node.raft.on_broadcast
+        self.cluster.clock.call_later(duration_s, handlers.update, {kind: handlers[kind]})
+        handlers[kind] = lambda *_: None
+
     def restart(self, *, loses_power: bool = False) -> None:
         event = "loses power" if loses_power else "is killed"
         self.cluster.journal.note("fault", f"{self} {event}, and starts again", self.node_id)
@@ -302,6 +309,8 @@ class OperatedCluster(SimulatedCluster):
         """The beginnings of the errors that nodes may log."""
         self.on_proposal: Callable[[OperatedMachine, Entry], None] = lambda *_: None
         """Called when a leader has appended a command, before it sends or writes it."""
+        self.proposed_s = 0.0
+        """The time of the latest proposal."""
         self._transactions = count()
 
         self.initial_members = tuple(node_ids)
@@ -333,6 +342,7 @@ class OperatedCluster(SimulatedCluster):
         for accepted in effects.accepted:
             if isinstance(process.machine, OperatedMachine) and not process.has_ended:
                 (entry,) = core.log.slice(accepted.index, accepted.index)
+                self.proposed_s = self.clock.now
                 self.on_proposal(process.machine, entry)
 
     def _fail_on_exit(self, process: NodeProcess, error: Exception | None) -> None:

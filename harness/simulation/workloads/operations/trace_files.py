@@ -50,7 +50,9 @@ def _record(path: Path, life: str, ending: str, random: Random, limit_bytes: int
     """Record the steps of one process. Its ending comes after half of them, unless that is the limit."""
     base = Base(configuration=initial_configuration((1, 2, 3)))
     core = Core(Settings(node_id=1), HardState(), [], 0, base, None)
-    writer = _Writer(random, errno.ENOSPC if ending == "full disk" else errno.EIO)
+    writer = _Writer(random, errno.EIO if ending == "write error" else errno.ENOSPC)
+    if ending == "no space at all":
+        writer.capacity_bytes = path.stat().st_size
     trace = Trace(path, 1, life, limit_bytes, writer)
     trace.start(core, "traced", HardState(), base, [])
 
@@ -77,10 +79,14 @@ def _is_open(descriptor: int) -> bool:
 
 
 def _problem(path: Path, ending: str, random: Random) -> str:
-    """Record two processes in a new file, and describe what is wrong with it, or return ""."""
+    """Record several processes in a new file, and describe what is wrong with it, or return ""."""
     _record(path, "first", "exit", random, 2**20)
     _record(path / "not-a-folder", "unrecorded", "exit", random, 2**20)
     whole_bytes = path.stat().st_size
+    _record(path, "unrecorded", "no space at all", random, 2**20)
+    if path.stat().st_size != whole_bytes:
+        return "was changed by a process that had no space"
+
     is_torn = random.random() < 0.5
     if is_torn:
         os.truncate(path, whole_bytes - random.randint(2, 20))

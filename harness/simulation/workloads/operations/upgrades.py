@@ -82,10 +82,11 @@ class _Upgrades:
         schemas = [schema for schema in range(1, CURRENT.schema + 1) if machine.node.supports_schema(schema)]
         expect(f"the newest version that {machine} takes all peers to know", max(schemas, default=0), oldest.schema)
         expect(f"whether {machine} takes all peers to be current", versions.supports(FORMAT), oldest == CURRENT)
-        known = {member.node_id: member.schema for member in versions.members()}
+        known = {member.node_id: (member.schema, member.has_program) for member in versions.members()}
         for peer in self._cluster.members:
             if peer is not machine:
-                expect(f"the version of {peer} on {machine}", known.get(peer.node_id), _release_of(peer).schema)
+                subject = f"the version of {peer}, and whether it has a plug-in, on {machine}"
+                expect(subject, known.get(peer.node_id), (_release_of(peer).schema, False))
                 is_current = versions.peer_supports(peer.node_id, FORMAT)
                 expect(f"whether {machine} takes {peer} to be current", is_current, _release_of(peer) == CURRENT)
 
@@ -149,13 +150,13 @@ class _Upgrades:
             await self.check()
 
     async def forget(self) -> None:
-        """Restart the peers of a member that is down. They must remember what it ran."""
+        """Upgrade the peers of a member that is down. They must remember what it ran."""
         *others, absent = await self._cluster.settled()
         self.install(absent, self._other_release(absent))
         await trio.sleep(HANDSHAKE_S)
         with absent.down():
             for machine in others:
-                machine.restart()
+                self.install(machine, CURRENT)
             await self.check()
 
     async def miss(self) -> None:
@@ -177,6 +178,18 @@ class _Upgrades:
         with changed.down():
             await self.check()
 
+    async def overlook(self) -> None:
+        """Change a member's release while a running peer is cut off. The third node's next handshake must tell it."""
+        witness, unaware, changed = await self._cluster.settled()
+        with changed.down():
+            await trio.sleep(HANDSHAKE_S)
+            with unaware.isolated():
+                self.install(changed, self._other_release(changed))
+                await trio.sleep(HANDSHAKE_S)
+                changed.kill()
+            witness.restart()
+            await self.check()
+
     async def send_unknown(self) -> None:
         """Send the leader what a later release might. It must refuse or ignore that, and keep serving."""
         cluster = self._cluster
@@ -193,7 +206,7 @@ class _Upgrades:
 
 
 async def run_upgrades(workload: Workload) -> None:
-    """Each step is one way to change releases; four steps have all."""
+    """Each step is one way to change releases; five steps have all."""
     with OperatedCluster(workload, NODE_IDS, BEHIND_PROXY) as cluster:
         # The oldest release cannot require logins, so the cluster must come up without them.
         cluster.expected_errors.append(EXPOSED_PROBLEM)
@@ -204,7 +217,8 @@ async def run_upgrades(workload: Workload) -> None:
         upgrades.account = await cluster.create_user()
         await upgrades.check()
 
-        for step in dealt(workload, (upgrades.roll, upgrades.forget, upgrades.miss, upgrades.send_unknown)):
+        steps = (upgrades.roll, upgrades.forget, upgrades.miss, upgrades.overlook, upgrades.send_unknown)
+        for step in dealt(workload, steps):
             await step()
             await trio.sleep(HANDSHAKE_S)
         await cluster.settled()
