@@ -110,7 +110,11 @@ def contract_errors(operation: Operation, request: httpx2.Request, response: htt
             body = response.json()
             if not conforms(body, content["schema"]):
                 yield f"has a body that its schema does not allow: {response.text}"
+            elif response.is_success and "limit" in request.url.params and "next" not in body:
+                yield "is a page without a cursor"
             elif response.is_error:
+                if body["type"].endswith(":no-state-machine") and not {"reason", "as_of"} <= body.keys():
+                    yield "lacks the fields from which a client rebuilds a rejection"
                 if body["type"] not in declared["description"] or body["status"] != response.status_code:
                     yield f"has a problem that is not described for its status: {response.text}"
                 if not _is_helpful(operation, body):

@@ -16,7 +16,7 @@ from harness.chat.replay.differences import shortened
 from harness.chat.replay.specified_log import CommittedWrite
 from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.outcome import Event, Journal
 from impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
 from impl.chat.subscriptions.subscriber import Ended, Gap, SharedMessage, Subscriber
 from impl.runtime.limits import DEFAULT_LIMITS
@@ -116,7 +116,11 @@ class _DispatcherCheck:
         if tracked is not None:
             subject = f"a subscriber of user {tracked.user_id} at position {tracked.position}"
         detail = f"on node {process.node_id}, which has applied entry {self._applied}, {subject} {text}"
-        self._journal.fail("dispatcher", shortened(detail, 400))
+        requests = self._log.requests_for(self._log.writes_at(self._applied)[:1])
+        last = Event(
+            process.clock.now, "node", f"node {process.node_id} has applied entry {self._applied}", (process.node_id,)
+        )
+        self._journal.fail("dispatcher", shortened(detail, 400), (*requests, last))
 
     def _subscribe(self, subscribe: Callable[..., Subscriber], user_id: int, **options: Any) -> Subscriber:
         subscriber = subscribe(user_id, **options)

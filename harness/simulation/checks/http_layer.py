@@ -114,6 +114,9 @@ class HttpLayerCheck:
         if served.is_half_closed and any(map(_outlasts_client, served.calls[:-1])):
             yield "service-call", "continues a deletion for a client that has closed the connection"
 
+        if question.operation.admin_only and question.operation.method != "GET" and response.is_success:
+            yield from (("service-call", text) for text in _authorization_errors(served))
+
         yield from (("request-cost", text) for text in self._cost_errors(served))
         if served.calls and not question.request.extensions.get("is_invalid"):
             try:
@@ -254,6 +257,8 @@ class HttpLayerCheck:
                 yield f"executes {name} as {call.consistency} instead of {consistency}"
             if call.weight < self._least_weight(served, call):
                 yield f"executes {name} with a weight of only {call.weight} in flight"
+            if call.weight > max(self._allowance.entry_cost, costs.MAX_SINGLE_WEIGHT):
+                yield f"lets {name} keep a weight of {call.weight} in flight, which is more than a log entry may cost"
 
         for call in served.lookups + served.calls:
             least_s, most_s = self._timeouts_s(served, call)
@@ -263,7 +268,13 @@ class HttpLayerCheck:
     def _least_weight(self, served: _Served, call: Call) -> int:
         weight = 1
         is_full_page = served.endpoint == "read" and served.question.query.get("limit") == "250"
-        if is_full_page or costs.price_of(served.question.operation).is_large:
+        is_later_step = any(step.time_s < call.time_s for step in served.admissions[1:] if not step.is_write)
+        if (
+            is_full_page
+            or is_later_step
+            or isinstance(call.commands[0], commands.CatchUp)
+            or costs.price_of(served.question.operation).is_large
+        ):
             weight = costs.LARGE_READ_WEIGHT
         elif isinstance(call.commands[0], commands.Send):
             weight = _cost_of(call)
@@ -324,6 +335,13 @@ class HttpLayerCheck:
         if has_room and from_s < calls[0].time_s < until_s:
             yield "looks up a token that it should have cached"
         self._cached_s[key] = calls[-1].end_s, calls[-1].end_s + limits.token_cache_ttl_s
+
+
+def _authorization_errors(served: _Served) -> Iterator[str]:
+    """Check a change of the cluster. An old state may not know that only administrators may make it."""
+    checks = [call for call in served.lookups if isinstance(call.commands[0], commands.MayOperate)]
+    if served.endpoint != "compare_states" and not any(call.consistency == "linearizable" for call in checks):
+        yield "changes the cluster without a linearizable check of the caller's right"
 
 
 def _outlasts_client(call: Call) -> bool:

@@ -19,6 +19,8 @@ DELETION_STEP = 100
 EXPORT_PAGE = 20
 CATCH_UP_STEP = 125
 LARGE_READ_WEIGHT = 64
+MAX_SINGLE_WEIGHT = 70
+"""The weight of the costliest single message, which cannot be split."""
 
 
 class Price(NamedTuple):
@@ -112,17 +114,13 @@ def read_units(q: Question, calls: Sequence[Call], response_bytes: int, limits: 
 
 
 def _catch_up_units(calls: Sequence[Call], limits: Limits) -> tuple[int, int]:
-    """Return the range of the cost of a subscriber's queries. Under small limits, a step costs less."""
-    is_full_size = all(
-        getattr(limits, name) == getattr(DEFAULT_LIMITS, name)
-        for name in ("catch_up_rows", "catch_up_chats", "read_events")
-    )
+    """Return the range of the cost of a subscriber's queries. Under small limits, a step costs down to a fifth."""
+    sizes = ("catch_up_rows", "catch_up_chats", "read_events")
+    share = max(min(getattr(limits, name) / getattr(DEFAULT_LIMITS, name) for name in sizes), 1 / 5)
     replies = [reply for call in calls for reply in call.outcomes if isinstance(reply, Missed)]
     steps = len([reply for reply in replies if not reply.is_all])
 
     units = READ.units * (len(replies) - steps)
     for reply in replies:
         units += sum(len(event.message.text) for event in reply.events) // KIB + len(reply.chats) // 4
-    if is_full_size:
-        return units + steps * CATCH_UP_STEP, units + steps * CATCH_UP_STEP
-    return units + steps * CATCH_UP_STEP // 5, units + steps * (CATCH_UP_STEP - 1)
+    return units + steps * math.floor(share * CATCH_UP_STEP), units + steps * math.ceil(share * CATCH_UP_STEP)

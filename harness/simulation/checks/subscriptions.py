@@ -30,6 +30,7 @@ from harness.simulation.checks.dispatcher import events_after
 from harness.simulation.checks.idle import RELEASE_S
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
+from harness.simulation.faults.service_errors import is_delaying
 from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import wait_out
 from impl.api.error_mapping import REJECTIONS
@@ -535,7 +536,7 @@ class SubscriptionChecks:
         if now <= self._slow_until_s or watch.subscription.reading_since > now:
             return True
 
-        if process.is_paused or self._is_paced(watch, process):
+        if process.is_paused or is_delaying(process) or self._is_paced(watch, process):
             return True
         if process.node.raft.applier.statistics().open_requests:  # a query may be stuck on a hung disk
             return True

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Literal, TypeAlias
 from weakref import WeakKeyDictionary
 
@@ -21,6 +22,7 @@ Effect: TypeAlias = Literal["", "refuse", "lose reply", "raise"] | float
 """What happens to a call. A number delays its reply by that many seconds, but not past its timeout."""
 
 _choosers: WeakKeyDictionary[SimulatedCluster, list[Callable[[Any], Effect]]] = WeakKeyDictionary()
+_delayed_until_s: WeakKeyDictionary[NodeProcess, float] = WeakKeyDictionary()
 
 
 class InjectedBug(Exception):
@@ -44,25 +46,30 @@ def disturbed(
     """Call a method of the service with ``request``, whose first command is ``command``."""
     for choose in _choosers.get(process.machine.cluster, ()):
         if effect := choose(command):
-            return _call_with(effect, command, method, request, options)
+            return _call_with(effect, process, command, partial(method, request, **options))
     return method(request, **options)
 
 
-async def _call_with(
-    effect: Effect, command: Any, method: Callable[..., Awaitable[Any]], request: Any, options: Mapping[str, Any]
-) -> Any:
+def is_delaying(process: NodeProcess) -> bool:
+    """Return whether the reply to a call is being held back on this node."""
+    return process.clock.now <= _delayed_until_s.get(process, -1.0)
+
+
+async def _call_with(effect: Effect, process: NodeProcess, command: Any, call: partial[Awaitable[Any]]) -> Any:
     if effect == "raise":
         raise InjectedBug
     if isinstance(effect, float):
-        due_s = trio.current_time() + min(effect, options["timeout_s"])
-        result = await method(request, **options)
+        due_s = trio.current_time() + min(effect, call.keywords["timeout_s"])
+        result = await call()
+        _delayed_until_s[process] = max(due_s, _delayed_until_s.get(process, 0.0))
         await trio.sleep_until(due_s)
         return result
 
     error: Exception = NotDone(reasons.NO_LEADER, "the simulation refuses this call")
     if effect == "lose reply" and is_write(command):
-        await method(request, **options)
+        await call()
         error = OutcomeUnknown("the simulation drops the reply")
+    request = call.args[-1]
     if type(request) in (list, tuple):  # a batch returns its errors
         return [error] * len(request)
     raise error

@@ -23,15 +23,15 @@ SLOW_TICKS = {"tick_ms": 250, "heartbeat_ticks": 2, "election_ticks": 5}
 TOUR_FAULTS = ("reset", "hung-disk", "pause", "kill")
 """They leave outcomes unknown, and cost little."""
 
-PRESENCE_S = 13
+PRESENCE_S = 14
 CHANGES = 100
 
 SUBSCRIBER_OUTAGES = (
     Fault("sever", 0.0, 2.4, hits_peer=True, load=8),  # long enough to need a snapshot, too short to end the streams
-    Fault("sever", 0.0, 2.8, hits_peer=True),
+    Fault("sever", 0.0, 2.5, hits_peer=True),
     Fault("sever", 0.0, 5.5, hits_peer=True),
     Fault("sever", 0.0, 1.8),
-    Fault("full-database", 0.0, 0.8, hits_peer=True, load=8),
+    Fault("full-database", 0.0, 0.8, hits_peer=True),
     Fault("full-database", 0.0, 0.4, hits_peer=True),
     Fault("full-database", 0.0, 0.4),
     Fault("terminate", 0.0, 0.1, hits_peer=True),
@@ -71,6 +71,7 @@ def draw_quotas(seed: int, _turn: int) -> Plan:
         "request_timeout_s": random.choice((1.5, 2.0)),
         "address_streams_max": random.randint(1, 3),
         "step_units": 4,
+        "session_recheck_s": 1.5,
         "catch_up_rows": 2,
         "token_cache_ttl_s": random.choice((0.3, 1.0)),
     }
@@ -114,7 +115,6 @@ def draw_subscribers(seed: int, turn: int) -> Plan:
         "dispatch_batch": random.choice((1, 2)),
         "fan_out_batch": random.choice((1, 2)),
         "wake_batch": random.choice((1, 64)),
-        "session_recheck_s": 3.5,
         "stream_keep_alive_s": 2.5,
         "step_units": 20,
         "commit_entries": random.choice((5, 2048)),

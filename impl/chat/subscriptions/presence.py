@@ -22,6 +22,7 @@ from impl.chat.commands import ListMembers, Members, Page
 from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.subscriber import ChatPresence, Subscriber, Subscriptions
 from impl.node.service import NotDone
+from impl.runtime.event_loop import next_turn
 from impl.runtime.steps import in_steps
 
 ROUND_S: Final = 1.0
@@ -183,10 +184,10 @@ class Presence:
         self._online = here
         self._typing_now = typing
 
-        due = [*islice(self._dirty_chats, CHATS_PER_ROUND)]
-        async for (chat_id,) in in_steps(due, 1):
+        for chat_id in [*islice(self._dirty_chats, CHATS_PER_ROUND)]:
             is_new = self._dirty_chats.pop(chat_id)
             await self._publish_chat(chat_id, is_new=is_new)
+            await next_turn()
 
     async def _publish_chat(self, chat_id: int, *, is_new: bool) -> None:
         """Tell a chat's subscribers who is online or typing, if that has changed. ``is_new`` forces an update."""

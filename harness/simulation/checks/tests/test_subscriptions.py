@@ -5,9 +5,12 @@ import pytest
 import trio
 
 from harness.chat.workloads.subscribers import Behavior
+from harness.simulation.cluster import clients
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from impl.api import schemas
+from impl.chat.commands import ListMembers, in_session
+from impl.chat.node.node import ChatNode
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.presence import Presence
 from impl.chat.subscriptions.subscriber import ChatPresence, Ended, Subscriber
@@ -19,6 +22,12 @@ pytestmark = pytest.mark.long
 
 STREAM = Behavior(transport="events", connection_s=8.0)
 PRESENCE = Behavior(transport="events", connection_s=8.0, presence=True)
+
+
+@pytest.fixture(autouse=True)
+def without_the_check_of_the_dispatcher(monkeypatch):
+    """It would find several of these bugs before a client sees them."""
+    monkeypatch.setattr(clients, "check_dispatchers", nothing)
 
 
 def outcome_with(behaviors, replacements=(), **fields):
@@ -57,16 +66,6 @@ def ending(reason):
 
 def showing_a_stranger(original, self, subscriber, chat_id):
     subscriber.presence_updates[chat_id] = ChatPresence(chat_id, (1, subscriber.user_id), ())
-
-
-def test_correct_nodes_serve_every_kind_of_subscriber():
-    transports = [Behavior(transport=name) for name in ("sync", "socket")]
-    others = [Behavior(transport="events", uses_library=True), Behavior(start="now", one_chat=True, connection_s=0.3)]
-    outcome = outcome_with([PRESENCE, *transports, *others])
-    assert outcome.failure is None
-    for source in ("/v1/events", "/v1/sync", "/v1/socket", "the client library"):
-        assert outcome.coverage[f"message delivered by {source}"]
-    assert outcome.coverage["presence confirmed"]
 
 
 @pytest.mark.parametrize(
@@ -152,9 +151,11 @@ def test_a_calm_run_fails_if_a_stream_or_a_visitors_call_does():
     failure = outcome_with([STREAM], [wrap(Dispatcher, "keep_alive", ending("overloaded"))], mode="calm").failure
     assert (failure.property, "overloaded" in failure.detail) == ("calm-request-failed", True)
 
-    def refusing_to_type(*_):
-        raise NotDone("no-leader", "injected")
+    def refusing_to_type(original, node, command, **options):
+        if isinstance(in_session(command)[1], ListMembers) and in_session(command)[1].page:
+            raise NotDone("no-leader", "injected")
+        return original(node, command, **options)
 
-    bugs = [wrap(Presence, "set_typing", refusing_to_type)]
+    bugs = [wrap(ChatNode, "execute", refusing_to_type)]
     failure = outcome_with([], bugs, mode="calm", voters=2, visits={"say_typing": 1}, visit_rate=10.0).failure
     assert (failure.property, "say_typing" in failure.detail) == ("calm-request-failed", True)

@@ -193,6 +193,8 @@ class Caller:
         """Send a request, and return the JSON of a successful response."""
         response = await self.send(draft)
         if response.is_error:
+            is_alone = self.is_undisturbed and len(self.workload.plan.workloads) == 1 and not self.workload.plan.visits
+            self.require(not is_alone, "valid-request", f"{draft.method} {draft.target} gets {problem_of(response)}")
             raise Interrupted
         return response.json()
 

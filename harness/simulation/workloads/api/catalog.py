@@ -50,6 +50,7 @@ ACTIONS: dict[str, tuple[Action, ...]] = {
         pressure.fail_at_each_step,
         pressure.interrupt_exports,
         pressure.send_unfinished_bodies,
+        streams.outlive_token,
     ),
 }
 """A step of these workloads is one action, so each needs as many steps as it has actions."""

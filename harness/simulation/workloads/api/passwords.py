@@ -28,6 +28,7 @@ def barely_strong_passwords(random: Random) -> Iterator[str]:
     yield "passwordqw" + _letters(random, 3)
     yield "passwordtyui" + _letters(random, 3)
     yield "password" + _letters(random, 1) * 2 + "#%&"
+    yield "password20" + _letters(random, 2) + "#%"
     yield "telephone" + _letters(random, 3)
 
 

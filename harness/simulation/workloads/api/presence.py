@@ -23,6 +23,9 @@ from impl.chat.subscriptions.presence import GRACE_S, ROUND_S, TYPING_S
 
 CHECKED = "presence compared with the truth"
 
+LEAVE_S = 11.2
+"""When the watcher leaves: after the guest must have been shown as gone."""
+
 LAG_S = 3.6 * ROUND_S
 """A round on the member's node, one on the watcher's, one that is lost to a failed lookup or a recheck, and latency."""
 
@@ -76,6 +79,22 @@ class _Room:
         except Interrupted:
             self._scope.cancel()
 
+    async def leave(self, watcher: User, at_s: float) -> None:
+        """Let the watchers' user leave. From then on they must be shown nobody."""
+        await trio.sleep_until(at_s)
+        watchers = self._watchers
+        self._watchers = {}
+        with suppress(Interrupted):
+            await self._caller.succeed(self._caller.write(watcher, "DELETE", f"/v1/chats/{self._chat_id}/members/me"))
+            await trio.sleep(1.0)
+
+            # A subscriber that falls behind or is checked again loses its pending updates.
+            limits = self._caller.cluster.limits
+            if limits.session_recheck_s > at_s + 1.0 and limits.queue_events > 3 and limits.recent_bytes > 4096:
+                self._periods = []
+                self._watchers = watchers
+                self.check()
+
     def check(self) -> None:
         now_s = trio.current_time()
         certain = [one for one in self._periods if one.begin_s + LAG_S < now_s < one.end_s - 1.2 * ROUND_S]
@@ -118,6 +137,8 @@ async def run_presence(workload: Workload) -> None:
                 nursery.start_soon(room.stay, guest, next(nodes), next(transports), random.uniform(1.5, 2) * ROUND_S)
                 nursery.start_soon(room.type, guest, next(nodes), math.inf)
                 nursery.start_soon(room.type, watcher, next(nodes), random.uniform(0.5, 1.5))
+
+                nursery.start_soon(room.leave, watcher, trio.current_time() + LEAVE_S)
 
                 for process in cluster.processes():  # as a later release might report
                     with process.entered():

@@ -242,6 +242,12 @@ async def send_untidy_texts(caller: Caller) -> None:
         await send(caller.message(user, chat_id, kind="react", about=seq), "text", typed, stored)
     await caller.succeed(Draft(user, "GET", f"/v1/chats/{chat_id}/timeline"))
 
+    # A header that names another encoding is quoted only if the body is not valid as it is.
+    message = caller.message(user, chat_id)
+    for header in (("Content-Encoding", "brotli"), ("Content-Type", "application/json; charset=latin-1")):
+        await caller.expect(message.with_headers(header), "")
+        await caller.expect(replace(message, body=b'{"text":"\xe9"}').with_headers(header), "malformed-json", header[1])
+
 
 async def use_tokens(caller: Caller) -> None:
     """Use a token of every scope for every kind of request, and again after it has been revoked."""

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from itertools import islice
 from random import Random
@@ -15,13 +15,17 @@ import trio
 
 from harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
 from harness.chat.workloads.subscription import Notice, Page, Subscription, SubscriptionEnded
+from harness.simulation.faults.service_errors import Effect, disturbing
 from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, calling, deck
+from harness.simulation.workloads.api.variants import handshake
 from harness.simulation.workloads.workload import Workload
+from impl.chat.commands import CatchUp, ListMembers
 from impl.client.credentials import session_of
 
 STEP_S = 0.2
 MAX_OPEN_CHANGES = 4
 REWIND_ENTRIES = 40
+DELAYED_SHARE = 0.15
 
 LISTENERS: tuple[tuple[str, dict[str, Any]], ...] = (
     ("events", {"wants_invitations": True}),
@@ -52,7 +56,7 @@ class _Streams:
         caller = self._caller
         transport, options = LISTENERS[number]
         user = self._users[number % len(self._users)]
-        lifetimes_s = deck(random, (None, None, 2))
+        is_lasting = transport == "events" and "only_chat" not in options  # it is there when a snapshot arrives
         starts = deck(random, ("last", "last", "earlier", "now"))
         reader: User | None = None
         position: int | None = 0
@@ -74,8 +78,9 @@ class _Streams:
 
             try:
                 if reader is None:
-                    reader = await caller.new_token(user, "read", lasts_s=next(lifetimes_s))
-                    self._tokens.append((user, reader))
+                    reader = await caller.new_token(user, "read")
+                    if not is_lasting:
+                        self._tokens.append((user, reader))
                 client = caller.clients.service.client(0).in_session(reader.token, reader.user_id)
                 url = caller.cluster.machines[node].url
                 async with await connect_to(url, caller.cluster.tls) as stream:
@@ -94,7 +99,24 @@ class _Streams:
             return log.states[max(log.last_index - REWIND_ENTRIES, 0)].chat.last_id
         return None if start == "now" else last
 
-    async def change(self, kind: str) -> None:
+    def delay(self, command: Any) -> Effect:
+        """Hold back some replies to subscribers, so that newer changes are dispatched before they arrive."""
+        random = self._caller.random
+        is_own = isinstance(command, CatchUp | ListMembers) and any(
+            command.actor == user.user_id for user in self._users
+        )
+        return random.uniform(0, 2 * STEP_S) if is_own and random.random() < DELAYED_SHARE else ""
+
+    async def make_changes(self, count: int) -> None:
+        random = self._caller.random
+        pauses_s = deck(random, (0.0, 2 * STEP_S))  # often several changes at once
+        async with trio.open_nursery() as nursery:
+            for kind in islice(deck(random, CHANGES), count):
+                await trio.sleep(next(pauses_s))
+                if len(nursery.child_tasks) < MAX_OPEN_CHANGES:
+                    nursery.start_soon(self._change, kind)
+
+    async def _change(self, kind: str) -> None:
         caller = self._caller
         with suppress(Interrupted):
             draft = self._draft(kind)
@@ -140,6 +162,20 @@ class _Streams:
         return caller.message(user, chat_id)
 
 
+async def outlive_token(caller: Caller) -> None:
+    """Keep streams too busy for a keep-alive while their token expires. ``checks.dispatcher`` requires their end."""
+    user = await caller.new_user()
+    chat_id = await caller.new_chat(user)
+    program = await caller.new_token(user, "read", lasts_s=1)
+    async with AsyncExitStack() as streams:
+        for draft in (Draft(program, "GET", "/v1/events"), handshake(program)):
+            response = await caller.open(replace(draft, address=caller.new_address()))
+            streams.push_async_callback(response.aclose)
+        for _ in range(6):
+            await trio.sleep(1.1)
+            await caller.succeed(caller.message(user, chat_id))
+
+
 async def run_streams(workload: Workload) -> None:
     """Make one change per step. If the plan also checks presence, which needs calm, begin after that."""
     random = workload.random
@@ -149,15 +185,11 @@ async def run_streams(workload: Workload) -> None:
         streams = _Streams(caller, owner, users, [await caller.new_chat(owner, *users) for _ in range(3)])
         await trio.sleep_until(begin_s)
 
-        pauses_s = deck(random, (0.0, 2 * STEP_S))  # often several changes at once
         nodes = deck(random, workload.cluster.initial_members)
-        async with trio.open_nursery() as listening:
-            for number in range(len(LISTENERS)):
-                listening.start_soon(streams.listen, number, next(nodes), Random(random.getrandbits(32)))
-            async with trio.open_nursery() as changing:
-                for kind in islice(deck(random, CHANGES), workload.steps):
-                    await trio.sleep(next(pauses_s))
-                    if len(changing.child_tasks) < MAX_OPEN_CHANGES:
-                        changing.start_soon(streams.change, kind)
-            await trio.sleep(1.0)
-            listening.cancel_scope.cancel()
+        with disturbing(workload.cluster, streams.delay):
+            async with trio.open_nursery() as nursery:
+                for number in range(len(LISTENERS)):
+                    nursery.start_soon(streams.listen, number, next(nodes), Random(random.getrandbits(32)))
+                await streams.make_changes(workload.steps)
+                await trio.sleep(1.0)
+                nursery.cancel_scope.cancel()
