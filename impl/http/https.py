@@ -60,8 +60,10 @@ class _HttpsStream(ClientStream):
                 break
             plaintext = self._decrypt(self._codec, data)
             if self._codec.peer_awaits_output:  # other TLS output goes out with the next response
-                with suppress(trio.BrokenResourceError):
+                try:
                     await super().send(self._codec.to_send())
+                except trio.BrokenResourceError:
+                    return b""  # the socket may still be open, but the handshake cannot go on
             if plaintext is not None:
                 return plaintext
         return data

@@ -18,25 +18,27 @@ TRANSFERS = 4
 TRANSFER_S = 1.1
 
 
-def _on_testbeds(seed: int, *names: str) -> Plan:
-    """Return a plan that plays every step of these workloads, beside a cluster that costs as little as possible."""
+def _on_testbeds(seed: int, snapshots: dict[str, int], *names: str) -> Plan:
+    """Return a plan that plays every step of these workloads, beside one node with these options for snapshots."""
     return Plan(
         seed=seed,
         duration_s=0.1,
         voters=1,
         clients=1,
         rate_per_client=0.1,
-        options={"tick_ms": 1000, "heartbeat_ticks": 2, "election_ticks": 3},
-        workloads={name: round_steps(DECKS[name]) for name in names},
+        options={"tick_ms": 1000, "heartbeat_ticks": 2, "election_ticks": 3} | snapshots,
+        workloads={name: round_steps(DECKS[name]) for name in names} | {"snapshot-pace": 36},
     )
 
 
 def draw_links(seed: int, turn: int) -> Plan:
-    return _on_testbeds(seed, "links", "peer-streams", "addresses")
+    large_state = {"snapshot_entries": 2 + turn % 3, "snapshot_bytes": 60 + turn % 40}
+    return _on_testbeds(seed, large_state, "links", "peer-streams", "addresses")
 
 
 def draw_handshakes(seed: int, turn: int) -> Plan:
-    return _on_testbeds(seed, "peer-credentials", "renewals", "lineages", "http-clients")
+    by_size = {"snapshot_bytes": 200 + turn % 40, "keep_entries": turn % 5}
+    return _on_testbeds(seed, by_size, "peer-credentials", "renewals", "lineages", "http-clients")
 
 
 def draw_snapshots(seed: int, turn: int) -> Plan:

@@ -119,7 +119,7 @@ async def _announce(books: Books, *, is_valid: bool = True, has_space: bool = Tr
         books.announced[peer] = address
     if counts and has_space:
         books.stored[peer] = address
-    for body in (books.last_answer, bed.random.randbytes(3)):
+    for body in (books.last_answer, bed.random.randbytes(1), bed.random.randbytes(3)):
         books.joined.receive_answer(INFORMED, body)
         books.informed.receive_question(JOINED, body)
 

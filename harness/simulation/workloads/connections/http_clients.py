@@ -241,6 +241,12 @@ async def _misuse_tls(site: Site) -> None:
     await _expect_answered(site, wire, [request], ends=not site.https.allow_plain)
     wire.socket.close()
 
+    bed.note("the server cannot write its part of a handshake")
+    with bed.failing("socket.write", "ENOBUFS"):
+        wire = await site.connect()
+        await trio.sleep(PROMPT_S)
+    bed.require(wire.is_dropped, "http-connection", "a connection whose handshake cannot go on stays open")
+
     bed.note("one client does not trust the CA, and the record of another is corrupted")
     distrustful = await dial(bed, host_of(3), ADDRESS, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), NAME)
     corrupted, _ = await _hold(site, host_of(4), path="/until-disconnect")

@@ -55,6 +55,7 @@ class Directory:
         self.announces_lineage = True
         self.recorded: set[str] = set()
         """The peers that the application has been told of."""
+        self._announced: set[str] = set()
         self.disk = SimulatedDisk()
         self.disk.make_directory(DATA_DIR)
         self.disk.sync_directory(DATA_DIR.parent)
@@ -74,11 +75,14 @@ class Directory:
         pins = Pins(self.disk, DATA_DIR)
         foreign = ForeignPeers(self.introduce, pins, self.alarms, threads)
         identity = Identity(CLUSTER, self.member.node_id, incarnation=self.member.incarnation)
-        self.verifier = PeerVerifier(identity, self.id, pins, threads, self._record, foreign=foreign)
+        self.verifier = PeerVerifier(identity, self.id, pins, threads, self._record, self._announce, foreign)
         self.program.start(foreign.expire_contacts)
 
     async def _record(self, hello: Hello) -> None:
         self.recorded.add(hello.directory_id)
+
+    async def _announce(self, hello: Hello) -> None:
+        self._announced.add(hello.directory_id)
 
     def lose_power(self) -> None:
         known = self.verifier.known()
@@ -118,7 +122,11 @@ class Directory:
         unknown = [pin for pin in other.verifier.known() if pin not in self.verifier.known()]
         unknown = [pin for pin in unknown if pin.node_id != self.member.node_id]
         bed.expect("peer-pins", f"the directories that {self.name} has not learned from a member", unknown, [])
-        bed.require(other.id in self.recorded, "peer-pins", f"the application on {self.name} is not told of a member")
+        bed.require(
+            other.id in self.recorded & self._announced,
+            "peer-pins",
+            f"the application on {self.name} is not told of a member",
+        )
 
     async def must_refuse(self, other: Directory, *, is_reported: bool = True) -> None:
         """Check that a peer is refused, leaves no trace, and is counted each time but logged once."""
@@ -135,6 +143,11 @@ class Directory:
         bed.expect("peer-statistics", f"the refusals of {self.name}", self.verifier.statistics().refused, self.refusals)
         lines = [line for line in self.program.take_lines() if line["event"].startswith(f"{log_events.PEER_REFUSED}:")]
         bed.expect("peer-log", f"the refusals that {self.name} logs", len(lines), int(is_reported))
+        pinned = [pin.directory_id for pin in self.verifier.known() if pin[:2] == other.verifier.known()[-1][:2]]
+        for line in lines:
+            bed.require("stop" in line["do"].lower(), "peer-log", f"a refusal comes with the advice {line['do']!r}")
+            if pinned and other.id not in pinned:
+                bed.expect("peer-log", "the directory that a refusal names", [line.get("known_directory_id")], pinned)
 
     def expect_serving(self, *, is_serving: bool) -> None:
         signs = [self.alarms.blocking is None, not self.verifier.statistics().superseded]
@@ -214,15 +227,17 @@ async def _format_again(cluster: Cluster, *, is_replaced: bool) -> None:
         stray.expect_serving(is_serving=False)
 
 
-async def _form_empty_cluster(cluster: Cluster) -> None:
-    """It stops once a majority of the real cluster has connected, and stays stopped."""
+async def _form_empty_cluster(cluster: Cluster, node_ids: tuple[int, ...] = (3,)) -> None:
+    """It stops for good once a majority of the real cluster has connected, if that outnumbers its own voters."""
     cluster.members[1].learn(cluster.members[0].base)
-    stray = Directory(cluster.bed, Member(3), _base([Member(3)]))
+    stray, *_ = await _bootstrap(cluster.bed, _base(map(Member, node_ids)), node_ids)
+    is_serving = True
     for witnesses, member in enumerate(cluster.peers_of(stray), 1):
         await cluster.clash(member, stray)
-        stray.expect_serving(is_serving=2 * witnesses <= len(cluster.members))
+        is_serving = 2 * witnesses <= len(cluster.members) or witnesses <= len(node_ids)
+        stray.expect_serving(is_serving=is_serving)
     stray.lose_power()
-    stray.expect_serving(is_serving=False)
+    stray.expect_serving(is_serving=is_serving)
 
 
 async def _format_majority(cluster: Cluster, *, entries: int) -> None:
@@ -259,6 +274,70 @@ async def _outlive_replacement(cluster: Cluster) -> None:
         await old.must_admit(member)
     expected = (successor.base.configuration_index, successor.member.incarnation)
     cluster.bed.expect("peer-removal", "what a replaced node knows of its place", old.verifier.reported, expected)
+
+    await old.must_refuse(await cluster.add(8))  # of which it cannot tell whether it is of its cluster
+
+
+async def _outlive_removal(cluster: Cluster) -> None:
+    """A removed initial member is not foreign, and learns of its removal."""
+    removed = cluster.members.pop(1)
+    base = _base([one.member for one in cluster.members], 50)
+    for member in cluster.members:
+        member.learn(base)
+    await cluster.members[0].must_admit(removed)
+    await removed.must_admit(cluster.members[0])
+    cluster.bed.expect("peer-removal", "what a removed node knows of its place", removed.verifier.reported, (50, 0))
+
+    newcomer = await cluster.add(8)
+    is_admitted = await newcomer.admits(removed) and await removed.admits(newcomer)
+    cluster.bed.require(is_admitted, "peer-refusal", "a removed member and a later one take each other for foreign")
+
+
+async def _start_late(cluster: Cluster, *, is_replaced: bool) -> None:
+    """An initial member starts after the others have changed the membership. So does one with other ``peers``."""
+    bed = cluster.bed
+    cluster.members = await _bootstrap(bed, cluster.initial, (1, 2))
+    await cluster.clash(cluster.members[1], Directory(bed, Member(3), _base(map(Member, (2, 3, 4)))))
+
+    late = Directory(bed, Member(3), cluster.initial)
+    leader = cluster.members[0]
+    leader.learn(_base([Member(1), Member(2), Member(3, 55 if is_replaced else 1)], 10))
+    if is_replaced:
+        await cluster.clash(leader, late)
+        late.expect_serving(is_serving=False)
+    else:
+        await late.must_admit(leader)
+        cluster.members.append(late)
+
+
+async def _add_member_of_another_cluster(cluster: Cluster) -> None:
+    """Listing a node does not take it from its own cluster, even if it has met only one member there."""
+    bed = cluster.bed
+    base = _base([Member(node_id, 77) for node_id in range(5, 10)], 10)
+    stray, _ = await _bootstrap(bed, base, (8, 9))
+    leader = cluster.members[0]
+    leader.learn(_base([*leader.base.configuration.members, stray.member], 50))
+    await cluster.clash(leader, stray)
+
+
+async def _repair_log(cluster: Cluster) -> None:
+    """A repaired log begins with the members in ``peers``, which need not be the initial ones."""
+    await cluster.add(8)
+    repaired = cluster.members[2]
+    base = repaired.base
+    repaired.learn(_base(map(Member, (2, 3))))
+    await repaired.must_admit(cluster.members[0])
+    await cluster.members[0].must_admit(repaired)
+    repaired.learn(base)
+
+
+async def _meet_old_cluster_first(cluster: Cluster) -> None:
+    """A new cluster's node stops for a witness, until it has met the member whose id that witness claims."""
+    first, second = (Directory(cluster.bed, Member(node_id), cluster.initial) for node_id in (1, 2))
+    await cluster.clash(cluster.members[0], second)
+    second.expect_serving(is_serving=False)
+    await second.must_admit(first)
+    second.expect_serving(is_serving=True)
 
 
 async def _wait_to_join(cluster: Cluster) -> None:
@@ -305,7 +384,12 @@ _STEPS: tuple[Callable[[Cluster], Awaitable[None]], ...] = (
     *(partial(_format_again, is_replaced=is_replaced) for is_replaced in (False, True)),
     *(partial(_format_majority, entries=entries) for entries in (LOG_ENTRIES, LOG_ENTRIES + 1)),
     *(partial(_restore_beside, changed_at=changed_at) for changed_at in (0, 90)),
-    _form_empty_cluster,
+    *(partial(_form_empty_cluster, node_ids=node_ids) for node_ids in ((3,), (3, 9))),
+    *(partial(_start_late, is_replaced=is_replaced) for is_replaced in (False, True)),
+    _outlive_removal,
+    _add_member_of_another_cluster,
+    _repair_log,
+    _meet_old_cluster_first,
     _format_without_joining,
     _outlive_replacement,
     _wait_to_join,

@@ -164,7 +164,10 @@ async def _dial_in(node: Secured, *, credentials: Credentials) -> None:
     wire = await node.visit(node.context(credentials, ssl.PROTOCOL_TLS_CLIENT), is_heard=not cause)
     _check_alert(node.bed, wire, cause)
     if wire.tls is not None and not cause:
-        # A resumed session would skip the verification of certificates.
+        # A resumed session would skip the verification of certificates. A ticket would come with the first reply.
+        node.endpoint.set_peers({node.peer: address_of(node.peer)})
+        node.endpoint.set_peers({})
+        await trio.sleep(PROMPT_S)
         has_ticket = wire.tls.session is not None and wire.tls.session.has_ticket
         node.bed.require(not has_ticket, "peer-encryption", "a peer is offered to resume its session")
 

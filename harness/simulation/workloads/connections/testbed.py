@@ -25,7 +25,7 @@ import trio
 from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.outcome import Event
 from harness.simulation.runtime.network import LinkConditions, Network, Socket
-from harness.simulation.runtime.scheduler import Process
+from harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process
 from harness.simulation.workloads.workload import Workload
 from impl.runtime.output import leaf_exceptions
 
@@ -149,8 +149,12 @@ class Bed:
 
     @contextmanager
     def failing(self, call: str, error: str) -> Iterator[None]:
-        """Make every socket call of this name fail during the block."""
-        self.network.draw_error = lambda name, _: error if name == call else ""
+        """Make every socket call of this name fail in the code under test, during the block."""
+
+        def draw_error(name: str, _: Sequence[str]) -> str:
+            return error if name == call and isinstance(CURRENT_PROCESS.get(), Program) else ""
+
+        self.network.draw_error = draw_error
         try:
             yield
         finally:

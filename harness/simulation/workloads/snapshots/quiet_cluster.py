@@ -6,6 +6,7 @@ Throughout, a snapshot is durable before the log is compacted, is taken only whe
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -67,6 +68,7 @@ class QuietCluster:
         self.may_lack_quorum = False
 
         self._bases: dict[NodeProcess, int] = {}  # the index of the last snapshot
+        self._progress_bytes: Counter[NodeProcess] = Counter()
         for process in self.cluster.processes():
             self.observe(process)
 
@@ -88,6 +90,9 @@ class QuietCluster:
         self.chunks += [(process.clock.now, chunk) for chunk in effects.store]
         if effects.restore is not None:
             self._bases[process] = effects.restore.index
+        progress_bytes = process.node.raft.snapshotter.progress_bytes
+        self.require(progress_bytes >= self._progress_bytes[process], "backup", machine, "reports shrinking progress")
+        self._progress_bytes[process] = progress_bytes
         if SNAPSHOT_LOST in process.node.raft.alarms:
             self.require(self.may_lack_quorum, "snapshot-alarm", machine, "says that it cannot replace its snapshot")
         if type(event) is not Compact:

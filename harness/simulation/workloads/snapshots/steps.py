@@ -325,6 +325,12 @@ async def _back_up_alone(quiet: QuietCluster) -> None:
         await _back_up(quiet, machine, fresh=True)
         await quiet.wait_for(process.ended.is_set, machine, "exit")
 
+    # What a crash would have left goes with the next snapshot.
+    machine.disk.put(UNCONFIRMED / newest_file(machine).name, b"left over")
+    await quiet.catch_up()
+    await quiet.write_until_snapshot(machine)
+    await quiet.wait_for(lambda: not machine.disk.files(UNCONFIRMED), machine, "remove an old backup", PROMPT_S)
+
 
 STEPS: tuple[Callable[[QuietCluster], Awaitable[None]], ...] = (
     *(partial(_transfer, is_old=is_old) for is_old in (False, True)),
