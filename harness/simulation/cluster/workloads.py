@@ -7,6 +7,7 @@ from harness.simulation.workloads.api.catalog import API_WORKLOADS
 from harness.simulation.workloads.connections.kinds import CONNECTION_WORKLOADS
 from harness.simulation.workloads.operations import kinds as operations
 from harness.simulation.workloads.snapshots.contents import compare_contents
+from harness.simulation.workloads.snapshots.pace import pace_snapshots
 from harness.simulation.workloads.snapshots.steps import disturb_snapshots
 from harness.simulation.workloads.state import comparisons, machines, maintenance, rules
 from harness.simulation.workloads.storage import kinds as storage
@@ -20,6 +21,7 @@ WORKLOADS: WorkloadKinds = {
     # connections
     **CONNECTION_WORKLOADS,
     "snapshots": disturb_snapshots,
+    "snapshot-pace": pace_snapshots,
     "snapshot-contents": compare_contents,
     # operations
     **operations.KINDS,
