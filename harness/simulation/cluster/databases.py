@@ -94,6 +94,12 @@ class Databases:
 
     def connect(self, address: object, **options: Any) -> sqlite3.Connection:
         role = _role_of(str(address))
+        # A real node would fail only on its other threads, or with another build of SQLite.
+        if role in ("state", "reader", "search") and options.get("check_same_thread", True):
+            raise SystemError(f"the {role} connection is tied to the thread that opens it")
+        if str(address).startswith("file:") and not options.get("uri"):
+            raise SystemError(f"the address of the {role} connection is not declared as a URI")
+
         if error := self.draw(role, "open"):
             raise sqlite_error(error)
         self.opened[role] += 1

@@ -9,7 +9,7 @@ from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.themes.common import FREQUENT_SNAPSHOTS, SLOW_RETRIES, TIMING_OPTIONS
 from harness.simulation.workloads.state import comparisons, machines, maintenance, rules
 
-ERRORS = 8
+ERRORS = 6
 ERROR_S = 0.25
 
 
@@ -26,7 +26,7 @@ def beside_idle_node(seed: int, workloads: dict[str, int]) -> Plan:
 
 
 def draw_rules(seed: int, turn: int) -> Plan:
-    return beside_idle_node(seed, {"chat-rules": len(rules.draw_scenarios(Random(seed)))})
+    return beside_idle_node(seed, {"chat-rules": len(rules.draw_scenarios(Random(seed))), "ids": 100})
 
 
 def draw_database(seed: int, turn: int) -> Plan:

@@ -117,8 +117,8 @@ class SearchWorker:
                 if not isinstance(error, sqlite3.Error | OSError):
                     log.exception("the search index failed; delete its file while the node is stopped")
                 raise NotDone(reasons.SEARCH_FAILED, f"the search index cannot be used now: {error}") from error
-        if self.status.is_old:
-            self.notify()  # without writes, nothing else would wake the task that replaces an old index
+        if self.status.is_old or (query is not None and self.status.backlog):
+            self.notify()  # without writes, nothing else would wake the task that replaces an old or a lost index
         return page
 
     def _step_on_thread(self, query: SearchQuery | None, expired_ms: int) -> tuple[FoundMessages | None, IndexStatus]:

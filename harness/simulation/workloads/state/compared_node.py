@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from harness.simulation.workloads.state.bare_nodes import BareNode
 from harness.simulation.workloads.state.verdict import require, require_equal
-from impl.node.comparison import DISPUTED, DIVERGED, Participation
+from impl.node.comparison import DISPUTED, DIVERGED, ComparisonStatistics, Participation
 from impl.node.data_directory import open_directory
 from impl.node.environment import Environment
 from impl.node.node import Node
@@ -61,7 +61,7 @@ class Conditions:
 
     was_damaged: bool = False
     unreadable_at: str = ""  # "open", "export" or "verify"
-    is_busy: bool = False
+    busy_at: str = ""  # "open" or "export"
     abandons: int = 0  # the number of exports
     export_s: float = 0.0
     method: str = "sum"
@@ -93,6 +93,8 @@ class _View:
         write(msgspec.json.encode(self.content))
         if self.is_unreadable:
             raise Unreadable
+        if self.conditions.busy_at == "export":
+            raise Busy
         if self.conditions.abandons:
             self.conditions.abandons -= 1
             raise SnapshotAbandoned
@@ -137,7 +139,7 @@ class _Machine:
         self.node.worked_s += conditions.export_s / 2
         if conditions.unreadable_at == "open":
             raise Unreadable
-        if conditions.is_busy:
+        if conditions.busy_at == "open":
             raise Busy
         self.views.append(_View(self, verifies=verify))
         require(len(self.views) <= MAX_VIEWS, "queue-bound", f"{self.node} has {len(self.views)} views of its state")
@@ -225,6 +227,9 @@ class ComparedNode(BareNode):
         self.readings = []
         self._was_out_of_service = DIVERGED in raft.alarms
         require_equal(REBUILD, f"whether {self} starts out of service", DIVERGED in raft.alarms, self.has_marker)
+
+        fresh = ComparisonStatistics(rounds=0, seconds=0.0, interval_s=PERIOD_S, age_s=0.0)
+        require_equal("statistics", "the comparisons of a new process", raft.comparisons.statistics(), fresh)
 
         raft.alarms.on_change.append(self._check_alarms)
         vars(raft.comparisons)["read"] = partial(self._read, raft.comparisons.read)

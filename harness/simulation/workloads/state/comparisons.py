@@ -14,20 +14,24 @@ import trio
 from msgspec.structs import replace
 
 from harness.simulation.cluster.machines import DATA_DIR
+from harness.simulation.faults.file_damage import snapshots_of
 from harness.simulation.runtime.scheduler import wait_out
+from harness.simulation.workloads.api.caller import deck
 from harness.simulation.workloads.state.bare_nodes import LATENCY_S, MAX_DURATION_S, Route, direct, eventually
 from harness.simulation.workloads.state.compared_node import (
+    PADDING,
     PERIOD_S,
     REBUILD,
     RESULT,
     SNAPSHOT_ENTRIES,
     TICK_S,
     VOTERS,
+    Busy,
     ComparedNode,
     Conditions,
     Unreadable,
 )
-from harness.simulation.workloads.state.verdict import Steps, Violation, deck, require, require_equal
+from harness.simulation.workloads.state.verdict import Steps, Violation, require, require_equal
 from harness.simulation.workloads.workload import Workload
 from impl.node import reasons
 from impl.node.alarms import AlarmKind
@@ -66,6 +70,14 @@ def _route(kinds: Sequence[int], alter: Callable[[Forward], Sequence[tuple[float
 def _delaying(kind: int, *delays_s: float) -> Route:
     """Return a route on which one copy of each message of a kind arrives after each delay."""
     return _route([kind], lambda message: [(delay_s, message) for delay_s in delays_s])
+
+
+def _delaying_digests(target: ComparedNode, delay_s: float) -> Route:
+    def alter(message: Forward) -> Sequence[tuple[float, WireMessage]]:
+        is_delayed = b"index_sum" in message.body and message.target == target.node_id
+        return [(delay_s if is_delayed else LATENCY_S, message)]
+
+    return _route([COMPARISON_KIND], alter)
 
 
 class _Cluster:
@@ -211,10 +223,18 @@ class _Cluster:
         export_s = 0.1
         await self.slow_down(export_s)
         await self.kill(self.follower)
+        sent: list[Forward] = []
+
+        def record(message: Forward) -> Sequence[tuple[float, WireMessage]]:
+            sent.append(message)
+            return direct(message)
+
+        self.follower.route = _route([COMPARISON_KIND], record)
         self.follower.start()
         await self._next_full_round(self.leader.full_readings[-1].ended_s, RESTART_RATIO * export_s)
         await trio.sleep(RESTART_RATIO * export_s + SLACK_S)
         require_equal(PACE, "the comparisons after a restart", len(self.follower.full_readings), 1)
+        require(len(sent) <= RESTART_RATIO * export_s / ASK_S, PACE, f"a restarted node asks {len(sent)} times")
 
     # --- an operator's comparisons -----------------------------------------------------------------------------------
 
@@ -230,7 +250,7 @@ class _Cluster:
         """A member that cannot take part says so at once, and is not accused."""
         absent = self.other
         asker = self.random.choice((self.leader, self.follower))
-        for conditions in (Conditions(is_busy=True), Conditions(method="another release's")):
+        for conditions in (Conditions(busy_at="open"), Conditions(method="another release's")):
             absent.conditions = conditions
             await self.compare(asker, {absent: "unconfirmed"})
         absent.conditions = Conditions(abandons=100)
@@ -246,12 +266,7 @@ class _Cluster:
 
     async def compare_with_busy_member(self) -> None:
         """A member that gets its results late, and so is still in two earlier rounds, is compared a little later."""
-
-        def alter(message: Forward) -> Sequence[tuple[float, WireMessage]]:
-            has_digests = b"index_sum" in message.body
-            return [(2 * ASK_S if has_digests and message.target == self.other.node_id else LATENCY_S, message)]
-
-        self.leader.route = _route([COMPARISON_KIND], alter)
+        self.leader.route = _delaying_digests(self.other, 2 * ASK_S)
         for _ in range(4):
             await self.compare(self.leader, {})
 
@@ -277,6 +292,35 @@ class _Cluster:
         began_s = trio.current_time()
         require_equal(RESULT, "an unanswered comparison", await self._try_to_compare(self.follower), reasons.NO_LEADER)
         _require_time("an unanswered comparison", trio.current_time() - began_s, MIN_WAIT_S + WAIT_RATIO * 0.1)
+
+    async def lose_leader(self) -> None:
+        await self.kill(self.leader)
+        await self.kill(self.other)
+        core = self.follower.raft.driver.core
+        await eventually(lambda: not core.leader_id, SETTLE_S, "liveness", "a follower gives up its dead leader")
+        began_s = trio.current_time()
+        require_equal(RESULT, "a lone node's comparison", await self._try_to_compare(self.follower), reasons.NO_LEADER)
+        _require_time("the refusal of a comparison", trio.current_time() - began_s, 0.0)
+
+    async def overtake_round(self) -> None:
+        """A snapshot's round ends before an earlier full one, which then counts only if it has found damage."""
+        node = self.follower
+        for odd in ({}, {node: "diverged"}):
+            if odd:
+                self.damage(node, "verify")
+            self.leader.route = _delaying_digests(node, SLACK_S)
+            await self.compare(self.leader, odd)
+            self.leader.route = direct
+            await self.write(SNAPSHOT_ENTRIES)
+            await trio.sleep(SLACK_S + ASK_S)
+
+    async def fail_export(self) -> None:
+        """An error that is not damage stops the node, and does not count against its state."""
+        node = self.follower
+        node.may_exit = True
+        node.conditions.busy_at = "export"
+        await self.compare(self.leader, {node: "unconfirmed"}, MIN_WAIT_S)
+        require(isinstance(node.exit_error, Busy), "survived-disk-error", f"{node} ignores a failed export")
 
     async def run_earlier_release(self) -> None:
         """Nothing is compared during an upgrade, and a mere suspicion then keeps no node out of service."""
@@ -317,6 +361,39 @@ class _Cluster:
         require_equal(REBUILD, f"the rebuilds of {node}", node.rebuilds, 1)
         newest = node.raft.snapshotter.newest
         require_equal(REBUILD, "the snapshot after a rebuild", newest and newest.base.index, node.machine.applied_index)
+
+    async def restart_before_rebuild(self) -> None:
+        node = self.follower
+        node.route = _delaying(FETCH_KIND)
+        self.damage(node)
+        await self.compare(node, {node: "diverged"})
+        await eventually(lambda: node.has_marker, SLACK_S, REBUILD, f"{node} records that it has diverged")
+        await self.kill(node)
+        node.route = direct
+        node.start()
+        await eventually(lambda: node.readings, 2 * SLACK_S, PACE, f"{node} is compared again")
+        await eventually(lambda: node.rebuilds, SLACK_S, REBUILD, f"{node} is rebuilt")
+
+    async def diverge_beside_damaged_snapshots(self) -> None:
+        for peer in (self.leader, self.other):
+            snapshot = await peer.request(peer.raft.snapshotter.take)
+            await trio.sleep(20 * LATENCY_S)
+            if snapshot is not None:
+                peer.disk.flip_bit(snapshot.path, peer.disk.read_file(snapshot.path).index(PADDING), 0)
+        self.damage(self.follower)
+        await self.compare(self.leader, {self.follower: "diverged"})
+        await eventually(lambda: self.follower.rebuilds, 2 * MIN_WAIT_S, REBUILD, "a peer sends a new snapshot")
+        await self.write(SNAPSHOT_ENTRIES)  # replaces the other damaged snapshot
+
+    async def lose_confirmation(self) -> None:
+        """A rebuilt node that gets no comparison asks again, and does not rebuild its state again."""
+        node = self.follower
+        await self.slow_down(0.03)  # so that no periodic round confirms it
+        node.route = _route([COMPARISON_KIND], lambda message: [] if node.rebuilds else direct(message))
+        self.damage(node)
+        await self.compare(self.leader, {node: "diverged"})
+        await trio.sleep(2 * MIN_WAIT_S)
+        require_equal(REBUILD, f"the rebuilds of {node}", node.rebuilds, 1)
 
     async def diverge_under(self, fault: Callable[[_Cluster, ComparedNode], Awaitable[None]]) -> None:
         node = self.random.choice(self.nodes)
@@ -387,8 +464,10 @@ class _Cluster:
     async def dispute(self) -> None:
         """Two voters that differ replace neither their states nor their logs, until the third decides."""
         pair = (self.leader, self.follower)
-        await self.kill(self.other)
+        self.other.conditions.abandons = 1000
         self.damage(self.random.choice(pair))
+        await self.compare(self.leader, dict.fromkeys(pair, "disputed") | {self.other: "unconfirmed"})
+        await self.kill(self.other)
         snapshots = [node.raft.snapshotter.newest for node in pair]
         await self.write(SNAPSHOT_ENTRIES)
         await eventually(lambda: all(DISPUTED in node.raft.alarms for node in pair), SLACK_S, RESULT, "both report it")
@@ -423,7 +502,7 @@ class _Cluster:
         await eventually(lambda: snapshotter.newest != before, SETTLE_S, REBUILD, f"{node} has a new snapshot")
         assert snapshotter.newest is not None
         require(not node.stored_content(snapshotter.newest).layout, "damage-spread", f"{node} stores its own bytes")
-        await eventually(lambda: len(node.files_in("snapshots")) == 1, SLACK_S, "leak", "older snapshots are removed")
+        await eventually(lambda: len(snapshots_of(node.disk)) == 1, SLACK_S, "leak", "older snapshots are removed")
         node.machine.content = replace(node.machine.content, layout=0)
         await self._try_to_compare(node)
 
@@ -459,6 +538,12 @@ EPISODES: tuple[Callable[[_Cluster], Awaitable[None]], ...] = (
             _Cluster._unreliable_messages,
         )
     ),
+    _Cluster.lose_leader,
+    _Cluster.overtake_round,
+    _Cluster.fail_export,
+    _Cluster.restart_before_rebuild,
+    _Cluster.diverge_beside_damaged_snapshots,
+    _Cluster.lose_confirmation,
     _Cluster.dispute,
     _Cluster.break_without_majority,
     _Cluster.export_other_bytes,

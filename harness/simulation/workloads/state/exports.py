@@ -15,8 +15,8 @@ from typing import Any
 import msgspec
 
 from harness.simulation.workloads.state.file_system import PLENTY_BYTES
-from harness.simulation.workloads.state.replica import Interrupted, Replica, Snapshot, Stopped, require_refusal
-from harness.simulation.workloads.state.verdict import require, require_equal
+from harness.simulation.workloads.state.replica import Interrupted, Replica, Snapshot, Stopped
+from harness.simulation.workloads.state.verdict import require, require_equal, require_refusal
 from impl.chat.state_machine import OutOfOrder
 from impl.chat.store import snapshots
 from impl.chat.store.snapshots import NEW_SUFFIX, SET_ASIDE_SUFFIX, SnapshotUnusable, StateSnapshot
@@ -55,7 +55,8 @@ class Exports:
         replica = self._replica
         replica.commit()
         replica.note("opens a snapshot")
-        source = replica.insist(partial(replica.machine.open_snapshot, verify=replica.world.chance(0.3)))
+        open_snapshot: Callable[..., SnapshotSource] = replica.machine.open_snapshot
+        source = replica.insist(partial(open_snapshot, verify=replica.world.chance(0.3)))
         replica.counts["snapshots"] += 1
         require_equal(CONTENT, "the index of a snapshot", source.applied_index, replica.machine.applied_index)
 
@@ -165,14 +166,12 @@ class Exports:
                 limit_bytes = min(allowance * replica.size_of(""), replica.world.files.free_bytes)
                 fits = replica.size_of("-wal") <= limit_bytes
                 write()
-                machine.apply(replica.history.entries[-1:])
-                replica.counts.update(batches=1, entries=1)
+                replica.apply_without_errors(commit=True)
                 what = f"whether a snapshot stays open with a limit of {limit_bytes} bytes"
                 require_equal("abandoned-snapshot", what, snapshot.is_open, fits)
             require_refusal(SnapshotAbandoned, "reading an abandoned snapshot", partial(snapshot.write_to, len))
             require_equal("statistics", "abandoned snapshots", machine.statistics().snapshots_abandoned, abandoned + 1)
 
-        replica.committed_index = machine.applied_index
         replica.world.files.free_bytes = PLENTY_BYTES
         machine.set_limits(replica.limits)
 
@@ -225,6 +224,7 @@ def install(replica: Replica, snapshot: Snapshot, *, is_rebuild: bool) -> None:
     replica.generation += 1
     aside = Path(f"{replica.path}{SET_ASIDE_SUFFIX}")
     aside.unlink(missing_ok=True)
+    Path(f"{replica.path}{NEW_SUFFIX}").write_bytes(b"what a killed import has left")
     while True:
         with suppress(Interrupted):
             replica.call(partial(machine.rebuild if is_rebuild else machine.restore, chunks), repeats=0.05)

@@ -11,7 +11,7 @@ from __future__ import annotations
 import shutil
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from itertools import count, islice
 from pathlib import Path
@@ -19,12 +19,14 @@ from typing import Any, TypeAlias
 
 from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.databases import CORRUPT, FULL, NO_MEMORY
-from harness.simulation.workloads.state import exports, queries, restarts, searches
+from harness.simulation.workloads.api.caller import deck
+from harness.simulation.workloads.state import costs, exports, queries, restarts, searches
+from harness.simulation.workloads.state.costs import Member
 from harness.simulation.workloads.state.exports import Exports
 from harness.simulation.workloads.state.file_system import FileSystem
 from harness.simulation.workloads.state.history import History, marker
-from harness.simulation.workloads.state.replica import Replica, Stopped, World, require_refusal
-from harness.simulation.workloads.state.verdict import Steps, deck, require, require_equal
+from harness.simulation.workloads.state.replica import Replica, Stopped, World
+from harness.simulation.workloads.state.verdict import Steps, require, require_equal, require_refusal
 from harness.simulation.workloads.workload import Workload
 from impl.chat import commands
 from impl.chat.commands.batch_entry import BatchEntry, encode_batch
@@ -44,7 +46,7 @@ COVERAGE = (
     restarts.MIGRATED,
 )
 
-COMMANDS_PER_INCIDENT = 11
+COMMANDS_PER_INCIDENT = 10
 FIRST_INCIDENT = 40
 """The commands of a walk before its first incident."""
 
@@ -70,6 +72,23 @@ Incident: TypeAlias = Callable[["_Replicas"], object]
 
 class _Finished(Exception):
     """The workload has taken all its steps."""
+
+
+class _WalkEnded(Exception):
+    """The walk has left nobody who can log in."""
+
+
+def _check_version(write: commands.Write, step: steps.Write, payload: bytes) -> None:
+    """Check that a release which lacks a part of an entry refuses it, and that the leader adds no needless part."""
+    session_id, request = commands.in_session(write)
+    declared = commands.DECLARATIONS[type(request)]
+    values = [kind.since.get(getattr(request, field), kind.others) for field, kind in declared.values.items()]
+    own = max(declared.since, *values, commands.DECLARATIONS[commands.LogIn].since if session_id else 1)
+    least = own
+    if isinstance(write, commands.WriteInSteps):
+        least = max(own, commands.STEPS_SINCE, write.rules_version)
+    most = max(own, step.rules_version, commands.STEPS_SINCE if step.step_limit else 1)
+    require(least == payload[0] <= most, "entry-version", f"{write} has the version {payload[0]}")
 
 
 def _marked(write: Any) -> Any:
@@ -145,7 +164,9 @@ class _Replicas(Driver):
             case steps.Write():
                 for write in step.commands:
                     limited = commands.with_step_limit(_marked(write), step.step_limit, step.rules_version)
-                    (reply,) = self._append_entry(commands.encode_command(limited))
+                    payload = commands.encode_command(limited)
+                    _check_version(limited, step, payload)
+                    (reply,) = self._append_entry(payload)
                 return reply
             case steps.Batch():
                 self._append_entry(encode_batch(BatchEntry(tuple(map(_marked, step.commands)), step.proposed_id)))
@@ -164,19 +185,30 @@ class _Replicas(Driver):
         """Append a write without having it applied."""
         return self._append(steps.Write((command,)))
 
-    def _as_any_member(self) -> tuple[Callable[[Any], Any], int, int]:
-        """Return a function that writes as a user, that user's id, and the id of a new chat of that user."""
-        for user_id, password in self.state.passwords:
-            login = self._write(account.LogIn(user_id, password, self.unique(), "phone"))
-            if isinstance(login, account.SessionOpened):
-                break
-        else:
-            return self._write, 0, 0  # all its writes are rejected
+    @contextmanager
+    def _new_chat(self) -> Iterator[Member]:
+        """Log any user in and create a chat. Delete it after the block, so that the state stays small."""
+        if not self.state.passwords:
+            raise _WalkEnded
+        user_id, password = max(self.state.passwords, key=lambda row: row.password)
+        login = self._write(account.LogIn(user_id, password, self.unique(), "phone"))
+        if not isinstance(login, account.SessionOpened):
+            raise _WalkEnded
 
         def write(request: account.Request) -> Any:
             return self._write(account.InSession(login.session_id, request))
 
-        return write, user_id, write(chat.CreateChat(user_id, self.unique(), "tea", private=True)).chat_id
+        chat_id = write(chat.CreateChat(user_id, self.unique(), "tea", private=True)).chat_id
+        try:
+            yield Member(
+                login.session_id, user_id, chat_id, lambda text: write(chat.Send(user_id, chat_id, self.unique(), text))
+            )
+        finally:
+            write(account.DeleteChat(user_id, chat_id))
+
+    def _expire_responses(self) -> None:
+        """Keep the specification fast, which scans all stored responses."""
+        self._append(steps.WaitUntil(self.state.chat.stamp_ms + chat.RETENTION_MS + 2 * chat.LOG_TIME_STEP_MS))
 
     # --- the replicas ------------------------------------------------------------------------------------------------
 
@@ -229,8 +261,8 @@ class _Replicas(Driver):
     def rebuild(self) -> None:
         snapshot = self.exports.take()
         exports.install(self.active, snapshot, is_rebuild=False)
-        self._as_any_member()
-        self.active.catch_up()
+        with self._new_chat():
+            self.active.catch_up()
         exports.install(self.active, snapshot, is_rebuild=True)
 
     def compare_replicas(self) -> None:
@@ -244,30 +276,43 @@ class _Replicas(Driver):
 
     def write_in_bulk(self) -> None:
         """Write more than fits into one block of a snapshot, or into the socket of the separate process."""
-        write, user_id, chat_id = self._as_any_member()
-        for _ in range(140):
-            write(chat.Send(user_id, chat_id, self.unique(), "." * 4100))
-        try:
+        with self._new_chat() as member:
+            for _ in range(140):
+                member.post("." * 4100)
             self.active = self.separate
             snapshot = self.exports.take()
             self.active = self.in_process
             exports.install(self.active, snapshot, is_rebuild=False)
-        finally:
-            write(account.DeleteChat(user_id, chat_id))
-            self._append(steps.WaitUntil(self.state.chat.stamp_ms + 2 * chat.RETENTION_MS))
+        self._expire_responses()
         self.compare_replicas()
 
     def overflow(self, *, is_disk_full: bool) -> None:
-        write, user_id, chat_id = self._as_any_member()
-        self.exports.overflow(
-            lambda: write(chat.Send(user_id, chat_id, self.unique(), "tea")), is_disk_full=is_disk_full
-        )
+        with self._new_chat() as member:
+            self.exports.overflow(partial(member.post, "tea"), is_disk_full=is_disk_full)
 
     def fail_index_replacement(self) -> None:
-        write, user_id, chat_id = self._as_any_member()
-        seq = write(chat.Send(user_id, chat_id, self.unique(), "tea")).as_of
-        deletion = chat.SendAbout(user_id, chat_id, self.unique(), "delete", seq, "")
-        searches.fail_replacement(self.active, partial(write, deletion))
+        with self._new_chat() as member:
+            deletion = chat.SendAbout(member.user_id, member.chat_id, "t", "delete", member.post("tea").seq, "")
+            searches.fail_replacement(self.active, partial(self._write, account.InSession(member.session_id, deletion)))
+
+    def count_costs(self) -> None:
+        with self._new_chat() as member:
+            costs.use_caches(self.active, member)
+        with self._new_chat() as quiet, self._new_chat() as busy:
+            costs.outrun_subscriber(self.active, quiet, busy)
+        self._expire_responses()
+
+    def exhaust_ids(self) -> None:
+        """Check that an entry which needs an id beyond the last has no effect."""
+        replica = self.active
+        with self._new_chat() as member:
+            member.post("tea")
+            replica.catch_up()
+            sends = (commands.Send(member.user_id, member.chat_id, self.unique(), "tea") for _ in range(2))
+            batch = BatchEntry(tuple(commands.WriteInSession(member.session_id, send) for send in sends), chat.ID_MAX)
+            entry = Entry(self._history.last_index + 1, self._term, encode_batch(batch))
+            require_refusal(UnusableEntry, "an id beyond the last", partial(replica.machine.apply, [entry]))
+            replica.compare_state()
 
     def offer_wrong_entries(self) -> None:
         """Check that a batch with an entry out of order, or with an unusable one, has no effect at all."""
@@ -313,6 +358,8 @@ _OF_EACH: tuple[Incident, ...] = (
 )
 _IN_PROCESS: tuple[Incident, ...] = (
     *map(_of_replica, (*restarts.IN_PROCESS, *searches.RESTARTS)),
+    _Replicas.count_costs,
+    _Replicas.exhaust_ids,
     partial(_Replicas.overflow, is_disk_full=False),
     partial(_Replicas.overflow, is_disk_full=True),
     lambda replicas: exports.offer_damaged(replicas.active, replicas.exports.take()),
@@ -330,5 +377,6 @@ async def run(workload: Workload) -> None:
     incidents = islice(deck(world.random, INCIDENTS), workload.steps)
     with world.steps.judging(), world.files.installed(), suppress(_Finished):
         for number in count():
-            with closing(_Replicas(world, workload.cluster.folder / f"walk-{number}", incidents)) as replicas:
+            folder = workload.cluster.folder / f"walk-{number}"
+            with closing(_Replicas(world, folder, incidents)) as replicas, suppress(_WalkEnded):
                 walks.walk(replicas, str(world.random.random()))

@@ -5,14 +5,16 @@ Each step is an episode with a new sole voter, whose limits shorten hours to sec
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from functools import partial
 from itertools import count, islice
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import trio
 
@@ -21,10 +23,11 @@ from harness.simulation.call_sites import Arming, CallSites
 from harness.simulation.cluster.databases import CORRUPT, ERRORS, FAILED_SYNC, FULL, Databases
 from harness.simulation.cluster.state_machine_process import SimulatedProcess
 from harness.simulation.faults.file_damage import segments_of, snapshots_of
+from harness.simulation.workloads.api.caller import deck
 from harness.simulation.workloads.state.bare_nodes import MAX_DURATION_S, BareNode, eventually
 from harness.simulation.workloads.state.history import History, marker, markers_in, markers_in_index
 from harness.simulation.workloads.state.restarts import run_script
-from harness.simulation.workloads.state.verdict import Steps, Violation, deck, require, require_equal
+from harness.simulation.workloads.state.verdict import Steps, Violation, require, require_equal, require_refusal
 from harness.simulation.workloads.workload import Workload
 from impl.chat import commands, service
 from impl.chat.node.data_directory import DATABASE
@@ -36,11 +39,13 @@ from impl.node.alarms import AlarmKind
 from impl.node.disk_io import RETRY_S
 from impl.node.environment import Environment
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.plugin.process import ProcessFailed
 from impl.raft import Core
 from impl.raft.events import Effects
-from impl.runtime.config import NodeConfig
+from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.limits import Limits
 from model_checks.conformance.chat_lockstep import expect, to_impl, to_spec
+from model_checks.conformance.chat_rules.plugin import InlineProcess
 from spec import chat
 from spec.chat import account_types as account
 from spec.chat import search, timeline
@@ -73,6 +78,24 @@ CONSEQUENCES = (
     ("db.search", WRITE_ERROR, False),
 )
 """Calls, an error, and whether it stops the node. None: a node may try once more, and so survive a single error."""
+
+
+class _Plugin(InlineProcess):
+    """Stands in for the process of a plug-in. It starts unless its program is empty."""
+
+    def __init__(self, running: list[_Plugin], program: Path) -> None:
+        super().__init__(crashes=0)
+        self._running = running
+        self._can_start = bool(program.read_bytes())
+
+    def start(self) -> None:
+        if not self._can_start:
+            raise ProcessFailed("exited")
+        self._running.append(self)
+
+    def close(self) -> None:
+        if self in self._running:
+            self._running.remove(self)
 
 
 class _SoleVoter(BareNode):
@@ -111,7 +134,8 @@ class _SoleVoter(BareNode):
         )
         self.node = ChatNode(config, environment)
         self.raft = self.node.raft
-        self.raft.driver.on_step.append(self._record)
+        if config.state_machine is None:  # the specification of the chat lacks the commands of a plug-in
+            self.raft.driver.on_step.append(self._record)
         return partial(self.node.run, self)
 
     def _record(self, _core: Core, _event: object, effects: Effects) -> None:
@@ -276,10 +300,11 @@ class _SoleVoter(BareNode):
         await trio.sleep(INDEXED_S)
 
         await self.write_many([self.new_send() for _ in range(3 * self.limits.search_max_backlog)])
-        await _require_refusal(reasons.INDEXING, self.find)
+        await _require_not_done(reasons.INDEXING, self.find)
         require(self.node.statistics().search_backlog, "statistics", "a node that is indexing reports no backlog")
-        await self.require_indexed(await self.post())
-        await _require_refusal(reasons.INDEXING, partial(self.find, timeout_s=0))
+        word = await self.post()
+        await self.require_indexed(word)
+        await _require_not_done(reasons.INDEXING, partial(self.find, timeout_s=0))
         await self.require_idle(INDEXED_S)
 
         # Without writes, a search is what notices the age of the index.
@@ -288,6 +313,14 @@ class _SoleVoter(BareNode):
         await self.find()
         await trio.sleep(INDEXED_S)
         require(self.databases.opened["search"] > opened, "search-progress", "an old search index is not replaced")
+
+        # The same goes for an index that has to be built again.
+        with self.failing("db.search", CORRUPT), suppress(NotDone):
+            for _ in range(20):
+                await self.find()
+        with suppress(NotDone):
+            await self.find()
+        await self.require_indexed(word)
 
         # The background task pauses ever longer while it fails, and goes on by itself afterward.
         with self.failing("db.reader", READ_ERROR, limit=1000) as failing:
@@ -318,11 +351,36 @@ class _SoleVoter(BareNode):
             outcomes = await self.write_many([self.new_send(), second])
             require_equal("missing-refusal", "a batch out of service", outcomes, [alarm.name] * 2)
         for request in (self.find, self.read):
-            await _require_refusal(alarm.name, request)
+            await _require_not_done(alarm.name, request)
+
+    async def run_plugin(self) -> None:
+        """A node runs exactly one process for its plug-in, whose rows outlast restarts, or does not start."""
+        program = self.path.with_name("program.py")
+        program.touch()
+        self.options["state_machine"] = program
+        self.limits = replace(self.limits, startup_check_bytes=2**20)
+        running: list[_Plugin] = []
+        with patch("impl.plugin.process.PluginProcess", partial(_Plugin, running)):
+            require_refusal(ConfigError, "a plug-in that does not start", self.start)
+            await self.stop()
+            program.write_text("pass")
+
+            for total, place in enumerate(self.random.sample(("none", "separate"), 2), 1):
+                self.options["chat_process"] = place
+                self.start()
+                await trio.sleep(0.01)
+                command = commands.CustomCommand(0, place, '[["increment", "a"]]')
+                reply = await self.request(partial(self.node.execute, command, timeout_s=TIMEOUT_S))
+                assert isinstance(reply, commands.CustomReply)
+                _, rows = json.loads(reply.value)
+                require_equal("specified-state", "the rows of the plug-in", rows, [["a", str(total)]])
+                require_equal("leak", "the processes of the plug-in", len(running), 1)
+                await self.stop()
+                require_equal("leak", "the processes of the plug-in after an exit", len(running), 0)
 
     async def fail_calls(self) -> None:
         """Each error stops the node or not, as promised. Only corruption has the database rebuilt."""
-        await self.set_up(checkpoint_bytes=1)
+        await self.set_up(checkpoint_bytes=1, search_max_backlog=1000)
         for calls, error, stops in self.random.sample(CONSEQUENCES, len(CONSEQUENCES)):
             self.may_exit = stops is not False
             with self.failing(calls, error) as failing:
@@ -384,7 +442,7 @@ class _SoleVoter(BareNode):
         await self.start_again(is_rebuilt=False)
 
 
-async def _require_refusal(reason: str, request: Callable[[], Awaitable[object]]) -> None:
+async def _require_not_done(reason: str, request: Callable[[], Awaitable[object]]) -> None:
     try:
         await request()
     except NotDone as refusal:
@@ -402,6 +460,7 @@ EPISODES: tuple[Callable[[_SoleVoter], Awaitable[None]], ...] = (
     *(partial(_SoleVoter.index, chat_process=place) for place in ("none", "separate")),
     _SoleVoter.keep_time,
     _SoleVoter.write_batches,
+    _SoleVoter.run_plugin,
     _SoleVoter.fail_calls,
     _SoleVoter.check_at_start,
 )

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -34,6 +35,7 @@ from impl.raft.messages import Entry
 from impl.runtime.limits import Limits
 from impl.storage.errors import StorageFailed
 from model_checks.conformance.chat_lockstep import (
+    DATED,
     LogicalState,
     check_dates,
     expect,
@@ -43,9 +45,11 @@ from model_checks.conformance.chat_lockstep import (
     to_spec,
 )
 from model_checks.conformance.chat_rules import side_effects
+from spec.chat import TIME_SHIFT
 from spec.chat.account_types import Command, State
 
 ORIGIN = Origin("simulated", 3, 7)
+ID_EPOCH = datetime(2025, 1, 1, tzinfo=UTC)
 
 FAULTY_SHARE = 0.6
 """The share of the calls during which errors may be injected."""
@@ -53,8 +57,14 @@ FAULTY_SHARE = 0.6
 REPEATS = 0.25
 """Low enough that a call with dozens of statements often gets to its last; see ``CallSites.arming``."""
 
-SETTINGS = {"journal_mode": "wal", "synchronous": 1, "fullfsync": 1}
-"""The settings of a writing connection without which a real power loss would be worse than a simulated one."""
+_WRITING: dict[str, object] = {"journal_mode": "wal", "synchronous": 1, "fullfsync": 1, "temp_store": 2}
+SETTINGS: dict[str, dict[str, object]] = {
+    "state": _WRITING | {"secure_delete": 1, "wal_autocheckpoint": 0, "journal_size_limit": 0},
+    "search": _WRITING | {"locking_mode": "exclusive"},
+    "reader": {"fullfsync": 1, "wal_autocheckpoint": 0, "query_only": 1},
+}
+"""What the simulation assumes of each kind of connection. Otherwise a real power loss or a real full disk would do more
+harm than a simulated one, or checkpoints would run unobserved."""
 
 T = TypeVar("T")
 
@@ -236,6 +246,9 @@ class Replica:
         self.note(f"starts at entry {machine.applied_index}")
         require(machine.applied_index >= self.snapshot.log_index, "state-recovery", "it starts before its log begins")
         self.compare_state()
+        counters = self.machine.statistics()
+        counted = (counters.rejections, counters.repeated_answers, counters.snapshots_abandoned)
+        require(not any(counted), "statistics", f"a state machine starts with {counters}")
         return reason is not None
 
     def new_process(self, *, is_child: bool) -> SimulatedProcess:
@@ -283,9 +296,21 @@ class Replica:
             count = self.world.random.choice((1, 3, 100, 100))
             self._apply(self.history.entries[first : first + count], commit=self.world.chance(0.1))
 
+    def apply_without_errors(self, *, commit: bool) -> None:
+        """Apply the rest of the log in one call, for a check that counts what that call does."""
+        entries = self.history.entries[self.machine.applied_index + 1 :]
+        self._check_applied(entries, self.machine.apply(entries, commit=commit), commit=commit)
+        self._check_changes(entries)
+
     def _apply(self, entries: Sequence[Entry], *, commit: bool) -> None:
         self.note(f"applies entries {entries[0].index} to {entries[-1].index}{' and commits' if commit else ''}")
         replies = self.insist(partial(self.machine.apply, entries, commit=commit))
+        self._check_applied(entries, replies, commit=commit)
+        if self.world.chance(0.2):
+            self._ask_again()  # a node answers the waiting queries before it takes the changes
+        self._check_changes(entries)
+
+    def _check_applied(self, entries: Sequence[Entry], replies: Sequence[EntryReply], *, commit: bool) -> None:
         self.counts.update(batches=1, entries=len(entries))
         if commit:
             self.committed_index = entries[-1].index
@@ -294,9 +319,6 @@ class Replica:
         for entry, reply in zip(entries, replies, strict=True):
             self._check_reply(entry, reply)
         self.check_properties()
-        if self.world.chance(0.2):
-            self._ask_again()  # a node answers the waiting queries before it takes the changes
-        self._check_changes(entries)
 
     def _check_reply(self, entry: Entry, reply: EntryReply) -> None:
         specified = self.history.replies[entry.index]
@@ -342,6 +364,11 @@ class Replica:
         _, wanted = execute(self.state, 0, query)
         expect(f"the response to {query}", wanted, to_spec(reply))
         check_dates(self.state.chat, reply)
+        for item in getattr(reply, "items", ()):
+            dated = getattr(item, "last_activity", item)
+            if isinstance(dated, DATED):
+                sent_at = ID_EPOCH + timedelta(milliseconds=(dated.message_id >> TIME_SHIFT) - dated.id_ahead_ms)
+                expect(f"the time of message {dated.message_id}", sent_at, dated.sent_at)
 
     def check_properties(self) -> None:
         """Check what the node reads without a query, also while a transaction is rolled back."""
@@ -385,16 +412,6 @@ class Replica:
         for file in sorted(self.path.parent.iterdir()):
             require(not file.stat().st_mode & 0o077, "state-files", f"other accounts have access to {file.name}")
         for connection in self.databases.connections:
-            if connection.role in ("state", "search"):
-                settings = {name: connection.execute(f"PRAGMA {name}").fetchone()[0] for name in SETTINGS}
-                require_equal("state-durability", f"the settings of the {connection.role} database", settings, SETTINGS)
-
-
-def require_refusal(kind: type[Exception], what: str, function: Callable[[], object]) -> None:
-    """Require that a call raises exactly this type. ``what`` describes its input."""
-    try:
-        function()
-    except kind as error:
-        require_equal("missing-refusal", f"the error for {what}", type(error).__name__, kind.__name__)
-    else:
-        require(False, "missing-refusal", f"{what} is accepted")
+            for name, assumed in SETTINGS.get(connection.role, {}).items():
+                (value,) = connection.execute(f"PRAGMA {name}").fetchone()
+                require_equal("state-durability", f"{name} of the {connection.role} connection", value, assumed)

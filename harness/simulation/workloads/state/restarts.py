@@ -10,8 +10,8 @@ from functools import partial
 from pathlib import Path
 
 from harness.simulation.workloads.state.history import markers_in, markers_in_state
-from harness.simulation.workloads.state.replica import ORIGIN, Replica, require_refusal
-from harness.simulation.workloads.state.verdict import require, require_equal
+from harness.simulation.workloads.state.replica import ORIGIN, Replica
+from harness.simulation.workloads.state.verdict import require, require_equal, require_refusal
 from impl.chat.out_of_process.protocol import Disconnected
 from impl.chat.out_of_process.proxy import StateMachineProxy
 from impl.chat.recovery import applied_in, verify

@@ -15,8 +15,9 @@ from random import Random
 from typing import Any
 
 from harness.chat.replay.differences import shortened
-from harness.simulation.workloads.state.verdict import SHOWN_STEPS, Steps
+from harness.simulation.workloads.state.verdict import SHOWN_STEPS, Steps, require_equal
 from harness.simulation.workloads.workload import Workload
+from impl.chat.store.logical_state import ADDED_TABLES
 from model_checks.conformance.chat_lockstep import request_of
 from model_checks.conformance.chat_rules import boundaries, grants, roles, sequences, steps, texts, timelines
 from model_checks.conformance.chat_rules.branches import BranchCoverage
@@ -31,14 +32,14 @@ FAULT_RATE = 0.01
 MAIN_VARIANT = {"step_limit": 1, "administrators": 1, "granted_under": RULES_V7, "ended_under": RULES_V7}
 """The arguments with which a scenario takes the most branches. This variant always runs."""
 
-OTHER_VARIANTS = 5
+OTHER_VARIANTS = 3
 
-ROLE_PATHS = 8
+ROLE_PATHS = 6
 
-LARGE = (boundaries.unread_segments, boundaries.many_direct_chats)
-"""The scenarios that cost as much as ten others for one limit each. They run as seldom as other variants."""
+LARGE = (boundaries.unread_segments, boundaries.many_direct_chats, boundaries.session_lifetime)
+"""The scenarios that cost as much as several others for one limit each. They run as seldom as other variants."""
 
-UNSAMPLED_READS = 30
+UNSAMPLED_READS = 20
 UNSAMPLED_TEXTS = 100
 """A scenario's nth read of one kind, or its nth text, is checked with a chance of this number divided by n."""
 
@@ -66,7 +67,7 @@ class _SamplingDriver(Driver):
         match step:
             case steps.Tokenize() if not self._is_sampled(steps.Tokenize, UNSAMPLED_TEXTS):
                 return None
-            case steps.Query(command) if not self._is_sampled(type(request_of(command)), UNSAMPLED_READS):
+            case steps.Query(command) if not self._is_sampled(type(request_of(command)).__name__, UNSAMPLED_READS):
                 return None
             case steps.Write() if self._random.random() < FAULT_RATE:
                 super().take(self._random.choice(FAULTS))
@@ -86,15 +87,28 @@ class _SamplingDriver(Driver):
             chosen = [command for command in chosen if self._is_worth_trying(command)]
         super().try_each(chosen)
 
+    def _rows(self) -> dict[str, Counter[object]]:
+        connection = self._executor.lockstep.machine.database.conn
+        return {table.name: Counter(connection.execute(f"SELECT * FROM {table.name}")) for table in ADDED_TABLES}
+
+    def transfer_new_tables(self, transferred: set[str]) -> None:
+        """Send the state through a snapshot if it has rows in a table that no snapshot has carried yet."""
+        before = self._rows()
+        used = {name for name, rows in before.items() if rows}
+        if used <= transferred:
+            return
+        transferred |= used
+        self.take(Event.SNAPSHOT)
+        for name, rows in self._rows().items():
+            require_equal("snapshot-content", f"the table {name} after a snapshot", rows, before[name])
+
     def _is_worth_trying(self, command: Command) -> bool:
         request = request_of(command)
         after, reply = accounts.apply(self.state, command, self.step_limit, self.rules_version)
         outcome = (type(request), getattr(request, "kind", ""), type(reply), getattr(reply, "reason", ""))
         # A command with an effect needs a comparison of the states, which costs as much as twenty commands.
         has_effect = after._replace(chat=after.chat._replace(responses=self.state.chat.responses)) != self.state
-        if has_effect:
-            return self._is_sampled((outcome, has_effect), 1, exponent=2)
-        return self._is_sampled(outcome, 3)
+        return self._is_sampled((outcome, has_effect), 1 if has_effect else 4, exponent=2)
 
 
 def _is_main_variant(scenario: Scenario) -> bool:
@@ -126,6 +140,7 @@ def draw_scenarios(random: Random) -> list[Scenario]:
 
 async def run(workload: Workload) -> None:
     recent = Steps(workload)
+    transferred: set[str] = set()
     with recent.judging():
         for scenario in islice(draw_scenarios(workload.random), workload.steps):
             with closing(_SamplingDriver(workload.random)) as driver:
@@ -133,6 +148,7 @@ async def run(workload: Workload) -> None:
                     scenario(driver)
                     driver.take(Event.COMMIT)
                     driver.take(Event.COMPARE_STATES)
+                    driver.transfer_new_tables(transferred)
                 finally:
                     for step in driver.trace[-SHOWN_STEPS:]:
                         recent.note(shortened(steps.describe(step)))

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from harness.simulation.workloads.state.file_system import PLENTY_BYTES
 from harness.simulation.workloads.state.history import markers_in_index, markers_in_state
-from harness.simulation.workloads.state.replica import Interrupted, Replica, require_refusal
+from harness.simulation.workloads.state.replica import Interrupted, Replica
 from harness.simulation.workloads.state.restarts import run_script, stop_up_to_date
-from harness.simulation.workloads.state.verdict import Violation, require, require_equal
+from harness.simulation.workloads.state.verdict import Violation, require, require_equal, require_refusal
 from impl.chat.commands import FoundMessages
 from impl.chat.out_of_process.proxy import StateMachineProxy
 from impl.chat.search_index import NEXT_SUFFIX, SUFFIX, IndexStatus, SearchQuery
@@ -93,6 +93,8 @@ def find(replica: Replica) -> None:
         for item in page.items:
             stored = chat.chat_of(state, item.chat_id).messages[item.message.seq - 1]
             expect("a message in a search result", stored._replace(text=item.message.text), to_spec(item.message))
+            if stored.kind == "reply":
+                expect("what a reply in a search result is about", int(stored.text.split()[0]), item.message.about)
             hits.append(search.Hit(item.chat_id, item.message.message_id, item.message.remark))
         query = query._replace(before=page.next)
     expect("the search results", search.search(state, actor, text), tuple(hits))

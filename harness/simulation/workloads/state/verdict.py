@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import traceback
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from random import Random
-from typing import TypeVar
 
 from harness.chat.replay.differences import shortened
 from harness.simulation.cluster.outcome import Event
@@ -17,8 +15,6 @@ from model_checks.conformance.chat_lockstep import Divergence
 
 SHOWN_STEPS = 12
 VALUE_CHARACTERS = 300
-
-T = TypeVar("T")
 
 
 class Violation(Exception):
@@ -35,15 +31,19 @@ def require_equal(name: str, what: str, actual: object, promised: object) -> Non
         raise Violation(name, _difference(what, actual, promised))
 
 
+def require_refusal(kind: type[Exception], what: str, function: Callable[[], object]) -> None:
+    """Require that a call raises exactly this type. ``what`` describes its input."""
+    try:
+        function()
+    except kind as error:
+        require_equal("missing-refusal", f"the error for {what}", type(error).__name__, kind.__name__)
+    else:
+        raise Violation("missing-refusal", f"{what} is accepted")
+
+
 def _difference(*parts: object) -> str:
     what, actual, promised = (shortened(part, VALUE_CHARACTERS) for part in parts)
     return f"{what}: {actual}, but expected {promised}"
-
-
-def deck(random: Random, cards: Sequence[T]) -> Iterator[T]:
-    """Yield all cards in random order, again and again."""
-    while True:
-        yield from random.sample(cards, len(cards))
 
 
 class Steps:
