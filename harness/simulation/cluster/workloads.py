@@ -9,7 +9,7 @@ from harness.simulation.workloads.operations import kinds as operations
 from harness.simulation.workloads.snapshots.contents import compare_contents
 from harness.simulation.workloads.snapshots.pace import pace_snapshots
 from harness.simulation.workloads.snapshots.steps import disturb_snapshots
-from harness.simulation.workloads.state import comparisons, machines, maintenance, rules
+from harness.simulation.workloads.state import comparisons, ids, machines, maintenance, rules
 from harness.simulation.workloads.storage import kinds as storage
 from harness.simulation.workloads.workload import WorkloadKinds
 
@@ -27,6 +27,7 @@ WORKLOADS: WorkloadKinds = {
     **operations.KINDS,
     # the chat's state
     "chat-rules": rules.run,
+    "ids": ids.run,
     "state-machines": machines.run,
     "comparisons": comparisons.run,
     "maintenance": maintenance.run,
