@@ -15,13 +15,13 @@ from impl.raft.leader import STALLED_ELECTION_TIMEOUTS
 
 TICKS = {"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 6}
 ELECTION_S = TICKS["tick_ms"] * TICKS["election_ticks"] / 1000
-DISK_CHECK_S = 0.15
+DISK_CHECK_S = 0.12
 
 ERROR_KINDS = (
-    *["disk-error"] * 6,
+    *["disk-error"] * 7,
     *["space-errors"] * 3,
     *["startup-errors"] * 2,
-    *("read-error", "thread-errors", "crash-in-rare-operation", "backup"),
+    *("read-error", "thread-errors", "crash-in-rare-operation"),
 )
 ERROR_PERIOD_S = 0.28
 
@@ -54,19 +54,22 @@ def _plan(seed: int, random: Random, faults: list[Fault], duration_s: float, **o
 def draw_disk_errors(seed: int, turn: int) -> Plan:
     """Return a plan in which the calls of disks and threads keep failing, while nodes start, catch up and compact."""
     random = substream(seed, "disk errors")
-    kinds = random.sample(ERROR_KINDS * 3, 3 * len(ERROR_KINDS))
+    kinds = random.sample(ERROR_KINDS * 2, 2 * len(ERROR_KINDS))
+    kinds.insert(0, "read-error")  # while the leader is undisturbed
     faults = []
     for number, kind in enumerate(kinds):
         at_s = number * ERROR_PERIOD_S
         duration_s = 1.0 if "error" in kind else 0.05
         fault = Fault(kind, at_s, duration_s, hits_peer=random.random() < 0.75, seed=random.getrandbits(16))
-        if kind == "read-error":  # a leader reads its disk for a follower that has fallen behind
-            faults.append(replace(fault, kind="sever", duration_s=0.8, hits_peer=True))
+        if kind == "read-error":  # a leader reads its disk for a follower that has fallen behind, or for a backup
+            faults.append(replace(fault, kind="sever", duration_s=1.2, hits_peer=True))
+            faults.append(replace(fault, kind="backup", at_s=at_s + 1.5, duration_s=0.05, hits_peer=False))
             fault = replace(fault, duration_s=2.0, hits_peer=False)
         elif kind in ("disk-error", "space-errors") and random.random() < 0.3:
             fault = replace(fault, trigger=random.choice(("snapshot-install", "snapshot-write")), hits_peer=False)
         faults.append(fault)
     duration_s = len(kinds) * ERROR_PERIOD_S + 0.5
+    faults = [fault for fault in faults if fault.at_s < duration_s - 0.1]
     return _plan(seed, random, faults, duration_s, snapshot_entries=6, keep_entries=random.choice((0, 2)))
 
 
@@ -81,9 +84,8 @@ def draw_disk_outages(seed: int, turn: int) -> Plan:
     episodes = [
         (step_down_s, [Fault("hung-disk", 0.0, round(step_down_s * random.uniform(0.7, 1.0), 3))]),
         (alarm_s, [Fault("hung-disk", 0.0, round(alarm_s * random.uniform(0.8, 1.0), 3), hits_peer=True)]),
-        (1.3, [lag]),
         (1.3, [lag, Fault(disturbance, 0.8, 0.3)]),
-        *[(0.9, [Fault("damaged-log", 0.0, 0.02, hits_peer=True)])] * 2,
+        (0.9, [Fault("damaged-log", 0.0, 0.02, hits_peer=True)]),
         (1.0, [Fault("damaged-log", 0.0, 0.02), Fault("crash-in-recovery", 0.01, 0.02, hits_peer=True)]),
         (0.7, [Fault("damaged-snapshot", 0.0, 0.02, hits_peer=True)]),
         (1.5, [Fault("rollback", 0.0, 0.3, hits_peer=True)]),
@@ -97,4 +99,4 @@ def draw_disk_outages(seed: int, turn: int) -> Plan:
     for length_s, episode in episodes:
         faults += [replace(fault, at_s=at_s + fault.at_s, seed=random.getrandbits(16)) for fault in episode]
         at_s += length_s
-    return _plan(seed, random, faults, at_s, snapshot_entries=20, keep_entries=10)
+    return replace(_plan(seed, random, faults, at_s, snapshot_entries=20, keep_entries=10), rate_per_client=2.5)

@@ -250,10 +250,12 @@ class _DirectoryRound:
 
     def _add_pins(self) -> None:
         def draw_pin() -> Pin:
-            return Pin(self._random.choice((4, 4, 5)), self._random.randrange(20), f"{self._random.getrandbits(16):x}")
+            return Pin(
+                self._random.choice((4, 4, 4, 4, 5)), self._random.randrange(30), f"{self._random.getrandbits(16):x}"
+            )
 
         own = draw_pin()
-        reported = [draw_pin() for _ in range(self._random.choice((0, 4, 20)))]
+        reported = [draw_pin() for _ in range(self._random.choice((2, 20, 20)))]
         pins = self._opened.pins
 
         # The first directory of an incarnation counts. Only a node's own word displaces its oldest pin.

@@ -11,6 +11,7 @@ from harness.simulation.workloads.storage import (
     log_guard,
     log_reader,
     log_repair,
+    log_rules,
     log_writer,
     real_disk,
     snapshot_store,
@@ -20,6 +21,7 @@ from harness.simulation.workloads.workload import WorkloadKinds
 
 _ROUNDS: dict[str, Callable[[Rig], Awaitable[None] | None]] = {
     "write-ahead-log": log.run_round,
+    "log-rules": log_rules.run_round,
     "log-repair": log_repair.run_round,
     "snapshot-store": snapshot_store.run_round,
     "data-directory": directory.run_round,

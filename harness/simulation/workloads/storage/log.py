@@ -9,7 +9,9 @@ from __future__ import annotations
 import math
 from functools import partial
 
-from harness.simulation.checks.stored_log import Frame, LogState, Record, Segment, read_segments, state_of
+import msgspec
+
+from harness.simulation.checks.stored_log import FRAME_HEADER, Frame, LogState, Record, Segment, read_segments, state_of
 from harness.simulation.workloads.storage.records import FRAME_MAGIC, KINDS, draw_near_miss, draw_record
 from harness.simulation.workloads.storage.rig import (
     DIRECTORY,
@@ -76,7 +78,8 @@ class _LogRound:
         steps = {
             self._append_and_sync: 26,
             self._append: 4,
-            self._append_near_misses: 6,
+            self._append_near_misses: 4,
+            self._refuse_whole_frame: 1,
             self._tear_write: 5,
             self._read: 7,
             self._begin_file: 3,
@@ -262,12 +265,29 @@ class _LogRound:
         else:
             require_equal("the list of changes by a needless sync", self._rig.changes, [])
 
+    def _refuse_whole_frame(self) -> None:
+        """Leave space for all of a frame but its padding. Then write another, which may begin a segment, and crash."""
+        disk = self._rig.disk
+        last = self._state.last
+        entries = (Entry(last.index + 1, max(last.term, 1), b"refused" * 5),)
+        body = msgspec.msgpack.encode((None, entries, None, False))
+        disk.capacity_bytes = disk.used_bytes + FRAME_HEADER.size + len(body)
+        disk.copies_on_write = True
+        self._append(Record(entries=entries))
+        self._change_space()
+
+        last = self._state.last
+        payload = b"w" * self._random.choice((1, self._segment_bytes))
+        self._append(Record(entries=(Entry(last.index + 1, last.term + 1, payload),)))
+        self._crash()
+        self._open()
+
     def _append_near_misses(self) -> None:
         rig = self._rig
         rig.changes = []
         self._wal.append(None, ())
         valid = None
-        for _ in range(12):
+        for _ in range(4):
             record = draw_near_miss(self._random, self._state)
             if self._state.may_become(self._state.after(record)):
                 valid = record
@@ -435,6 +455,8 @@ class _LogRound:
             if attempt.succeeded:
                 count = max(len(attempt.value or ()), 1)
                 require_equal("the result", attempt.value, state.between(first, last)[:count])
+                if first + count <= last:
+                    self._check_end_of_extent(frames[first + count - 1], frames[first + count], first + count - 1)
 
             # The size is rounded up to extents: a 64th of a segment, and then up to the next frame with entries.
             wanted = {frames[index][:4] for index in range(first, last + 1)}
@@ -442,6 +464,14 @@ class _LogRound:
             most_bytes = sum(_extent_bytes(segment, frames[first], frames[last]) for segment in segments)
             require_within("the size of these entries", self._wal.bytes_between(first, last), least_bytes, most_bytes)
             require_equal("the size of no entries", self._wal.bytes_between(first, first - 1), 0)
+
+    def _check_end_of_extent(self, frame: Frame, following: Frame, index: int) -> None:
+        """Check that a read stops after entry ``index`` only where the log is not contiguous, or an extent is full."""
+        require(following != frame, "a read stops within a frame")
+        is_adjacent = (following.segment, following.offset) == (frame.segment, frame.end)
+        if is_adjacent and frame.record.entries[-1].index == index:
+            full_bytes = len(self._rig.files()[frame.segment]) // 64
+            require(self._wal.bytes_between(index, index) >= full_bytes, "the log's index has needlessly many extents")
 
 
 def _extent_bytes(segment: Segment, first: Frame, last: Frame) -> int:

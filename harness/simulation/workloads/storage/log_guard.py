@@ -26,7 +26,7 @@ from impl.raft.configuration import initial_configuration
 from impl.raft.divergence import Landmark, landmark_of
 from impl.raft.events import Event, Persist, Persisted, Receive
 from impl.raft.fence import LogReport
-from impl.raft.messages import AppendEntries, Base, Entry, Message, RequestVote
+from impl.raft.messages import AppendEntries, Base, Entry, InstallSnapshot, Message, RequestVote
 from impl.runtime import formats
 from impl.storage.integrity_file import Integrity, IntegrityFile, Mark
 from impl.transport.framing import Hello, Lineage
@@ -123,7 +123,8 @@ class _GuardRound:
         if effects.apply:
             self._guard.landmarks.committed(effects.apply)
 
-    post = take
+    def post(self, event: Event) -> None:
+        self._rig.clock.call_later(self._rig.random.choice((0, 3 * DISK_S)), self.take, event)
 
     def _write_log(self) -> None:
         while self._unwritten:
@@ -315,6 +316,7 @@ class _GuardRound:
             actual = {"runs": self._start.runs, "term": self.core.term, "index": self.core.log.last_index}
             self._marks[2] = replace(mark, **{field: actual[field] + 1})
             self._connect(2)
+        await trio.sleep(PROMPT_S)
         self._check_alarm()
         if outage:
             await trio.sleep(2 * FENCED_PERIOD_S)
@@ -378,7 +380,7 @@ class _GuardRound:
         rig = self._rig
         await self._pass_period()
         await self._restart()
-        sign = rig.deal("divergence", ("landmark", "entry"))
+        sign = rig.deal("divergence", ("landmark", "entry", "entry"))
         rig.note(f"node 3 has another history, which shows in: {sign}")
         message = replace(self._append(source=3), term=self.core.term + rig.random.randrange(2))
         vote = RequestVote(0, 3, 1, self.core.term, 0, 0)
@@ -392,7 +394,10 @@ class _GuardRound:
             other = Entry(len(self._leader_log), self.core.term + 1, b"other")
             message = replace(message, term=other.term, entries=(*self._leader_log[:-1], other))
         await trio.sleep(PROMPT_S)
-        require(not self._guard.accepts(message), "a leader with another history is followed")
+        last = message.entries[-1]
+        snapshot = InstallSnapshot(0, 3, 1, message.term, Base(last.index, last.term), 0, b"", total_bytes=1, round=1)
+        messages: tuple[Message, ...] = (message, snapshot)
+        require(not self._guard.accepts(rig.deal("message", messages)), "a leader with another history is followed")
         await self._check_diverged()
 
     async def _check_diverged(self) -> None:
@@ -431,6 +436,7 @@ class _GuardRound:
         rig.note("a sole voter that has never had peers is repaired")
         IntegrityFile(rig.disk, DIRECTORY).save(Integrity(formats.INTEGRITY, fenced="damage"))
         await self._restart()
+        await self._requests()
         self._write_log()
         await self._requests()
         self._expected_alarm = ""

@@ -168,6 +168,12 @@ class _History:
         """Check that content with correct checksums is refused if it belongs elsewhere, like a misdirected write."""
         rig = self.rig
         self.restore()
+        if len(self.segments) > 2:
+            rig.note("the second segment is missing")
+            rig.disk.put(DIRECTORY / self.segments[1].name, None)
+            self.require_damage_at(self.segments[2].name, 0)
+            self.restore()
+
         segment = self.segments[-1]
         path = DIRECTORY / segment.name
         frame = segment.frames[-1]
@@ -243,21 +249,22 @@ class _Repair:
         rig = history.rig
         self._rig = rig
         state = history.state
-        self._for_backup = rig.chance(0.15)
 
         # The application's stored state, which is unusable at index 0.
         some_index = rig.random.randint(state.base.index, state.last.index)
         self._applied = base_at(state, rig.random.choice((some_index, state.last.index, state.last.index)))
-        if rig.chance(0.15):
+        if rig.chance(0.2):
             self._applied = Base()
 
         target = rig.deal("target", (*["log"] * 6, "log twice", "log twice", "snapshot", "snapshot", "both", "state"))
-        self._snapshot = self._store_snapshots(is_damaged=target in ("snapshot", "both"))
         self._is_state_ahead = target == "state"
+        needs_two_repairs = self._is_state_ahead and not state.base.index
+        self._snapshot = self._store_snapshots(is_damaged=target in ("snapshot", "both") or needs_two_repairs)
+        self._for_backup = rig.chance(0.4 if target == "snapshot" else 0.15)
         if self._is_state_ahead:
             self._applied = Base(state.last.index + 1, state.last.term + 1)
-        elif target == "snapshot" and state.base.index > 1 and rig.chance(0.2):
-            self._applied = Base(state.base.index, state.base.term + 99)  # the state of another log
+        elif target == "snapshot" and state.base.index > 1 and rig.chance(0.3):
+            self._applied = Base(state.base.index - 1, state.base.term)  # a state that the log does not continue
 
         count = {"log": 1, "both": 1, "log twice": 2}.get(target, 0)
         self._kinds = [self._damage_log() for _ in range(count)]
@@ -282,7 +289,7 @@ class _Repair:
             base = base_at(state, index)
             content: bytes | None = history.snapshot_file(base)
             if is_damaged and index == indexes[-1]:
-                content = random.choice((None, snapshot_files.spoiled(history.snapshot_file(base), random)))
+                content = random.choice((None, b"garbage", snapshot_files.spoiled(history.snapshot_file(base), random)))
             else:
                 intact = base
             self._rig.disk.put(SNAPSHOTS / snapshot_files.name_of(base), content)

@@ -121,7 +121,7 @@ class Attempt(Generic[T]):
         return any(failed.call == call and failed.path.name.endswith(suffix) for failed in self.failed_calls)
 
 
-def is_cleanup(failed: FailedCall) -> bool:
+def _is_cleanup(failed: FailedCall) -> bool:
     return failed.call == "close" or (failed.call == "remove" and failed.path.name.startswith("snapshot"))
 
 
@@ -209,7 +209,7 @@ class Rig:
         *expected: type[Exception],
         has_faults: bool = True,
         waits_for_space: bool = False,
-        may_ignore: Callable[[FailedCall], bool] = is_cleanup,
+        may_ignore: Callable[[FailedCall], bool] = lambda _: False,
     ) -> Attempt[T]:
         """Run an operation, which may raise ``expected``, or else only an error that names a failed call."""
         self.note(step)
@@ -220,7 +220,7 @@ class Rig:
         with ExitStack() as stack:
             if has_faults:
                 calls = self.random.choice(("disk", "space", ("disk", "space"), ("crash", "reorder"), "reorder"))
-                arming = self.call_sites.arming(HOST, calls, self.random, limit=self.random.choice((1, 1, 3)))
+                arming = self.call_sites.arming(HOST, calls, self.random, limit=self.random.choice((1, 3)))
                 errors = stack.enter_context(arming).errors
                 stack.callback(
                     lambda: [self.note(f"{error.error} at {error.call} in {error.site}") for error in errors]
@@ -239,7 +239,7 @@ class Rig:
             raise attempt.error
         if not attempt.must_restart:
             for failed in attempt.failed_calls:
-                require(not failed.is_fatal or may_ignore(failed), f"it goes on after {failed}")
+                require(not failed.is_fatal or _is_cleanup(failed) or may_ignore(failed), f"it goes on after {failed}")
         return attempt
 
     def require_refusal(self, step: str, operation: Callable[[], object], kind: type[Exception]) -> Any:

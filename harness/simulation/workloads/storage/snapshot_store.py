@@ -141,9 +141,8 @@ class _StoreRound:
 
     def _attempt(self, step: str, operation: Callable[[], T], *expected: type[Exception]) -> Attempt[T]:
         rig = self._rig
-        cleanups = ("close", "remove", "truncate")
         attempt = rig.attempt(
-            step, operation, *expected, waits_for_space=True, may_ignore=lambda failed: failed.call in cleanups
+            step, operation, *expected, waits_for_space=True, may_ignore=lambda failed: failed.call == "truncate"
         )
         require(not attempt.succeeded or not attempt.failed_calls, "it succeeds although a call has failed")
         if not attempt.has_crashed:
@@ -308,8 +307,7 @@ class _StoreRound:
     # --- reading -----------------------------------------------------------------------------------------------------
 
     def _damage(self) -> None:
-        index = self._draw_index(new_share=0.0)
-        if index in self._complete():
+        for index in sorted(self._complete())[-self._random.choice((1, 1, 2)) :]:
             self._rig.note(f"snapshot {index} is damaged")
             content = self._draw_damaged(index)
             path = FOLDER / name_of(_base(index))
@@ -320,6 +318,7 @@ class _StoreRound:
             error = self._rig.require_refusal("verify", verify, SnapshotDamaged)
             require_equal("the damaged file", error.file, path)
             require_within("the offset of the damage", error.offset, intact_bytes(content), intact_bytes(content) or 16)
+        self._random.choice((self._find_newest, self._read))()
 
     def _misplace(self) -> None:
         if not self._complete():
@@ -360,7 +359,10 @@ class _StoreRound:
         require(isinstance(attempt.error, SnapshotMissing), "a read waits for space")
         require(content != self._contents[index], "an intact snapshot is reported as missing")
         self._verified.discard(index)
-        if content is not None and not attempt.failed_calls:
+        if attempt.failed_calls:
+            again = self._rig.attempt("read again", read, SnapshotMissing, has_faults=False)
+            require(again.error, "a snapshot that was found damaged is served")
+        if content is not None:
             self._note_set_aside(index, content)
 
     def _note_set_aside(self, index: int, content: bytes) -> None:

@@ -1,0 +1,103 @@
+"""Errors at the calls of a node's environment, and the checks of its storage."""
+
+from collections import Counter
+from contextlib import suppress
+from dataclasses import fields
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from harness.simulation.call_sites import CallSites
+from harness.simulation.cluster.faults import FAULT_KINDS
+from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.run import run_plan
+from harness.simulation.disk import SimulatedDisk
+from harness.simulation.failing_disk import ERRORS, FailingDisk, FailingFile
+from harness.simulation.runtime.scheduler import Process, VirtualClock
+from impl.node.disk_watchdog import WatchedWorker
+from impl.node.environment import Environment
+from impl.storage.checksummed_file import read_if_exists
+from impl.storage.disk import Disk, DiskFile, find_file
+from impl.storage.errors import StorageFailed
+from impl.storage.snapshots import SnapshotWriter
+from impl.storage.sync_marker import SyncMarker
+
+FAULTS = {
+    "disk": "disk-error",
+    "connect_database": "full-database",
+    "clock_ms": "clock-step",
+    "wall_clock_s": "clock-step",
+    "monotonic_ms": "pause",
+    "timer_s": "pause",
+    "worker": "hung-disk",  # the workload log-writer fails its start
+    "thread_pool": "thread-errors",
+    "low_priority_thread": "thread-errors",
+    "detached_thread": "thread-errors",
+    "signals": "terminate",
+}
+WITHOUT_FAULT = {
+    "process": "a plan with out_of_process kills it",
+    "entropy": "getrandom(2) does not fail",
+    **dict.fromkeys(("database_dir", "password_cost", "open_files", "proc_dir", "limits"), "a value, not a call"),
+}
+
+
+def methods_of(*classes):
+    return {name for each in classes for name, value in vars(each).items() if callable(value) and name[0] != "_"}
+
+
+def test_every_part_of_the_environment_has_a_fault_or_a_reason():
+    assert {field.name for field in fields(Environment)} == FAULTS.keys() | WITHOUT_FAULT.keys()
+    assert set(FAULTS.values()) <= FAULT_KINDS.keys()
+
+
+def test_every_call_of_the_disk_has_its_errors():
+    assert methods_of(Disk, DiskFile) == ERRORS.keys() - {"create"} == methods_of(FailingDisk, FailingFile) - {"call"}
+
+
+def test_rare_site_fails_about_as_often_as_frequent_one_and_gets_every_error():
+    sites = CallSites()
+    disk = FailingDisk(SimulatedDisk(), sites, Random(1))
+    with Process(VirtualClock(), "a").entered(), sites.arming("a", "disk", Random(1), limit=999, repeats=5) as arming:
+        for _ in range(40):
+            with suppress(StorageFailed):
+                read_if_exists(disk, Path("/file"))
+            for _ in range(30):
+                find_file(disk, Path("/file"))
+
+    counts = Counter(error.site for error in arming.errors)
+    assert counts["find_file"] < 6 * counts["read_if_exists"]
+    assert {error.error for error in arming.errors if error.site == "read_if_exists"} == {*ERRORS["read_file"].failures}
+
+
+def outcome_of(*faults, duration_s=1.0):
+    options = {"tick_ms": 50, "heartbeat_ticks": 2, "election_ticks": 6, "snapshot_entries": 4}
+    limits = {"disk_check_s": 0.05}
+    return run_plan(Plan(seed=1, duration_s=duration_s, voters=1, options=options, limits=limits, faults=faults))
+
+
+@pytest.mark.long
+def test_ignored_disk_error_is_found(monkeypatch):
+    def write(self, sequence):
+        with suppress(OSError):
+            self._disk.read_file(self.path)
+
+    monkeypatch.setattr(SyncMarker, "write", write)
+    assert outcome_of(Fault("read-error", 0.0, 2.0), duration_s=2.0).failure.property == "survived-disk-error"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("owner", "method", "faults", "phrase"),
+    [
+        (SnapshotWriter, "_sync", (), "which is not durable"),
+        (FailingFile, "close", (), "keeps these files open"),
+        (WatchedWorker, "count_check", (Fault("hung-disk", 0.0, 8.0),), "checks of a hanging write"),
+    ],
+    ids=["unsynced snapshot", "leaked file", "unnoticed hang"],
+)
+def test_broken_promise_of_storage_is_found(monkeypatch, owner, method, faults, phrase):
+    monkeypatch.setattr("harness.simulation.checks.recovery.TRIAL_RATE", 0)
+    monkeypatch.setattr(owner, method, lambda *_: None)
+    assert phrase in outcome_of(*faults, duration_s=2.0).failure.detail

@@ -1,0 +1,52 @@
+"""Each storage workload finds a bug that is injected into the code that it drives."""
+
+import pytest
+
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.run import run_plan
+from harness.simulation.themes.storage import FILE_ROUNDS, LOG_ROUNDS, SLOW_TICKS
+from harness.simulation.workloads.storage.kinds import KINDS
+from impl.node import data_directory
+from impl.node.disk_watchdog import WatchedWorker
+from impl.node.log_guard import LogGuard
+from impl.node.log_reader import LogReader
+from impl.storage.disk import RealFile
+from impl.storage.record_validation import LogEnd
+from impl.storage.salvage import Salvage
+from impl.storage.snapshots import SnapshotStore
+from model_checks.mutants import Bug, injected, wrap
+from model_checks.mutants.storage import SYNC_RETRIED
+
+ROUNDS = LOG_ROUNDS | FILE_ROUNDS
+
+
+def skipped(owner, name, result=None):
+    return Bug("test", "a bug of this test", (wrap(owner, name, lambda *_, **__: result),))
+
+
+BUGS = {
+    "write-ahead-log": (SYNC_RETRIED, "it goes on after"),
+    "log-rules": (skipped(LogEnd, "_check_entries"), "accepts"),
+    "log-repair": (skipped(Salvage, "entries_after", []), "intact"),
+    "snapshot-store": (skipped(SnapshotStore, "retain"), "the list of files"),
+    "data-directory": (skipped(data_directory, "repair"), "the copy of"),
+    "real-disk": (skipped(RealFile, "sync"), "nothing is synced"),
+    "log-writer": (skipped(WatchedWorker, "count_check"), "no alarm"),
+    "log-reader": (skipped(LogReader, "load"), "served members"),
+    "log-guard": (skipped(LogGuard, "_check_mark"), "fenced"),
+}
+
+
+def test_every_workload_is_in_a_theme_and_has_an_injected_bug():
+    assert KINDS.keys() == ROUNDS.keys() == BUGS.keys()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", BUGS)
+def test_workload_finds_injected_bug(name):
+    bug, phrase = BUGS[name]
+    with injected(bug):
+        plan = Plan(seed=1, duration_s=0.1, voters=1, clients=1, options=SLOW_TICKS, workloads={name: ROUNDS[name]})
+        failure = run_plan(plan).failure
+    assert failure.property == name
+    assert phrase in failure.detail

@@ -1,0 +1,57 @@
+"""Rare failures reach the caller as the storage error that names them."""
+
+import errno
+from pathlib import Path
+
+import pytest
+
+from harness.simulation.disk import SimulatedDisk, SimulatedFile
+from harness.simulation.workloads.storage.snapshot_files import encode
+from impl.raft.messages import Base
+from impl.storage.errors import SnapshotDamaged, StorageFailed
+from impl.storage.identity import Identity
+from impl.storage.initialization import format_directory
+from impl.storage.quarantine import set_aside
+from impl.storage.snapshot_file import read_header
+from impl.storage.snapshots import SnapshotStore
+
+IDENTITY = Identity("town", 1)
+DIRECTORY = Path("/node")
+BASE = Base(1, 1)
+
+
+def failing(number):
+    def fail(*_):
+        raise OSError(number, errno.errorcode[number])
+
+    return fail
+
+
+def test_failed_sync_of_received_snapshot_is_not_hidden_by_full_disk(monkeypatch):
+    monkeypatch.setattr(SimulatedFile, "sync", failing(errno.EIO))
+    monkeypatch.setattr(SimulatedDisk, "remove", failing(errno.ENOSPC))
+    content = encode([1, "town", 0, BASE], b"state", 100)
+    with pytest.raises(StorageFailed, match="EIO"):
+        SnapshotStore(SimulatedDisk(), DIRECTORY, IDENTITY).store(BASE, 0, content, len(content))
+
+
+def test_failed_close_is_a_storage_failure(monkeypatch):
+    monkeypatch.setattr(SimulatedFile, "close", failing(errno.EIO))
+    with pytest.raises(StorageFailed, match="close of"):
+        SnapshotStore(SimulatedDisk(), DIRECTORY, IDENTITY).save(BASE, lambda write: write(b"state"))
+
+
+def test_snapshot_header_that_is_a_map_is_damage():
+    disk = SimulatedDisk()
+    disk.put(Path("/snapshot"), encode({}, b"", 1))
+    with pytest.raises(SnapshotDamaged):
+        read_header(disk, Path("/snapshot"))
+
+
+def test_quarantine_resumed_during_formatting_names_the_folder_with_the_old_files():
+    disk = SimulatedDisk()
+    format_directory(disk, DIRECTORY, IDENTITY, Base(), segment_bytes=512)
+    set_aside(disk, DIRECTORY, segment_bytes=512)
+    disk.rename(DIRECTORY / "identity", DIRECTORY / "identity.draft")
+    resumed = set_aside(disk, DIRECTORY, segment_bytes=512)
+    assert (resumed.folder.name, resumed.before) == ("damaged-1", IDENTITY)
