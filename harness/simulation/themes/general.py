@@ -29,7 +29,7 @@ from harness.simulation.themes.common import (
 )
 from harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
 
-DURATIONS_S = (3.0, 3.0, 3.0, 4.0, 4.0, 4.0, 4.0, 7.0)
+DURATIONS_S = (3.0, 3.0, 3.0, 3.0, 3.0, 4.0, 4.0, 4.0)
 VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 8, 4, 4, 5, 5, 7)
 
 STALL_S = 1.2
@@ -55,15 +55,15 @@ SHORT_TIMEOUT_S = 1.0
 
 LASTING_KINDS = (*SLOW_ACTING, "hung-disk", "client-cut", "pause", "kill", "power-loss")
 
-MAX_LOAD_GROWTH = 2.5
+MAX_HEARTBEATS = 420
+"""Limits the cost of a long fault, summed over all nodes. Only small clusters with slow ticks get the longest."""
+
+MAX_LOAD_GROWTH = 1.5
 """The factor by which a long fault may increase the number of a plan's requests."""
 
 
 def draw_mixed(seed: int, turn: int) -> Plan:
-    plan = draw_general(seed, is_calm=False)
-    if turn % 2 == 1:
-        return replace(plan, trace_bytes=(300_000, 30_000))
-    return plan
+    return replace(draw_general(seed, is_calm=False), trace_bytes=(300_000, 30_000))
 
 
 def _draw_cluster(seed: int, random: Random, *, is_calm: bool) -> Plan:
@@ -147,7 +147,9 @@ def _with_faults(plan: Plan, random: Random) -> Plan:
 
 def _with_long_fault(plan: Plan, random: Random) -> Plan:
     """Return the plan with a last fault that ends just before or after one of the longer timeouts."""
-    timeouts_s = (time_s for time_s in timeouts_of(plan).values() if time_s > SHORT_TIMEOUT_S)
+    timeouts = timeouts_of(plan)
+    longest_s = MAX_HEARTBEATS * timeouts["heartbeat"] / (plan.voters + plan.learners)
+    timeouts_s = (time_s for time_s in timeouts.values() if SHORT_TIMEOUT_S < time_s <= longest_s)
     at_s = plan.duration_s * random.uniform(0.7, 1.0)
     fault = draw_fault(random, random.choice(LASTING_KINDS), at_s, plan.voters + plan.learners)
     fault = replace(fault, duration_s=next(lengths_around(random, timeouts_s)))

@@ -115,11 +115,14 @@ def draw_consensus(seed: int, turn: int) -> Plan:
     options = {"check_invariants": True, "snapshot_entries": 40, "keep_entries": 10}
     limits = QUEUE_LIMITS[2] | {"max_entries_per_append": 2, "max_log_memory_bytes": 1}
     plan = replace(_quiet_plan(seed, random, options, limits), voters=(3, 3, 4, 3, 5)[turn % 5])
-    plan = _with_deck(plan, random, ELECTION_FAULTS, 3, ("heartbeat", "election", "longest election"))
+    plan = _with_deck(
+        plan, random, ELECTION_FAULTS, 3 if plan.voters == 3 else 2, ("heartbeat", "election", "longest election")
+    )
+    plan = _followed_by(plan, Fault("concurrent-changes", 0.6, 0.5, seed=random.getrandbits(16)))
     workloads = {
         "direct-writes": _steps(plan, requests.INTERVAL_S),
         "old-messages": _steps(plan, old_messages.INTERVAL_S),
-        "bare-cores": 18,
+        "bare-cores": 16,
     }
     return replace(plan, workloads=workloads)
 
@@ -130,11 +133,11 @@ def draw_reads(seed: int, turn: int) -> Plan:
     options = {"lease_ms": LONGEST_LEASE_MS, "priority": (2, 2, 1)[turn % 3]}
     limits = QUEUE_LIMITS[1] | {"max_pending_reads": 4, "max_turn_queries": 2, "max_inbox": 1}
     plan = _quiet_plan(seed, random, options, limits)
-    plan = _with_deck(plan, random, READ_FAULTS, 4, ("lease", "election", "longest election"))
+    plan = _with_deck(plan, random, READ_FAULTS, 3, ("lease", "election", "longest election"))
     plan = _followed_by(
         plan,
-        Fault("moved-directory", 0.2, 0.8),  # takes the leader out of service
-        Fault("full-database", 1.1, 0.3, hits_peer=True),
+        Fault("moved-directory", 0.1, 0.8, trigger="write"),  # takes the leader out of service
+        Fault("full-database", 1.1, 0.55, hits_peer=True),
         Fault("out-of-memory", 1.7, 0.4),
     )
     workloads = {
@@ -142,6 +145,8 @@ def draw_reads(seed: int, turn: int) -> Plan:
         "old-messages": _steps(plan, old_messages.INTERVAL_S) // 2,
         "applier": 16,
     }
+    # New machines make everything more expensive, so they come after the reads.
+    plan = _followed_by(plan, Fault("join", 0.2), Fault("replace-node", 0.55, 1.1, hits_peer=True))
     return replace(plan, workloads=workloads)
 
 
@@ -154,8 +159,10 @@ def draw_forwarding(seed: int, turn: int) -> Plan:
 
     restarts = (Fault("kill", 0.25 * number, INSTANT_S, hits_peer=True, seed=seed) for number in range(4))
     plan = _followed_by(plan, *restarts)
-    plan = _followed_by(plan, Fault("hung-disk", 0.3, round(1.5 * timeouts_s["step-down on a hung disk"], 3)))
-    plan = _with_deck(plan, random, FORWARDING_FAULTS, 5, ("full write queue", "queued write", "election"))
+    hang_s = round(1.3 * timeouts_s["step-down on a hung disk"], 3)
+    for _ in range(2):  # a transfer can end a term before its leader gives up
+        plan = _followed_by(plan, Fault("hung-disk", 0.2, hang_s, trigger="write"))
+    plan = _with_deck(plan, random, FORWARDING_FAULTS, 4, ("full write queue", "queued write", "election"))
     plan = _followed_by(
         plan,
         # The leader goes out of service with synced writes, and then hears that they are committed.

@@ -1,13 +1,16 @@
-"""Draws storms: dense series of faults of many kinds."""
+"""Draws storms: every general kind of fault once, and then a dense series of them."""
 
 from __future__ import annotations
+
+from collections.abc import Iterator
+from random import Random
 
 from msgspec.structs import replace
 
 from harness.randomness import substream
 from harness.simulation.cluster.faults import GENERAL_KINDS
-from harness.simulation.cluster.operators import OPERATOR_ACTIONS
-from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.moments import MOMENTS
+from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.small_limits import draw_limits
 from harness.simulation.themes.common import (
     NO_RETRIES,
@@ -16,66 +19,73 @@ from harness.simulation.themes.common import (
     TIMING_OPTIONS,
     around_timeouts,
     draw_fault,
+    preceded_by,
 )
 
-STORM_S = 6.0
-STORM_FAULTS = 80
+VOTERS = 3
+"""The check of a lost history, with which a storm ends, needs this many."""
+
+STORM_S = 2.0
+STORM_FAULTS = 24
 LONGEST_FAULT_S = 0.5
-STORM_MOMENTS = (
-    "vote",
-    "new-leader",
-    "write",
-    "forward",
-    "backlog",
-    "transaction",
-    "snapshot-write",
-    "snapshot-install",
+
+OPENING = (
+    Fault("transfer", 0.0),
+    Fault("reset", 0.2, trigger="transaction"),
+    Fault("client-cut", 0.15, 0.1),
+    Fault("flipped-database", 0.3, 0.05, hits_peer=True),
+    Fault("wrong-row", 0.4, 0.05),
+    Fault("restart", 0.7, 0.05),
 )
+OPENING_S = 1.0
+"""These take effect only while the cluster is healthy."""
 
-ACTION_S = 0.8
-"""A storm ends with operator actions, which seldom succeed amid its faults. Each has this time to itself."""
+STEP_S = 0.15
+"""The time between two faults of the round in which each kind occurs once."""
 
-
-def _half_for_storm(turn: int, names: list[str]) -> list[str]:
-    """Return a random half of the names. The other storm of a consecutive pair gets the other half."""
-    pair, half = divmod(turn, 2)
-    shuffled = substream(pair, "storm kinds").sample(names, len(names))
-    return shuffled[half::2]
+SMALL_CACHES = {
+    "max_cached_members": 1,
+    "max_cached_sessions": 1,
+    "token_cache_size": 1,
+    "checkpoint_bytes": 128 * 1024,
+}
 
 
 def draw_storm(seed: int, turn: int) -> Plan:
-    """Return a plan with little load and a dense series of faults, followed by operator actions.
-
-    Each storm uses half of the kinds of faults and actions, and the other storm of its pair uses the rest.
-    """
+    """Return a plan with little load and many faults, after which a bare majority must serve."""
     random = substream(seed, "storm")
-    kinds = _half_for_storm(turn, list(GENERAL_KINDS))
-    actions = _half_for_storm(turn, list(OPERATOR_ACTIONS))
-    voters = random.choice((3, 3, 3, 3, 5))
-
-    faults = []
-    for at_s in sorted(random.uniform(0, STORM_S) for _ in range(STORM_FAULTS)):
-        fault = draw_fault(random, random.choice(kinds), at_s, voters)
-        if random.random() < 0.4:
-            fault = replace(fault, trigger=random.choice(STORM_MOMENTS), node=0, hits_peer=random.random() < 0.3)
-        faults.append(fault)
-
-    # Actions seldom succeed amid so many faults, so they come afterwards, with a single fault aimed at each.
-    for number, action in enumerate(actions, 1):
-        at_s = STORM_S + number * ACTION_S
-        moment = "transfer" if action == "transfer" else "membership-change"
-        fault = draw_fault(random, random.choice(kinds), at_s, voters)
-        faults.append(replace(fault, trigger=moment, node=0))
-        faults.append(draw_fault(random, action, at_s, voters))
-
     plan = Plan(
         seed=seed,
-        duration_s=round(STORM_S + (len(actions) + 1) * ACTION_S, 3),
-        voters=voters,
-        options=random.choice(SNAPSHOT_OPTIONS[1:]) | random.choice(TIMING_OPTIONS[2:]),
-        limits=draw_limits(random, is_calm=False) | random.choice((SLOW_RETRIES, NO_RETRIES)),
-        rate_per_client=2.5,
+        duration_s=STORM_S,
+        mode="majority",
+        voters=VOTERS,
+        options=random.choice(SNAPSHOT_OPTIONS[2:4]) | random.choice(TIMING_OPTIONS[2:]),
+        limits=draw_limits(random, is_calm=False) | SMALL_CACHES | (SLOW_RETRIES, NO_RETRIES)[turn % 2],
+        auth="sessions",
+        rate_per_client=2.0,
         mix={"send": 6, "send_batch": 2, "send_and_read": 2, "resend": 1},
-        faults=tuple(replace(fault, duration_s=min(fault.duration_s, LONGEST_FAULT_S)) for fault in faults),
+        faults=tuple(_draw_dense_faults(random)),
     )
-    return around_timeouts(plan, random, LONGEST_FAULT_S)
+    plan = around_timeouts(plan, random, LONGEST_FAULT_S)
+    each_kind = list(_draw_each_kind(random))
+    plan = preceded_by(plan, each_kind, len(each_kind) * STEP_S)
+    return preceded_by(plan, (replace(fault, seed=random.getrandbits(16)) for fault in OPENING), OPENING_S)
+
+
+def _draw_each_kind(random: Random) -> Iterator[Fault]:
+    """Yield one fault of each kind. They hit the nodes in turn, so that a target has recovered from its last."""
+    opening_kinds = {fault.kind for fault in OPENING}
+    kinds = [kind for kind in GENERAL_KINDS if kind not in opening_kinds]
+    for number, kind in enumerate(random.sample(kinds, len(kinds))):
+        fault = draw_fault(random, kind, number * STEP_S, VOTERS)
+        yield replace(fault, node=number % VOTERS + 1, duration_s=min(fault.duration_s, 0.9 * STEP_S))
+
+
+def _draw_dense_faults(random: Random) -> Iterator[Fault]:
+    """Yield faults of a third of the kinds, which overlap freely."""
+    kinds = random.sample([*GENERAL_KINDS], len(GENERAL_KINDS) // 3)
+    for at_s in sorted(random.uniform(0, STORM_S) for _ in range(STORM_FAULTS)):
+        fault = draw_fault(random, random.choice(kinds), at_s, VOTERS)
+        if random.random() < 0.4:
+            fault = replace(fault, trigger=random.choice([*MOMENTS]), node=0, hits_peer=random.random() < 0.3)
+        yield replace(fault, duration_s=min(fault.duration_s, LONGEST_FAULT_S))

@@ -215,11 +215,13 @@ class ServingCheck:
         intercept(self._router, "serve", self._serve)
         _intercept_sends(watch, self._on_send)
 
-    def _on_send(self, message: WireMessage, _is_sent: bool) -> None:
+    def _on_send(self, message: WireMessage, is_sent: bool) -> None:
         if type(message) is ForwardReply:
             self._last_reply = message
             if (served := SERVED.get()) is not None:
                 served.replies.append(message)
+                if not is_sent:
+                    served.outcomes.clear()  # the transport has not looked at the reply, which may be too large
 
     def _take(self, original: Original, message: Forward) -> Any:
         watch = self._watch

@@ -34,6 +34,9 @@ PATIENCE_S = (0.0, 0.001, 0.003, 0.01, 0.1, 1.0, 1.0, 1.0, 1.0)
 WORK_S = (0.0, 0.001, 0.002, 0.004)
 """The times of blocking calls. They are round, so that results and cancellations often come in the same instant."""
 
+REBUILD_S = 10.0
+"""Longer than all operations together can keep the disk full."""
+
 SETTLE_S = RETRY_S + 2.0
 
 
@@ -184,7 +187,8 @@ class _Trial:
         before = self._machine.counts["rebuilds"]
         self._is_rebuilding = True
         self._watch.touch()
-        await self._applier.rebuild(Base(max(self._base, self._announced - self._random.randrange(8))))
+        with trio.move_on_after(REBUILD_S):
+            await self._applier.rebuild(Base(max(self._base, self._announced - self._random.randrange(8))))
         self._is_rebuilding = False
         self._check.released(self._released, self._limits.max_batch_delay_s)
         self._check.reported(self._announced)

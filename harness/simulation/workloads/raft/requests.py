@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 from functools import partial
+from itertools import product
 from random import Random
 from typing import cast
 
@@ -27,6 +28,7 @@ INTERVAL_S = 0.04
 """The mean time between two steps."""
 
 TIMEOUTS_S = (0.0, 0.004, 0.02, 0.06, 0.15, 0.15, 0.3, 0.3, 0.3, 0.6, 2.0)
+PATIENCE_S = (0.0, 0.002, 0.002, 0.01, 0.1)
 BURSTS = (1, 1, 1, 2, 2, 3, 6)
 QUERIES = (FindSession(NEVER_AN_ID), FindSession(NEVER_AN_ID), ListMembers(1, 1))
 """The last is a long one."""
@@ -42,10 +44,10 @@ class _Callers:
     async def run(self, weights: Mapping[str, float]) -> None:
         cluster = self._workload.cluster
         random = self._workload.random
-        if "scripted" in weights:
-            cluster.on_start.append(self._greet)
-            for process in cluster.processes():
-                self._greet(process)
+        observers = [self._watch_alarms, self._greet] if "scripted" in weights else [self._watch_alarms]
+        cluster.on_start += observers
+        for observe, process in product(observers, cluster.processes()):
+            observe(process)
 
         for _ in range(self._workload.steps):
             await trio.sleep(random.expovariate(1 / INTERVAL_S))
@@ -59,6 +61,16 @@ class _Callers:
         self._is_running = False
         await wait_out(lambda: self._open, max(TIMEOUTS_S))
 
+    def _watch_alarms(self, process: NodeProcess) -> None:
+        """Ask a node for everything whenever it leaves or enters service."""
+
+        def ask() -> None:
+            if self._is_running:
+                for kind in ("write", "shared-write", "lease", "stale"):
+                    process.clock.call_later(0.0, self._start, process, kind, 1)
+
+        process.node.raft.alarms.on_change.append(ask)
+
     def _greet(self, process: NodeProcess) -> None:
         """Begin each process with slow requests, so that a late reply finds another request with its number."""
         self._scripted.register(process)
@@ -70,7 +82,7 @@ class _Callers:
             process.start_task(partial(self._call, process, kind, Random(self._workload.random.getrandbits(32))))
 
     async def _call(self, process: NodeProcess, kind: str, random: Random) -> None:
-        patience_s = random.choice(TIMEOUTS_S) / 2 if random.random() < 0.15 else math.inf
+        patience_s = random.choice(PATIENCE_S) if random.random() < 0.2 else math.inf
         self._open += 1
         try:
             with trio.move_on_after(patience_s):
@@ -124,6 +136,6 @@ KINDS: WorkloadKinds = {
     "direct-writes": partial(_make_requests, {"write": 5, "linearizable": 3, "transfer": 2}),
     "direct-reads": partial(_make_requests, {"linearizable": 6, "lease": 9, "stale": 1, "write": 3, "transfer": 0.7}),
     "direct-forwards": partial(
-        _make_requests, {"write": 9, "shared-write": 1.5, "scripted": 9, "linearizable": 1, "transfer": 0.4}
+        _make_requests, {"write": 6, "shared-write": 4.5, "scripted": 9, "linearizable": 1, "transfer": 0.4}
     ),
 }
