@@ -18,6 +18,7 @@ from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.runtime.scheduler import VirtualClock
+from harness.simulation.themes.general import draw_mixed
 from impl.api.error_mapping import REJECTIONS
 from impl.chat.store.snapshots import StateSnapshot
 from impl.client.failures import Failures
@@ -202,7 +203,8 @@ def test_an_aimed_fault_strikes_at_its_moment():
 
 @pytest.mark.long
 def test_plans_use_every_kind_moment_mode_and_cluster_size():
-    plans = [draw_plan(seed) for seed in range(300)]  # about 1 in 100 has six machines
+    plans = [draw_plan(seed) for seed in range(72)]
+    plans += [draw_mixed(seed, seed) for seed in range(200)]  # about 1 in 40 has six machines
     faults = [fault for plan in plans for fault in plan.faults]
     assert {fault.kind for fault in faults} == {*FAULT_KINDS, *ALL_ACTIONS}
     assert {fault.trigger for fault in faults} == {"", *MOMENTS}
