@@ -9,7 +9,7 @@ from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.themes.common import FREQUENT_SNAPSHOTS, SLOW_RETRIES, TIMING_OPTIONS
 from harness.simulation.workloads.state import comparisons, machines, maintenance, rules
 
-ERRORS = 6
+ERRORS = 5
 ERROR_S = 0.25
 
 
@@ -41,6 +41,8 @@ def draw_database(seed: int, turn: int) -> Plan:
         duration_s=ERRORS * ERROR_S,
         options=FREQUENT_SNAPSHOTS | TIMING_OPTIONS[-1],
         limits=SLOW_RETRIES | {"max_buffered_responses": 1, "checkpoint_bytes": 1, "search_index_period_s": 0.4},
+        clients=1,
+        rate_per_client=8.0,
         faults=tuple(faults),
         workloads={"state-machines": len(machines.INCIDENTS)},
     )

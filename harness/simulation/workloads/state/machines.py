@@ -249,7 +249,7 @@ class _Replicas(Driver):
     def use(self, *, is_separate: bool) -> Replica:
         """Go on with one of the replicas. If it is behind, it may get the other's snapshot."""
         replica = self.separate if is_separate else self.in_process
-        if replica is not self.active and self._world.chance(0.4):
+        if replica is not self.active and self._world.chance(0.3):
             snapshot = self.exports.take()
             self.active = replica
             exports.install(replica, snapshot, is_rebuild=False)

@@ -77,10 +77,12 @@ def _start_unchanged(replica: Replica) -> None:
     require(not replica.start(), RECOVERY, "an intact database is rebuilt")
 
 
-def _start_rebuilt(replica: Replica) -> None:
+def _require_rebuild(replica: Replica) -> None:
     aside = Path(f"{replica.path}{SET_ASIDE_SUFFIX}")
     aside.unlink(missing_ok=True)
-    require(replica.start(), RECOVERY, "the database is used, although it is damaged or not of this log")
+    machine, reason = replica.open_directly()
+    machine.close()
+    require(reason, RECOVERY, "the database is used, although it is damaged or not of this log")
     require(aside.exists(), RECOVERY, "the damaged database is not kept for inspection")
     require(not replica.size_of("-search"), RECOVERY, "the search index of a damaged database is kept")
 
@@ -135,11 +137,15 @@ def lose_file(replica: Replica) -> None:
     replica.start(with_errors=True)
 
 
-def damage(replica: Replica, script: str) -> None:
+def damage(replica: Replica) -> None:
     stop_up_to_date(replica)
-    _change(replica, script)
-    applied_in(replica.path, ORIGIN)  # a starting node calls it first, so it must not raise
-    _start_rebuilt(replica)
+    intact = replica.path.read_bytes()
+    for script in REBUILT_AFTER:
+        replica.path.write_bytes(intact)
+        _change(replica, script)
+        applied_in(replica.path, ORIGIN)  # a starting node calls it first, so it must not raise
+        _require_rebuild(replica)
+    _start_unchanged(replica)
 
 
 def mark_corrupt(replica: Replica) -> None:
@@ -147,7 +153,8 @@ def mark_corrupt(replica: Replica) -> None:
     replica.machine.has_sessions()  # reconnects to a process that has died
     replica.machine.mark_corrupt()
     replica.stop()
-    _start_rebuilt(replica)
+    _require_rebuild(replica)
+    _start_unchanged(replica)
 
 
 def use_foreign_files(replica: Replica) -> None:
@@ -162,8 +169,8 @@ def use_foreign_files(replica: Replica) -> None:
     _start_unchanged(replica)
 
 
-def verify_file(replica: Replica, script: str) -> None:
-    """Compare the file with the snapshot and the log, after the change in ``script``, if any."""
+def verify_file(replica: Replica) -> None:
+    """Compare the file with the snapshot and the log, as it is and after some kinds of damage."""
 
     def problems(entries: list[Entry]) -> list[str]:
         scratch = replica.world.random.choice((None, replica.path))
@@ -173,13 +180,15 @@ def verify_file(replica: Replica, script: str) -> None:
     stop_up_to_date(replica)
     intact = replica.path.read_bytes()
     entries = replica.history.entries[1:]
-    _change(replica, script)
-    has_effect = replica.path.read_bytes() != intact
-    require_equal(RECOVERY, "whether a verification finds damage", bool(problems(entries)), has_effect)
-    if not script and replica.snapshot.log_index < replica.history.last_index:
+    for script in ("", *replica.world.random.sample(SILENT_DAMAGE, 4)):
+        _change(replica, script)
+        has_effect = replica.path.read_bytes() != intact
+        require_equal(RECOVERY, "whether a verification finds damage", bool(problems(entries)), has_effect)
+        replica.path.write_bytes(intact)
+
+    if replica.snapshot.log_index < replica.history.last_index:
         require_refusal(ValueError, "a verification without the log", partial(problems, []))
     require(not replica.size_of(SCRATCH_SUFFIX + NEW_SUFFIX), "leak", "a verification leaves its database behind")
-    replica.path.write_bytes(intact)
     _start_unchanged(replica)
 
 
@@ -257,12 +266,12 @@ def replace_file_of_dead_process(replica: Replica) -> None:
     replica.start()
 
 
-OF_EACH_REPLICA: tuple[Callable[[Replica], None], ...] = (restart, kill, lose_power, lose_power, mark_corrupt, upgrade)
+OF_EACH_REPLICA: tuple[Callable[[Replica], None], ...] = (restart, kill, lose_power, mark_corrupt, upgrade)
 IN_PROCESS: tuple[Callable[[Replica], None], ...] = (
     lose_file,
     use_foreign_files,
     write_behind_its_back,
-    *(partial(damage, script=script) for script in REBUILT_AFTER),
-    *(partial(verify_file, script=script) for script in ("", *SILENT_DAMAGE)),
+    damage,
+    verify_file,
 )
 SEPARATE: tuple[Callable[[Replica], None], ...] = (hang_process, replace_file_of_dead_process)

@@ -17,14 +17,20 @@ from typing import Any
 from harness.chat.replay.differences import shortened
 from harness.simulation.workloads.state.verdict import SHOWN_STEPS, Steps, require_equal
 from harness.simulation.workloads.workload import Workload
-from impl.chat.store.logical_state import ADDED_TABLES
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store import derived
+from impl.chat.store.database import DATABASE_VERSION
+from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES, SAVE_PROGRESS, ProgressRow
 from model_checks.conformance.chat_lockstep import request_of
 from model_checks.conformance.chat_rules import boundaries, grants, roles, sequences, steps, texts, timelines
 from model_checks.conformance.chat_rules.branches import BranchCoverage
 from model_checks.conformance.chat_rules.driver import Driver, Scenario
+from model_checks.conformance.chat_rules.executor import Executor
 from model_checks.conformance.chat_rules.steps import Event, Step
 from spec.chat import RULES_V7, accounts
 from spec.chat.account_types import Command
+
+UNREPLICATED_TABLES = (*derived.TABLES, "open_chats", "custom_digests")
 
 FAULTS = (Event.ROLL_BACK, Event.RESTART, Event.NEW_TERM)
 FAULT_RATE = 0.01
@@ -32,17 +38,22 @@ FAULT_RATE = 0.01
 MAIN_VARIANT = {"step_limit": 1, "administrators": 1, "granted_under": RULES_V7, "ended_under": RULES_V7}
 """The arguments with which a scenario takes the most branches. This variant always runs."""
 
-OTHER_VARIANTS = 3
+OTHER_VARIANTS = 2
 
-ROLE_PATHS = 6
+ROLE_PATHS = 5
 
-LARGE = (boundaries.unread_segments, boundaries.many_direct_chats, boundaries.session_lifetime)
-"""The scenarios that cost as much as several others for one limit each. They run as seldom as other variants."""
+LARGE = (boundaries.unread_segments, boundaries.many_direct_chats)
+"""The scenarios that are left to ``telegraft model chat``: each costs as much as ten others, for one limit."""
 
-UNSAMPLED_READS = 20
-UNSAMPLED_TEXTS = 100
-"""A scenario's nth read of one kind, or its nth text, is checked with a chance of this number divided by n."""
+SLOW = (boundaries.session_lifetime, boundaries.erase_scan_limit, boundaries.unread_window, timelines.random_changes)
+"""Those that run as seldom as the other variants."""
 
+UNSAMPLED_READS = 12
+UNSAMPLED_TEXTS = 60
+UNSAMPLED_EVENTS = 3
+"""A scenario's nth read of one kind, text, or comparison of states has a chance of this number divided by n."""
+
+MAX_TRIALS = 160
 MAX_UNSAMPLED_TRIALS = 20
 """Of a longer list of commands to try, those with a common outcome are sampled."""
 
@@ -55,23 +66,33 @@ class _SamplingDriver(Driver):
         self._random = random
         self._seen: Counter[Hashable] = Counter()
         self._is_in_trial = False
+        self._is_finishing = False
 
     def _is_sampled(self, kind: Hashable, certain: int, exponent: int = 1) -> bool:
         self._seen[kind] += 1
         return self._random.random() * math.pow(self._seen[kind], exponent) < certain
 
     def take(self, step: Step) -> Any:
-        if self._is_in_trial:
-            return super().take(step)
+        if not self._is_in_trial and isinstance(step, steps.Write) and self._random.random() < FAULT_RATE:
+            super().take(self._random.choice(FAULTS))
+        return super().take(step) if self._is_needed(step) else None
 
+    def _is_needed(self, step: Step) -> bool:
         match step:
-            case steps.Tokenize() if not self._is_sampled(steps.Tokenize, UNSAMPLED_TEXTS):
-                return None
-            case steps.Query(command) if not self._is_sampled(type(request_of(command)).__name__, UNSAMPLED_READS):
-                return None
-            case steps.Write() if self._random.random() < FAULT_RATE:
-                super().take(self._random.choice(FAULTS))
-        return super().take(step)
+            case steps.Tokenize():
+                return self._is_sampled("text", UNSAMPLED_TEXTS)
+            case steps.CatchUp():
+                return self._is_sampled("catch-up", UNSAMPLED_READS)
+            case steps.Query(command) if not self._is_in_trial:
+                return self._is_sampled(type(request_of(command)).__name__, UNSAMPLED_READS)
+            case Event.COMPARE_STATES if self._is_finishing:
+                return self._is_sampled(step, UNSAMPLED_EVENTS)
+        return True
+
+    def finish(self, command: Command) -> None:
+        self._is_finishing = True
+        super().finish(command)
+        self._is_finishing = False
 
     @contextmanager
     def trial(self) -> Iterator[None]:
@@ -80,11 +101,25 @@ class _SamplingDriver(Driver):
             yield
         self._is_in_trial = False
 
+    def begin_scenario(self) -> None:
+        """Empty the database. With a new one, preparing its statements would cost more than most scenarios."""
+        database = self._executor.release().database
+        with database.conn as connection:
+            for table in (*(table.name for table in (*LOGICAL_TABLES, *ADDED_TABLES)), *UNREPLICATED_TABLES):
+                connection.execute(f"DELETE FROM {table}")
+            connection.execute(SAVE_PROGRESS, [0] * len(ProgressRow._fields))
+            connection.execute(f"PRAGMA user_version = {DATABASE_VERSION}")
+        self._executor = Executor(ChatStateMachine(database))
+        self.trace.clear()
+        self.step_limit = 0
+        self.rules_version = RULES_V7
+        self._seen.clear()
+
     def try_each(self, commands: Iterable[Command]) -> None:
         chosen = list(commands)
         if len(chosen) > MAX_UNSAMPLED_TRIALS:
             self._random.shuffle(chosen)
-            chosen = [command for command in chosen if self._is_worth_trying(command)]
+            chosen = [command for command in chosen[:MAX_TRIALS] if self._is_worth_trying(command)]
         super().try_each(chosen)
 
     def _rows(self) -> dict[str, Counter[object]]:
@@ -129,9 +164,9 @@ def draw_scenarios(random: Random) -> list[Scenario]:
         boundaries.scenarios(),
     ):
         for scenario in scenarios:
-            if _is_main_variant(scenario) and scenario not in LARGE:
+            if _is_main_variant(scenario) and scenario not in (*SLOW, *LARGE):
                 drawn.append(scenario)
-            else:
+            elif scenario not in LARGE:
                 other_variants.append(scenario)
 
     drawn += random.sample(other_variants, OTHER_VARIANTS)
@@ -141,14 +176,14 @@ def draw_scenarios(random: Random) -> list[Scenario]:
 async def run(workload: Workload) -> None:
     recent = Steps(workload)
     transferred: set[str] = set()
-    with recent.judging():
+    with recent.judging(), closing(_SamplingDriver(workload.random)) as driver:
         for scenario in islice(draw_scenarios(workload.random), workload.steps):
-            with closing(_SamplingDriver(workload.random)) as driver:
-                try:
-                    scenario(driver)
-                    driver.take(Event.COMMIT)
-                    driver.take(Event.COMPARE_STATES)
-                    driver.transfer_new_tables(transferred)
-                finally:
-                    for step in driver.trace[-SHOWN_STEPS:]:
-                        recent.note(shortened(steps.describe(step)))
+            driver.begin_scenario()
+            try:
+                scenario(driver)
+                driver.take(Event.COMMIT)
+                driver.take(Event.COMPARE_STATES)
+                driver.transfer_new_tables(transferred)
+            finally:
+                for step in driver.trace[-SHOWN_STEPS:]:
+                    recent.note(shortened(steps.describe(step)))

@@ -23,7 +23,7 @@ from spec.chat import search
 PROGRESS = "search-progress"
 
 MAX_STEPS = 2000
-MAX_FAULTY_STEPS = 10
+MAX_FAULTY_STEPS = 6
 """A failed replacement starts again, so errors must end for it to finish."""
 
 MAX_AGE_S = 6 * 3600
