@@ -83,3 +83,8 @@ async def _write(workload: Workload, machine: Machine, *, may_be_late: bool) -> 
         workload.journal.fail("compaction", f"node 1 keeps {kept} entries before its snapshot, not {len(allowed)}")
     if not 0 < raft.snapshotter.statistics().last_seconds < PROMPT_S:
         workload.journal.fail("snapshot-delay", "node 1 reports a wrong duration for its snapshot")
+
+    with process.entered():
+        async with raft.backup(fresh=True, timeout_s=1.0) as backup:
+            if backup.view.is_confirmed or backup.view.index != len(entries):
+                workload.journal.fail("backup", f"node 1 is alone at entry {len(entries)}, but serves {backup.view}")
