@@ -178,7 +178,7 @@ class Nemesis:
         return random.choice(others or [node_id])
 
     async def _run_calmly(self, calm: CalmChecks) -> None:
-        """Execute the plan's operator actions one at a time, and let the cluster settle after each."""
+        """Execute all actions one at a time, even past the plan's end, and let the cluster settle after each."""
 
         async def settle() -> None:
             await self._liveness.wait_until_settled(self._members)
@@ -191,10 +191,9 @@ class Nemesis:
 
         started_s = trio.current_time()
         for fault in self._plan.faults:
-            if trio.current_time() < started_s + self._plan.duration_s:
-                calm.may_hand_over = fault.kind not in ("join", "inspect", "backup")
-                await self._inject(fault, started_s)
-                await settle()
+            calm.may_hand_over = fault.kind not in ("join", "inspect", "backup")
+            await self._inject(fault, started_s)
+            await settle()
         await trio.sleep_until(started_s + self._plan.duration_s)
 
     def _draw_minority(self, random: Random, configurations: list[tuple[int, ...]]) -> set[int]:

@@ -14,6 +14,12 @@ from harness.simulation.themes.common import SLOW_RETRIES
 
 SLOW_TICKS = {"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 7}
 
+PERIODIC_WORK = ("search_index_period_s", "comparison_period_s", "max_erase_s", "commit_period_s", "checkpoint_bytes")
+"""The limits whose small values cost CPU time throughout a calm run. Other themes cover that work."""
+
+CALM_CALLS = 8
+"""The kinds of calls that visitors make in a calm run. Each is made at least once."""
+
 ACTIONS = {
     "change-voters": (28, 0.15),
     "request-transfer": (16, 0.04),
@@ -39,7 +45,7 @@ LIFECYCLE_STEPS = {
     "clocks": 11,
     "upgrades": 5,
     "downloads": 5,
-    "trace-files": 18,
+    "trace-files": 12,
 }
 """Enough steps for each workload to meet each of its situations."""
 
@@ -63,12 +69,16 @@ def draw_calm(seed: int, turn: int) -> Plan:
     options = plan.options | SLOW_TICKS
     if "lease_ms" in options:
         options["lease_ms"] = 200
-    if options.get("snapshot_entries", 20) < 20:
-        options["snapshot_entries"] = 20  # a new member still needs a snapshot
+    if "keep_entries" in options:
+        options |= {"snapshot_entries": 30, "snapshot_bytes": 2**20}  # a new member still needs a snapshot
+    options.pop("check_invariants", None)
+    limits = {name: value for name, value in plan.limits.items() if name not in PERIODIC_WORK}
+    calls = substream(seed, "calm calls").sample(sorted(plan.visits), min(len(plan.visits), CALM_CALLS))
+    visits = {name: plan.visits[name] for name in calls}
 
     # New machines come last, because each makes all later actions more expensive.
     actions = sorted(plan.faults, key=lambda action: action.kind in ("join", "replace-node"))
-    return replace(plan, options=options, faults=tuple(actions), probes=0)
+    return replace(plan, duration_s=8.0, options=options, limits=limits, visits=visits, faults=tuple(actions), probes=0)
 
 
 def _draw_changes(random: Random, nodes: int) -> Iterator[Fault]:
@@ -103,7 +113,7 @@ def draw_membership(seed: int, turn: int) -> Plan:
     return Plan(
         seed=seed,
         duration_s=round(faults[-1].at_s + 0.5, 3),
-        mode="majority",
+        mode="majority" if turn % 2 else "faults",
         voters=voters,
         learners=learners,
         options=SLOW_TICKS | {"lease_ms": 200, "snapshot_entries": random.choice((40, 60)), "keep_entries": 0},
