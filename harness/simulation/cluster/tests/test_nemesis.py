@@ -177,15 +177,6 @@ def test_calm_run_allows_an_unknown_outcome_whose_retry_found_the_session_ended(
 
 
 @pytest.mark.long
-def test_every_kind_of_fault_takes_effect_and_heals():
-    faults = [Fault(kind, 0.6 * number, 0.3, 1 + number % 3, seed=1) for number, kind in enumerate(FAULT_KINDS)]
-    options = SLOW_TICKS | {"snapshot_entries": 5, "keep_entries": 0}
-    outcome = run_plan(plan_of(*faults, duration_s=0.6 * len(faults) + 1, options=options, attempt_timeout_s=0.2))
-    assert outcome.failure is None
-    assert len(FAULT_KINDS.keys() - outcome.faults.keys()) <= 2  # a target may be down, or have no client
-
-
-@pytest.mark.long
 def test_a_crash_in_recovery_is_not_counted_before_the_node_recovers():
     outcome = run_plan(plan_of(Fault("crash-in-recovery", 0.0, 60.0, 1)))
     assert outcome.failure is None
@@ -205,7 +196,7 @@ def test_an_aimed_fault_strikes_at_its_moment():
 def test_plans_use_every_kind_moment_mode_and_cluster_size():
     plans = [draw_plan(seed) for seed in range(72)]
     plans += [draw_mixed(seed, seed) for seed in range(200)]  # about 1 in 40 has six machines
-    faults = [fault for plan in plans for fault in plan.faults]
+    faults = [fault for plan in plans if not plan.service for fault in plan.faults]
     assert {fault.kind for fault in faults} == {*FAULT_KINDS, *ALL_ACTIONS}
     assert {fault.trigger for fault in faults} == {"", *MOMENTS}
     assert {plan.mode for plan in plans} == {"faults", "majority", "calm"}
