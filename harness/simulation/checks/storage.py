@@ -140,5 +140,7 @@ class _NodeStorage:
             self._next_check_s = now_s + self._raft.limits.disk_check_s * max(election_s, 1)
             self._stalled_checks += 1
             self._journal.cover_if(HANG_NOTICED, DISK_HUNG in self._raft.alarms)
-            if self._stalled_checks > MAX_UNNOTICED_CHECKS and self._raft.alarms.blocking is None:
+            if self._raft.alarms.blocking is not None:
+                self._stalled_checks = 0  # when the write ends, a tick may come between the alarm's end and its report
+            elif self._stalled_checks > MAX_UNNOTICED_CHECKS:
                 self._fail("unnoticed-hang", f"is in service after {self._stalled_checks} checks of a hanging write")
