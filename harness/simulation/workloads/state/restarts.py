@@ -48,8 +48,8 @@ SILENT_DAMAGE = (
     "INSERT INTO change_runs VALUES (0, 1, 1)",
     "INSERT INTO reaction_entries VALUES (0, 0, 1, '+', 2, 1, '+', 0)",
     """
-    CREATE INDEX odd ON users (user_id); PRAGMA writable_schema = ON;
-    UPDATE sqlite_schema SET sql = 'CREATE INDEX odd ON users (username)' WHERE name = 'odd'
+    CREATE INDEX odd ON origin (incarnation); PRAGMA writable_schema = ON;
+    UPDATE sqlite_schema SET sql = 'CREATE INDEX odd ON origin (cluster)' WHERE name = 'odd'
     """,
 )
 """Changes that only a verification finds: in the replicated rows, in derived tables, and in an index."""
