@@ -29,6 +29,9 @@ NODE_IDS = (11, 12, 13)
 NOTICE_S = 5.0
 """The time in which a fault must show: a member has a second to answer, and two checks, a second apart, confirm it."""
 
+CHECK_S = 1.5
+"""The time in which a leader sees that the peers it once logged as unreachable are back. It logs none twice."""
+
 HANG_S = 6.0
 
 UNREACHABLE = "peer is unreachable"
@@ -147,6 +150,8 @@ class _Drill:
         states = self._healthy | {target.node_id: condition.state}
         is_unreachable = condition.state == "unreachable"
 
+        if is_unreachable:
+            await trio.sleep(CHECK_S)
         leader.lines.clear()
         with condition.fault(target):
             if is_unreachable:
@@ -251,7 +256,7 @@ class _Drill:
         """Cut the leader off while it has requests of each kind. It must step down, and say which peers are silent."""
         cluster = self._cluster
         leader, *followers = await self.recovered()
-        await trio.sleep(1.3)  # a check of the members forgets those that were unreachable in an earlier term
+        await trio.sleep(CHECK_S)
         leader.lines.clear()
         with leader.isolated():
             async with trio.open_nursery() as nursery:
