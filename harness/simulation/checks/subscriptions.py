@@ -212,6 +212,8 @@ class SubscriptionChecks:
 
         watch = self._watches[subscription]
         if notice == "closed":
+            if watch.process is not None and watch.has_begun and not watch.process.has_ended:
+                self._sample_node(watch, watch.process)  # a gap may close it right after a snapshot
             del self._watches[subscription]
         elif notice == "invitations":
             self._note_invitations(watch)

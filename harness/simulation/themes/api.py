@@ -24,21 +24,20 @@ TOUR_FAULTS = ("reset", "hung-disk", "pause", "kill")
 """They leave outcomes unknown, and cost little."""
 
 PRESENCE_S = 14
-CHANGES = 100
+CHANGES = 82
+
+LAGS = (Fault("sever", 0.0, 2.4, hits_peer=True, load=8), Fault("sever", 0.0, 2.5, hits_peer=True))
+"""Long enough to need a snapshot, and too short to end the streams. They come before any fault that does end them."""
 
 SUBSCRIBER_OUTAGES = (
-    Fault("sever", 0.0, 2.4, hits_peer=True, load=8),  # long enough to need a snapshot, too short to end the streams
-    Fault("sever", 0.0, 2.5, hits_peer=True),
-    Fault("sever", 0.0, 5.5, hits_peer=True),
-    Fault("sever", 0.0, 1.8),
+    Fault("sever", 0.0, 5.5),
     Fault("full-database", 0.0, 0.8, hits_peer=True),
-    Fault("full-database", 0.0, 0.4, hits_peer=True),
     Fault("full-database", 0.0, 0.4),
     Fault("terminate", 0.0, 0.1, hits_peer=True),
 )
 """The faults that follow each other under subscribers."""
 
-SUBSCRIBER_HICCUPS = (*["pause", "hung-disk"] * 6, *["slow-disk", "client-cut", "one-way-link"] * 2, "reset")
+SUBSCRIBER_HICCUPS = (*["pause", "hung-disk"] * 6, *["slow-disk", "client-cut", "one-way-link"] * 2)
 """The brief faults that come on top. They separate the steps of applying, reading and dispatching."""
 
 
@@ -56,7 +55,9 @@ def draw_requests(seed: int, turn: int) -> Plan:
         _one_node(seed, "routes"),
         options=SLOW_TICKS | options,
         limits={"encode_batch": random.choice((2, 3)), "max_items_in_place": 100 if turn % 2 else 3},
-        split_rate=0.05,
+        mix={"burst": 1},
+        rate_per_client=25.0,
+        subscribers=(Behavior(transport="events", uses_library=True, connection_s=30.0),),
         probes=len(all_probes()),
     )
 
@@ -83,7 +84,9 @@ def draw_tour(seed: int, turn: int) -> Plan:
     """Return a plan behind a proxy, in which logins are guessed while the client library tours the API under faults."""
     random = substream(seed, "tour")
     faults = [draw_fault(random, kind, random.uniform(0, 0.3), 1) for kind in TOUR_FAULTS]
-    limits = draw_limits(random, is_calm=True) | SLOW_RETRIES | {"token_cache_size": random.choice((2, 4))}
+    limits = SLOW_RETRIES | {"token_cache_size": random.choice((2, 4))}
+    if turn % 4 == 2:  # seldom, because small limits make every request dearer
+        limits |= draw_limits(random, is_calm=True)
     return replace(
         _one_node(seed, "logins"),
         duration_s=0.6,
@@ -92,9 +95,9 @@ def draw_tour(seed: int, turn: int) -> Plan:
         options=SLOW_TICKS | BEHIND_PROXY | {"user_writes_per_s": 0, "tick_ms": 50},
         limits=limits,
         subscribers=(Behavior(lane=turn % 3, visitor=True, connection_s=20.0, transport="socket"),),
-        visits={"delete_chat": 1},
+        visits={"read": 1},
         visit_rate=0.1,
-        tour_rounds=2,
+        tour_rounds=1,
         attempt_timeout_s=0.15,
         faults=tuple(replace(fault, duration_s=min(fault.duration_s, 0.2), trigger="write") for fault in faults),
     )
@@ -110,7 +113,7 @@ def draw_subscribers(seed: int, turn: int) -> Plan:
         "recent_bytes": random.choice((7000, 9000)),
         "read_events": random.choice((2, 3)),
         "skip_events": 6,
-        "catch_up_rows": random.choice((2, 3)),
+        "catch_up_rows": random.choice((3, 4)),
         "catch_up_chats": random.choice((1, 2)),
         "dispatch_batch": random.choice((1, 2)),
         "fan_out_batch": random.choice((1, 2)),
@@ -124,7 +127,7 @@ def draw_subscribers(seed: int, turn: int) -> Plan:
     return Plan(
         seed=seed,
         duration_s=duration_s,
-        options=timing | {"snapshot_entries": 12, "keep_entries": 0},
+        options=timing | {"snapshot_entries": 10, "keep_entries": 0},
         limits=limits,
         auth="required",
         out_of_process=turn % 8 == 7,
@@ -133,7 +136,7 @@ def draw_subscribers(seed: int, turn: int) -> Plan:
         rate_per_client=0.3,
         mix={"send": 1},
         subscribers=(Behavior(before_login=True),),
-        visits={"read": 1},
+        visits={"read": 1} if turn % 4 == 1 else {},  # without visitors, a fault has no burst
         visit_rate=0.01,
         audit_rate=0.01,
         workloads={"presence": PRESENCE_S, "streams": CHANGES},
@@ -143,9 +146,12 @@ def draw_subscribers(seed: int, turn: int) -> Plan:
 
 def _draw_subscriber_faults(random: Random, end_s: float) -> Iterator[Fault]:
     at_s = PRESENCE_S + 1.0
-    for outage in random.sample(SUBSCRIBER_OUTAGES, len(SUBSCRIBER_OUTAGES)):
+    for outage in (*LAGS, *random.sample(SUBSCRIBER_OUTAGES, len(SUBSCRIBER_OUTAGES))):
         yield replace(outage, at_s=round(at_s, 3), seed=random.getrandbits(16))
         at_s += outage.duration_s + 0.6
+
+    for _ in range(3):
+        yield draw_fault(random, "reset", random.uniform(end_s - 7.0, end_s - 1.0), 3)
 
     kinds = deck(random, SUBSCRIBER_HICCUPS)
     for _ in range(100):

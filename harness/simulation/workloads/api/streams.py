@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
-from itertools import islice
+from itertools import chain, islice
 from random import Random
 from typing import Any
 
@@ -24,15 +24,17 @@ from impl.client.credentials import session_of
 
 STEP_S = 0.2
 MAX_OPEN_CHANGES = 4
-REWIND_ENTRIES = 40
+REWIND_ENTRIES = 15
 DELAYED_SHARE = 0.15
+CATCH_UP_S = 4.0
+"""The head start of the subscribers. One that is still reconnecting cannot get back to a node that is cut off."""
 
 LISTENERS: tuple[tuple[str, dict[str, Any]], ...] = (
     ("events", {"wants_invitations": True}),
     ("socket", {"wants_invitations": True, "stall_s": 1.5}),
     ("events", {"wants_presence": True}),
     ("events", {"only_chat": True}),
-    ("socket", {"only_chat": True, "wants_presence": True}),
+    ("socket", {"only_chat": True, "wants_presence": True, "stall_s": 1.5}),
     ("sync", {}),
 )
 """The transport and the options of each subscriber. They are spread over the nodes."""
@@ -56,8 +58,8 @@ class _Streams:
         caller = self._caller
         transport, options = LISTENERS[number]
         user = self._users[number % len(self._users)]
-        is_lasting = transport == "events" and "only_chat" not in options  # it is there when a snapshot arrives
-        starts = deck(random, ("last", "last", "earlier", "now"))
+        is_lasting = transport != "sync" and "only_chat" not in options  # it is there when a snapshot arrives
+        starts = chain(["last"], deck(random, ("last", "last", "earlier", "now")))
         reader: User | None = None
         position: int | None = 0
 
@@ -182,14 +184,17 @@ async def run_streams(workload: Workload) -> None:
     begin_s = trio.current_time() + workload.plan.workloads.get("presence", 0)
     async with calling(workload, "streams") as caller:
         owner, *users = [await caller.new_user() for _ in range(3)]
-        streams = _Streams(caller, owner, users, [await caller.new_chat(owner, *users) for _ in range(3)])
-        await trio.sleep_until(begin_s)
+        chats = [await caller.new_chat(owner, *users) for _ in range(3)]
+        await caller.succeed(caller.batch(owner, chats[0], ["tea"] * 6))  # so that subscribers begin far behind
+        streams = _Streams(caller, owner, users, chats)
+        await trio.sleep_until(begin_s - CATCH_UP_S)
 
         nodes = deck(random, workload.cluster.initial_members)
         with disturbing(workload.cluster, streams.delay):
             async with trio.open_nursery() as nursery:
                 for number in range(len(LISTENERS)):
                     nursery.start_soon(streams.listen, number, next(nodes), Random(random.getrandbits(32)))
+                await trio.sleep_until(begin_s)
                 await streams.make_changes(workload.steps)
                 await trio.sleep(1.0)
                 nursery.cancel_scope.cancel()
