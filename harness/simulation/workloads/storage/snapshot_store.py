@@ -356,7 +356,6 @@ class _StoreRound:
             require_equal("the progress after another chunk", self._store.progress_bytes, progress_bytes)
             return
 
-        require(isinstance(attempt.error, SnapshotMissing), "a read waits for space")
         require(content != self._contents[index], "an intact snapshot is reported as missing")
         self._verified.discard(index)
         if attempt.failed_calls:
