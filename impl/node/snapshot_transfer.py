@@ -19,7 +19,7 @@ import msgspec
 import structlog
 import trio
 
-from impl.node.disk_io import RunBlocking
+from impl.node.disk_io import RunBlocking, run_once_space_allows
 from impl.node.driver import Driver
 from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
 from impl.raft.messages import Base, InstallSnapshot, Message, NodeId
@@ -135,8 +135,13 @@ class SnapshotTransfers:
             return
 
         try:
-            data, total_bytes = await self._run_blocking(
-                self._store.read, request.base, request.offset, request.limit_bytes, self._begins(request)
+            data, total_bytes = await run_once_space_allows(
+                self._run_blocking,
+                self._store.read,
+                request.base,
+                request.offset,
+                request.limit_bytes,
+                self._begins(request),
             )
         except SnapshotMissing as error:
             self._transfers.pop(peer, None)

@@ -623,7 +623,9 @@ class Snapshotter:
         try:
             async with self._reading:
                 with self._stopping_node_on_failure():
-                    data, _ = await self._run_blocking(store.read, snapshot.base, offset, limit_bytes, reverify)
+                    data, _ = await run_once_space_allows(
+                        self._run_blocking, store.read, snapshot.base, offset, limit_bytes, reverify
+                    )
         except SnapshotMissing as error:
             self.missing(snapshot.base, error)
             raise NotDone(reasons.SNAPSHOT_GONE, str(error)) from error
