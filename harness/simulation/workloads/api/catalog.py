@@ -48,6 +48,7 @@ ACTIONS: dict[str, tuple[Action, ...]] = {
         pressure.log_in_at_once,
         pressure.open_too_many_streams,
         pressure.fail_at_each_step,
+        pressure.overtake_subscribers,
         pressure.interrupt_exports,
         pressure.send_unfinished_bodies,
         streams.outlive_token,

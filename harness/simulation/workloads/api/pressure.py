@@ -195,6 +195,20 @@ async def fail_at_each_step(caller: Caller) -> None:
         await caller.attempt(deletion)
 
 
+async def overtake_subscribers(caller: Caller) -> None:
+    """Make each kind of change after new subscribers have read the state, and before they get the reply."""
+    owner, user = [await caller.new_user() for _ in range(2)]
+    chat_id = await caller.new_chat(owner, user)
+    for change in (
+        caller.message(owner, chat_id),
+        caller.write(owner, "PUT", f"/v1/users/{user.user_id}/chat"),
+        caller.write(owner, "DELETE", f"/v1/chats/{chat_id}/members/{user.user_id}"),
+    ):
+        streams = [Draft(user, "GET", "/v1/events"), handshake(user)]
+        with _disturbing_user(caller, user, [0.3] * len(streams)):
+            await _volley(caller, [*(replace(draft, address=caller.new_address()) for draft in streams), change], 0.05)
+
+
 async def interrupt_exports(caller: Caller) -> None:
     """An export outlasts a few failures of a page. After more, it says why it ends, and is visibly incomplete."""
     user = await caller.new_user()
