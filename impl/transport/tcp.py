@@ -6,7 +6,7 @@ about to request votes. Host names are resolved on every connect. A lookup canno
 runs at most one, in its own thread.
 
 *Sending.* ``send`` never blocks: it queues the message, or drops it if the queue is full or the link is down. When a
-stream breaks or a queue overflows, ``on_loss`` makes Raft return to probing (but see ``OVERFLOW_REPORT_INTERVAL_S``).
+stream ends or a queue overflows, ``on_loss`` makes Raft return to probing (but see ``OVERFLOW_REPORT_INTERVAL_S``).
 A silent peer is detected by the kernel's acknowledgment timeout (packets are dropped), by keepalive (the stream is
 idle), or by ``SEND_TIMEOUT_S`` (the process has stopped reading and the buffers are full).
 
@@ -64,7 +64,8 @@ HELLO_TIMEOUT_S = 5.0
 
 FRAME_TIMEOUT_S = 10.0
 """How long a frame may remain incomplete, which is much longer than its sender tries. The checksum does not cover a
-frame's length, so after a corrupt one the stream would silently swallow up to ``MAX_FRAME_BYTES`` of messages."""
+frame's length, so after a corrupt one the stream would silently swallow up to ``MAX_FRAME_BYTES`` of messages. The
+time does not run during ``deliver``. A process that is paused for longer loses the stream, and its peer dials again."""
 
 ACKNOWLEDGE_TIMEOUT_MS = 2500
 """``TCP_USER_TIMEOUT``; by default the kernel retransmits for 15 minutes. Allows a few retransmissions. Linux also ends
@@ -252,11 +253,13 @@ class _Link:
 
     async def run(self, random: Random) -> None:
         """Send queued messages, reconnecting as needed, until ``cancel_scope`` is canceled."""
-        with self.cancel_scope:
-            try:
+        try:
+            with self.cancel_scope:
                 await self._run(random)
-            finally:
-                self._up = False
+            if self._up:  # the link was replaced or removed, and its queue is gone with it
+                self._on_loss(self._peer)
+        finally:
+            self._up = False
 
     async def _run(self, random: Random) -> None:
         pause_s = RECONNECT_MIN_S

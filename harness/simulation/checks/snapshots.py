@@ -10,6 +10,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial
 
+from msgspec.structs import astuple
+
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from impl.raft import Core
@@ -51,6 +53,7 @@ class SnapshotChecks:
     def _observe(self, process: NodeProcess) -> None:
         assert process.server is not None
         node = _Node(process.node.raft.applier.applied_index)
+        self._check_counters_at_start(process)
         send = process.server.network.send
 
         def checked_send(message: WireMessage) -> bool:
@@ -63,6 +66,12 @@ class SnapshotChecks:
 
     def _fail(self, process: NodeProcess, name: str, detail: str) -> None:
         self._journal.fail(name, f"node {process.node_id} {detail}")
+
+    def _check_counters_at_start(self, process: NodeProcess) -> None:
+        snapshots = process.node.raft.snapshotter.statistics()
+        transfers = process.node.raft.transfers.statistics()
+        if any((snapshots.taken, snapshots.failed, snapshots.lost, snapshots.last_seconds, *astuple(transfers))):
+            self._fail(process, "snapshot-statistics", f"has not run yet, but reports {snapshots} and {transfers}")
 
     def _check_step(self, process: NodeProcess, node: _Node, _: Core, event: Event, effects: Effects) -> None:
         if process.has_ended:

@@ -92,6 +92,15 @@ async def test_loss_is_reported_when_a_stream_breaks_and_the_link_comes_back() -
         nursery.cancel_scope.cancel()
 
 
+async def test_loss_is_reported_when_a_new_address_replaces_a_connected_link() -> None:
+    async with pair() as (one, two):
+        await one.send_when_up(reply(0))
+        one.network.set_peers({2: ("127.0.0.1", free_port())})
+        await wait_all_tasks_blocked()
+        assert one.lost == [2]
+        assert two.lost == []
+
+
 async def test_a_peer_that_dials_is_dialed_back_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """It has just started; a pause of minutes between attempts shows that nobody waits for its end."""
     monkeypatch.setattr(tcp, "RECONNECT_MIN_S", 1000.0)

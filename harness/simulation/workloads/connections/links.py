@@ -21,6 +21,7 @@ from harness.simulation.workloads.connections.mesh import LONGEST_PAUSE_S, QUEUE
 from harness.simulation.workloads.connections.testbed import PROMPT_S, Deck, InjectedFailure, host_of
 from impl.storage.errors import StorageFailed
 from impl.transport import tcp
+from impl.transport.framing import WireMessage
 from impl.transport.links import LINGER_S
 
 VANISHED_S = 3.0
@@ -62,6 +63,28 @@ def _check_backoff(mesh: Mesh, attempts: list[Socket]) -> None:
 async def _flood(mesh: Mesh) -> None:
     sender, _ = mesh.pick("{0} sends more than its links carry")
     await _traffic(mesh, sender, 0.01, bursts=15)
+
+
+async def _pipeline(mesh: Mesh) -> None:
+    """Send a batch at each delivery. The window has then just opened, but a blocked write has not resumed yet."""
+    bed = mesh.bed
+    sender, receiver = mesh.pick("{0} sends whenever {1} receives")
+    check_delivery = receiver.on_message
+    sizes = [bed.random.choice((0, bed.window_bytes // 3, bed.window_bytes + 1)) for _ in range(12)]
+
+    def send(size_bytes: int) -> None:
+        mesh.send(sender, [mesh.message(sender, receiver.node_id, size_bytes)], is_batch=True)
+
+    def send_next(message: WireMessage) -> None:
+        check_delivery(message)
+        if sizes:
+            send(sizes.pop())
+
+    receiver.on_message = send_next
+    for size_bytes in (0, 0, 3 * bed.window_bytes):
+        send(size_bytes)
+    await trio.sleep(PROMPT_S)
+    receiver.on_message = check_delivery
 
 
 async def _storm(mesh: Mesh, *, fails_calls: bool) -> None:
@@ -241,6 +264,7 @@ async def _use_name(mesh: Mesh) -> None:
     bed = mesh.bed
     sender, receiver = mesh.pick("{0} dials {1} by name")
     mesh.break_stream(sender, receiver)
+    mesh.send(sender, [mesh.message(sender, receiver.node_id, 3 * bed.window_bytes)])  # lost with the old link
     name = "peer.invalid"
     sender.set_peers(mesh.peers_of(sender.node_id) | {receiver.node_id: (name, mesh.addresses[receiver.node_id][1])})
 
@@ -307,6 +331,7 @@ def _disk_error() -> Exception:
 
 _COMMON_STEPS: tuple[Callable[[Mesh], Awaitable[None]], ...] = (
     _flood,
+    _pipeline,
     _restart,
     _refuse,
     *(partial(_storm, fails_calls=fails_calls) for fails_calls in (False, True, True)),

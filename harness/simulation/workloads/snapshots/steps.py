@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 import trio
-from msgspec.structs import replace
+from msgspec.structs import asdict
 
 from harness.simulation.cluster.machines import Machine, NodeProcess
 from harness.simulation.cluster.plan import Plan
@@ -101,7 +101,7 @@ async def _transfer(quiet: QuietCluster, *, is_old: bool) -> None:
     """An undisturbed transfer waits for no timer and repeats nothing. An old snapshot is renewed for it."""
     follower = quiet.follower
     transfers = running(follower).node.raft.transfers
-    counted = transfers.statistics().received_bytes
+    before = transfers.statistics()
     await _leave_behind(quiet, later_entries=SNAPSHOT_ENTRIES - 1 if is_old else 1)
     if is_old:
         quiet.needs_snapshot.add(quiet.leader)
@@ -115,8 +115,11 @@ async def _transfer(quiet: QuietCluster, *, is_old: bool) -> None:
     quiet.require(quiet.backlog(follower) <= 1, "snapshot-transfer", follower, "gets a snapshot before a long log")
 
     await trio.sleep(PROMPT_S)
-    counted = transfers.statistics().received_bytes - counted
-    quiet.require(counted == first.total_bytes, "snapshot-transfer", follower, f"counts {counted} received bytes")
+    after = transfers.statistics()
+    counted = (after.received_chunks - before.received_chunks, after.received_bytes - before.received_bytes)
+    received = (len(quiet.chunks), first.total_bytes)
+    detail = f"counts {counted} chunks and bytes, but has received {received}"
+    quiet.require(counted == received, "snapshot-transfer", follower, detail)
     quiet.require(len(snapshots_of(follower.disk)) == 1, "leak", follower, "keeps a snapshot that it has replaced")
 
 
@@ -253,6 +256,9 @@ async def _back_up(
     with process.entered(), suppress(NotDone, PowerLost, ProcessEnded):
         async with process.node.raft.backup(fresh=fresh, timeout_s=5.0) as backup:
             files = [*machine.disk.files(FOLDER).values(), *machine.disk.files(UNCONFIRMED).values()]
+            held = process.node.raft.snapshotter.statistics().held
+            quiet.require(held == 1, "backup", machine, f"serves one backup, but counts {held}")
+
             data = await backup.read(0, CHUNK_BYTES)
             await meanwhile()
             data += await backup.read(CHUNK_BYTES, backup.view.size_bytes - CHUNK_BYTES)
@@ -297,6 +303,11 @@ async def _back_up_spoiled(quiet: QuietCluster) -> None:
     quiet.require(view is None, "backup", machine, "completes a backup whose file is gone")
 
 
+async def _cancel(request: trio.CancelScope) -> None:
+    request.cancel()
+    await trio.lowlevel.checkpoint()
+
+
 async def _back_up_alone(quiet: QuietCluster) -> None:
     """Without a majority, a backup is unconfirmed and kept apart. A full disk refuses it; a failing one is fatal."""
     machine = quiet.follower
@@ -317,6 +328,8 @@ async def _back_up_alone(quiet: QuietCluster) -> None:
         quiet.require(is_current, "backup", machine, f"is alone, and serves {view} as a fresh backup")
         with quiet.without_space(machine):
             quiet.require(not await _back_up(quiet, machine, fresh=True), "backup", machine, "serves an old backup")
+        with trio.CancelScope() as request:
+            await _back_up(quiet, machine, fresh=True, meanwhile=partial(_cancel, request))
         quiet.require(not machine.disk.files(UNCONFIRMED), "leak", machine, "keeps an unconfirmed backup")
 
         process = running(machine)
@@ -349,15 +362,17 @@ STEPS: tuple[Callable[[QuietCluster], Awaitable[None]], ...] = (
 )
 
 
-def _is_quiet(plan: Plan, steps: int) -> bool:
-    expected = quiet_plan(plan.seed, steps, plan.options.get("keep_entries", 0))
-    return replace(plan, theme="", timing_seed=0, bug="") == expected
+def check_quiet_plan(plan: Plan) -> None:
+    """Raise ``ValueError`` unless the plan is a ``quiet_plan``."""
+    expected = quiet_plan(plan.seed, plan.workloads["snapshots"], plan.options.get("keep_entries", 0))
+    for name, value in asdict(expected).items():
+        if name not in ("theme", "variant", "timing_seed", "bug") and getattr(plan, name) != value:
+            raise ValueError(f"the workload snapshots needs {name} to be {value!r}")
 
 
 async def disturb_snapshots(workload: Workload) -> None:
-    """Play shuffled rounds of all steps. Does nothing in a plan that is not a ``quiet_plan``."""
-    if not _is_quiet(workload.plan, workload.steps):
-        return
+    """Play shuffled rounds of all steps."""
+    check_quiet_plan(workload.plan)
     quiet = QuietCluster(workload)
     workload.cluster.on_start.append(quiet.observe)
     await quiet.catch_up()

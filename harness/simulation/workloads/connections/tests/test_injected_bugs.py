@@ -62,6 +62,15 @@ def test_message_that_is_delivered_twice_fails_the_mesh(monkeypatch):
     assert run_step(monkeypatch, links, links._flood).failure.property == "peer-delivery"
 
 
+def test_direct_write_during_a_blocked_write_fails_the_mesh(monkeypatch):
+    def stay_idle(link, name, value):
+        if name != "_idle" or not getattr(link, name, None):
+            object.__setattr__(link, name, value)
+
+    monkeypatch.setattr(tcp._Link, "__setattr__", stay_idle, raising=False)
+    assert run_step(monkeypatch, links, links._pipeline).failure.property == "peer-disconnect"
+
+
 def test_stream_with_a_corrupt_length_ends_and_is_replaced(monkeypatch):
     outcome = run_step(monkeypatch, links, partial(links._corrupt, bits=range(14, 15)))
     assert outcome.failure is None

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
+from harness.simulation.cluster.validation import check_plan
 from harness.simulation.workloads.snapshots import steps
 from impl.node.snapshot_transfer import SnapshotTransfers
 from impl.node.snapshots import Snapshotter
@@ -25,7 +26,13 @@ def change_result(monkeypatch, owner, name, change):
 
 def failure_of(step, monkeypatch):
     monkeypatch.setattr(steps, "STEPS", [step])
-    return run_plan(steps.quiet_plan(1, 1, keep_entries=0)).failure.property
+    return run_plan(replace(steps.quiet_plan(1, 1, keep_entries=0), variant=1)).failure.property
+
+
+@pytest.mark.parametrize("name", ["snapshots", "snapshot-pace"])
+def test_plan_that_does_not_suit_its_workload_is_rejected(name):
+    with pytest.raises(ValueError, match=f"the workload {name} needs"):
+        check_plan(Plan(seed=1, duration_s=1.0, workloads={name: 1}))
 
 
 def test_snapshot_with_a_later_term_fails(monkeypatch):
