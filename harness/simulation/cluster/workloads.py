@@ -7,8 +7,8 @@ from harness.simulation.workloads.api.catalog import API_WORKLOADS
 from harness.simulation.workloads.connections.kinds import CONNECTION_WORKLOADS
 from harness.simulation.workloads.operations import kinds as operations
 from harness.simulation.workloads.snapshots.contents import compare_contents
-from harness.simulation.workloads.snapshots.pace import pace_snapshots
-from harness.simulation.workloads.snapshots.steps import disturb_snapshots
+from harness.simulation.workloads.snapshots.pace import check_pace_plan, pace_snapshots
+from harness.simulation.workloads.snapshots.steps import check_quiet_plan, disturb_snapshots
 from harness.simulation.workloads.state import comparisons, ids, machines, maintenance, rules
 from harness.simulation.workloads.storage import kinds as storage
 from harness.simulation.workloads.workload import WorkloadKinds
@@ -34,3 +34,6 @@ WORKLOADS: WorkloadKinds = {
     # the API
     **API_WORKLOADS,
 }
+
+PLAN_CHECKS = {"snapshots": check_quiet_plan, "snapshot-pace": check_pace_plan}
+"""For the workloads that cannot run in every plan: a function that raises ``ValueError`` for an unsuitable one."""
