@@ -6,8 +6,18 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterator, Sequence
+from typing import TypeVar
+
+T = TypeVar("T")
 
 
 def substream(seed: int, *names: str | int) -> random.Random:
     """Return a new random generator whose sequence is determined by ``seed`` and ``names``."""
     return random.Random("/".join(("telegraft", str(seed), *map(str, names))))
+
+
+def deck(generator: random.Random, cards: Sequence[T]) -> Iterator[T]:
+    """Yield the cards in shuffled rounds without end, so that each comes once before any is repeated."""
+    while cards:
+        yield from generator.sample(cards, len(cards))

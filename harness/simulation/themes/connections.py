@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from harness.randomness import substream
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.themes.common import SLOW_RETRIES, TIMING_OPTIONS
-from harness.simulation.workloads.connections.kinds import DECKS
+from harness.simulation.workloads.connections.kinds import SUITES
 from harness.simulation.workloads.connections.testbed import round_steps
 from harness.simulation.workloads.snapshots.steps import STEPS, quiet_plan
 
@@ -27,7 +27,7 @@ def _on_testbeds(seed: int, snapshots: dict[str, int], *names: str) -> Plan:
         clients=1,
         rate_per_client=0.1,
         options={"tick_ms": 1000, "heartbeat_ticks": 2, "election_ticks": 3} | snapshots,
-        workloads={name: round_steps(DECKS[name]) for name in names} | {"snapshot-pace": 36},
+        workloads={name: round_steps(SUITES[name]) for name in names} | {"snapshot-pace": 36},
     )
 
 

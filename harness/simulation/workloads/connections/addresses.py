@@ -17,7 +17,7 @@ from harness.simulation.cluster.environment import SimulatedThreads
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.workloads.connections.endpoint import CLUSTER, address_of
-from harness.simulation.workloads.connections.testbed import PROMPT_S, Bed, Deck, Program, host_of
+from harness.simulation.workloads.connections.testbed import PROMPT_S, Bed, Program, Suite, host_of
 from impl.node.address_book import ANSWER_KIND, ASK_INTERVAL_S, QUESTION_KIND, AddressBook
 from impl.raft.configuration import initial_configuration
 from impl.runtime.config import NodeConfig
@@ -139,4 +139,4 @@ _STEPS: tuple[Callable[[Books], Awaitable[None]], ...] = (
     *[partial(_announce, is_valid=False), partial(_announce, has_space=False), _restart_unanswered] * 4,
 )
 
-DECKS = (Deck(_set_up, _STEPS, Books.check_informed, len(_STEPS)),)
+SUITES = (Suite(_set_up, _STEPS, Books.check_informed, len(_STEPS)),)

@@ -26,7 +26,7 @@ from harness.simulation.workloads.connections.http_site import (
     parse_responses,
     receipt,
 )
-from harness.simulation.workloads.connections.testbed import PROMPT_S, Deck, host_of
+from harness.simulation.workloads.connections.testbed import PROMPT_S, Suite, host_of
 from harness.simulation.workloads.connections.wire import Wire, dial
 from impl.http.connection import FAST_PATH_BODY_TIMEOUT_S
 from impl.http.connection_limiter import SLOT_TIMEOUT_S
@@ -351,14 +351,16 @@ _PLAIN_STEPS: tuple[Callable[[Site], Awaitable[None]], ...] = (
     ),
 )
 
-DECKS = (
-    Deck(open_site, _PLAIN_STEPS, Site.check_idle, 11, (20_000, 50_000)),
-    Deck(
+SUITES = (
+    Suite(open_site, _PLAIN_STEPS, Site.check_idle, 11, (20_000, 50_000)),
+    Suite(
         partial(open_site, tls_version=ssl.TLSVersion.TLSv1_3),
         (*_COMMON_STEPS, _misuse_tls),
         Site.check_idle,
         8,
         (20_000, 50_000),
     ),
-    Deck(partial(open_site, tls_version=ssl.TLSVersion.TLSv1_2), (*_COMMON_STEPS[:2], _misuse_tls), Site.check_idle, 3),
+    Suite(
+        partial(open_site, tls_version=ssl.TLSVersion.TLSv1_2), (*_COMMON_STEPS[:2], _misuse_tls), Site.check_idle, 3
+    ),
 )

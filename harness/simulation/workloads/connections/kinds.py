@@ -15,20 +15,20 @@ from harness.simulation.workloads.connections import (
     peer_streams,
     renewals,
 )
-from harness.simulation.workloads.connections.testbed import Deck, play
+from harness.simulation.workloads.connections.testbed import Suite, play
 from harness.simulation.workloads.workload import WorkloadKinds
 
-DECKS: dict[str, Sequence[Deck[Any]]] = {
-    "links": links.DECKS,
-    "peer-streams": peer_streams.DECKS,
-    "peer-credentials": peer_credentials.DECKS,
-    "lineages": lineages.DECKS,
-    "addresses": addresses.DECKS,
-    "renewals": renewals.DECKS,
-    "http-clients": http_clients.DECKS,
+SUITES: dict[str, Sequence[Suite[Any]]] = {
+    "links": links.SUITES,
+    "peer-streams": peer_streams.SUITES,
+    "peer-credentials": peer_credentials.SUITES,
+    "lineages": lineages.SUITES,
+    "addresses": addresses.SUITES,
+    "renewals": renewals.SUITES,
+    "http-clients": http_clients.SUITES,
 }
 
-CONNECTION_WORKLOADS: WorkloadKinds = {name: partial(play, decks) for name, decks in DECKS.items()}
+CONNECTION_WORKLOADS: WorkloadKinds = {name: partial(play, suites) for name, suites in SUITES.items()}
 
 COVERAGE = (
     *links.COVERAGE,

@@ -18,7 +18,7 @@ from harness.simulation.cluster.environment import SimulatedThreads
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.workloads.connections.endpoint import CLUSTER, RUN_ID
-from harness.simulation.workloads.connections.testbed import Bed, Deck, Program, host_of
+from harness.simulation.workloads.connections.testbed import Bed, Program, Suite, host_of
 from impl.node.alarms import Alarms
 from impl.node.foreign_peers import FOREIGN_PEER, GONE_AFTER_S, ForeignPeers
 from impl.node.lineage import lineage_of
@@ -397,4 +397,4 @@ _STEPS: tuple[Callable[[Cluster], Awaitable[None]], ...] = (
     _race_at_bootstrap,
 )
 
-DECKS = tuple(Deck(partial(_set_up, additions=additions), _STEPS, Cluster.check_unharmed, 1) for additions in (0, 1))
+SUITES = tuple(Suite(partial(_set_up, additions=additions), _STEPS, Cluster.check_unharmed, 1) for additions in (0, 1))

@@ -18,7 +18,7 @@ import trio
 from harness.simulation.runtime.network import ERRORS, Socket
 from harness.simulation.workloads.connections.endpoint import ADMIT_S, Endpoint
 from harness.simulation.workloads.connections.mesh import LONGEST_PAUSE_S, QUEUE_OVERFLOW, Mesh, connect_mesh
-from harness.simulation.workloads.connections.testbed import PROMPT_S, Deck, InjectedFailure, host_of
+from harness.simulation.workloads.connections.testbed import PROMPT_S, InjectedFailure, Suite, host_of
 from impl.storage.errors import StorageFailed
 from impl.transport import tcp
 from impl.transport.framing import WireMessage
@@ -352,7 +352,7 @@ _PLAIN_STEPS: tuple[Callable[[Mesh], Awaitable[None]], ...] = (
     partial(_raise_in, callback="deliver", error=InjectedFailure, is_fatal=True),
 )
 
-DECKS = (
-    Deck(partial(connect_mesh, has_tls=False), _PLAIN_STEPS, Mesh.check_recovery, 6, (128, 700, 4096)),
-    Deck(partial(connect_mesh, has_tls=True), _COMMON_STEPS, Mesh.check_recovery, 6, (700, 4096)),
+SUITES = (
+    Suite(partial(connect_mesh, has_tls=False), _PLAIN_STEPS, Mesh.check_recovery, 6, (128, 700, 4096)),
+    Suite(partial(connect_mesh, has_tls=True), _COMMON_STEPS, Mesh.check_recovery, 6, (700, 4096)),
 )

@@ -21,7 +21,7 @@ from harness.simulation.runtime.certificates import Certificate, new_year
 from harness.simulation.runtime.network import Socket
 from harness.simulation.workloads.connections.endpoint import CLUSTER, Endpoint, address_of, certificate_of, security_of
 from harness.simulation.workloads.connections.peer_streams import hello_frame, is_hello_to, message_frame
-from harness.simulation.workloads.connections.testbed import PROMPT_S, Bed, Deck, host_of
+from harness.simulation.workloads.connections.testbed import PROMPT_S, Bed, Suite, host_of
 from harness.simulation.workloads.connections.wire import Wire, dial, listen
 from impl.runtime import log_events
 from impl.transport.links import LINGER_S
@@ -267,8 +267,8 @@ _STEPS: tuple[Callable[[Secured], Awaitable[None]], ...] = (
     _stay_silent,
 )
 
-DECKS = (
-    Deck(partial(_set_up, allows_plain=False), _STEPS, Secured.dismiss_peer, 7),
-    Deck(partial(_set_up, allows_plain=True), _STEPS, Secured.dismiss_peer, 7),
-    Deck(partial(_set_up, allows_plain=True), (_renew_peer,), Secured.dismiss_peer, 1),
+SUITES = (
+    Suite(partial(_set_up, allows_plain=False), _STEPS, Secured.dismiss_peer, 7),
+    Suite(partial(_set_up, allows_plain=True), _STEPS, Secured.dismiss_peer, 7),
+    Suite(partial(_set_up, allows_plain=True), (_renew_peer,), Secured.dismiss_peer, 1),
 )

@@ -16,7 +16,7 @@ import msgspec
 import trio
 
 from harness.simulation.workloads.connections.endpoint import CLUSTER, RUN_ID, Endpoint, address_of
-from harness.simulation.workloads.connections.testbed import PROMPT_S, Bed, Deck, host_of
+from harness.simulation.workloads.connections.testbed import PROMPT_S, Bed, Suite, host_of
 from harness.simulation.workloads.connections.wire import Wire, dial, listen
 from impl.runtime import log_events
 from impl.runtime.checksum import crc32c
@@ -299,4 +299,4 @@ _STEPS: tuple[Callable[[Visited], Awaitable[None]], ...] = (
     _reach_size_limit,
 )
 
-DECKS = (Deck(_set_up, _STEPS, Visited.check_undisturbed, 10),)
+SUITES = (Suite(_set_up, _STEPS, Visited.check_undisturbed, 10),)

@@ -24,7 +24,7 @@ from harness.simulation.cluster.environment import SimulatedThreads
 from harness.simulation.cluster.tls import certified_name
 from harness.simulation.runtime.certificates import Certificate, new_year
 from harness.simulation.workloads.connections.endpoint import CLUSTER
-from harness.simulation.workloads.connections.testbed import PROMPT_S, Bed, Deck, Program, host_of
+from harness.simulation.workloads.connections.testbed import PROMPT_S, Bed, Program, Suite, host_of
 from impl.http.https import Https
 from impl.runtime.config import ConfigError
 from impl.transport.peer_tls import PeerSecurity
@@ -263,7 +263,7 @@ _PEER_STEPS: tuple[Callable[[Renewing], Awaitable[None]], ...] = (
     _start_with_wrong_name,
 )
 
-DECKS = (
-    Deck(partial(_set_up, is_for_peers=True), _PEER_STEPS, Renewing.check_in_use, 7),
-    Deck(partial(_set_up, is_for_peers=False), (*_COMMON_STEPS, _repair_in_place), Renewing.check_in_use, 9),
+SUITES = (
+    Suite(partial(_set_up, is_for_peers=True), _PEER_STEPS, Renewing.check_in_use, 7),
+    Suite(partial(_set_up, is_for_peers=False), (*_COMMON_STEPS, _repair_in_place), Renewing.check_in_use, 9),
 )

@@ -1,8 +1,8 @@
 """Runs the steps of a workload on many small networks at once.
 
 A *testbed* is a simulated network of its own, with the production code under test and its counterparts. It plays a few
-steps from a shuffled deck, one after another, so each meets the state that the others have left. Steps wait out
-timeouts of many seconds, which costs little because all testbeds share that time.
+steps of a suite in random order, so each meets the state that the others have left. Steps wait out timeouts of many
+seconds, which costs little because all testbeds share that time.
 """
 
 from __future__ import annotations
@@ -166,7 +166,7 @@ class Bed:
 
 
 @dataclass(frozen=True)
-class Deck(Generic[T]):
+class Suite(Generic[T]):
     """The steps for one kind of testbed. ``set_up`` creates their subject, and ``check`` follows each of them."""
 
     set_up: Callable[[Bed], Awaitable[T]]
@@ -176,41 +176,41 @@ class Deck(Generic[T]):
     windows_bytes: Sequence[int] = (64 * 1024,)
 
 
-def round_steps(decks: Sequence[Deck[Any]]) -> int:
+def round_steps(suites: Sequence[Suite[Any]]) -> int:
     """Return the number of steps in which a workload plays each of its steps once."""
-    return sum(len(deck.steps) for deck in decks)
+    return sum(len(suite.steps) for suite in suites)
 
 
-def _deal(random: Random, decks: Sequence[Deck[Any]]) -> Iterator[tuple[Deck[Any], list[Any]]]:
+def _batches(random: Random, suites: Sequence[Suite[Any]]) -> Iterator[tuple[Suite[Any], list[Any]]]:
     while True:
-        for deck in decks:
-            steps = random.sample(deck.steps, len(deck.steps))
-            for first in range(0, len(steps), deck.steps_per_bed):
-                yield deck, steps[first : first + deck.steps_per_bed]
+        for suite in suites:
+            steps = random.sample(suite.steps, len(suite.steps))
+            for first in range(0, len(steps), suite.steps_per_bed):
+                yield suite, steps[first : first + suite.steps_per_bed]
 
 
-async def play(decks: Sequence[Deck[Any]], workload: Workload) -> None:
+async def play(suites: Sequence[Suite[Any]], workload: Workload) -> None:
     """Deal the workload's steps to as many testbeds as they need, and run those."""
-    hands = _deal(workload.random, decks)
+    batches = _batches(workload.random, suites)
     remaining = workload.steps
     async with trio.open_nursery() as nursery:
         while remaining > 0:
-            deck, steps = next(hands)
+            suite, steps = next(batches)
             random = Random(workload.random.getrandbits(64))
-            bed = Bed(workload, random, random.choice(deck.windows_bytes))
-            nursery.start_soon(_play_on, bed, deck, steps[:remaining])
+            bed = Bed(workload, random, random.choice(suite.windows_bytes))
+            nursery.start_soon(_play_on, bed, suite, steps[:remaining])
             remaining -= len(steps)
 
 
-async def _play_on(bed: Bed, deck: Deck[T], steps: Sequence[Callable[[T], Awaitable[None]]]) -> None:
+async def _play_on(bed: Bed, suite: Suite[T], steps: Sequence[Callable[[T], Awaitable[None]]]) -> None:
     async with trio.open_nursery() as bed.nursery:
         try:
-            subject = await deck.set_up(bed)
+            subject = await suite.set_up(bed)
             for step in steps:
                 await step(subject)
                 for program in bed.programs:
                     bed.expect("unexpected-exit", f"the errors that end {program.host}", program.errors, [])
-                await deck.check(subject)
+                await suite.check(subject)
         finally:
             for program in bed.programs:
                 program.kill()

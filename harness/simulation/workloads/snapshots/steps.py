@@ -6,11 +6,13 @@ import errno
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
+from itertools import islice
 from pathlib import Path
 
 import trio
 from msgspec.structs import asdict
 
+from harness.randomness import deck
 from harness.simulation.cluster.machines import Machine, NodeProcess
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.disk import PowerLost
@@ -379,10 +381,8 @@ async def disturb_snapshots(workload: Workload) -> None:
     await quiet.write_until_snapshot(quiet.leader)
     await quiet.settle()
 
-    deck: list[Callable[[QuietCluster], Awaitable[None]]] = []
-    for _ in range(workload.steps):
-        deck = deck or workload.random.sample(STEPS, len(STEPS))
-        await deck.pop()(quiet)
+    for step in islice(deck(workload.random, STEPS), workload.steps):
+        await step(quiet)
         await quiet.settle()
 
     # All nodes must recover from what is left. New processes also have none of these snapshots in their counters.

@@ -28,8 +28,8 @@ def nothing(*_):
     return None
 
 
-def run_step(monkeypatch, module, step, deck=0):
-    monkeypatch.setitem(WORKLOADS, "step", partial(play, [replace(module.DECKS[deck], steps=[step])]))
+def run_step(monkeypatch, module, step, suite=0):
+    monkeypatch.setitem(WORKLOADS, "step", partial(play, [replace(module.SUITES[suite], steps=[step])]))
     return run_plan(msgspec.structs.replace(draw_links(1, 0), workloads={"step": 1}))
 
 
@@ -78,4 +78,4 @@ def test_stream_with_a_corrupt_length_ends_and_is_replaced(monkeypatch):
 
 
 def test_connection_whose_handshake_cannot_be_written_is_closed(monkeypatch):
-    assert run_step(monkeypatch, http_clients, http_clients._misuse_tls, deck=1).failure is None
+    assert run_step(monkeypatch, http_clients, http_clients._misuse_tls, suite=1).failure is None
