@@ -8,12 +8,11 @@ from random import Random
 from msgspec.structs import replace
 
 from harness.chat.workloads.subscribers import Behavior
-from harness.randomness import substream
+from harness.randomness import deck, substream
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.probes import all_probes
 from harness.simulation.cluster.small_limits import draw_limits
 from harness.simulation.themes.common import BEHIND_PROXY, SLOW_RETRIES, draw_fault
-from harness.simulation.workloads.api.caller import deck
 from harness.simulation.workloads.api.catalog import ACTIONS
 from harness.simulation.workloads.api.streams import STEP_S
 

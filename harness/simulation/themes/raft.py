@@ -7,12 +7,13 @@ costs, so an election timeout spans few of them.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
 from random import Random
 from typing import Any
 
 from msgspec.structs import replace
 
-from harness.randomness import substream
+from harness.randomness import deck, substream
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
 from harness.simulation.workloads.raft import old_messages, requests
@@ -86,16 +87,15 @@ def _quiet_plan(seed: int, random: Random, options: dict[str, Any], limits: dict
     )
 
 
-def _with_deck(plan: Plan, random: Random, deck: Sequence[Fault], rounds: int, timeouts: Sequence[str]) -> Plan:
+def _with_deck(plan: Plan, random: Random, cards: Sequence[Fault], rounds: int, timeouts: Sequence[str]) -> Plan:
     """Return the plan followed by shuffled rounds of faults. Each fault may begin before the last has ended."""
     lengths_s = lengths_around(random, (timeouts_of(plan)[name] for name in timeouts))
     at_s = plan.duration_s
     faults = list(plan.faults)
-    for _ in range(rounds):
-        for fault in random.sample(deck, len(deck)):
-            length_s = fault.duration_s or next(lengths_s)
-            faults.append(replace(fault, at_s=round(at_s, 3), duration_s=length_s, seed=random.getrandbits(16)))
-            at_s += length_s * random.uniform(0.3, 1.5) + 0.02
+    for fault in islice(deck(random, cards), rounds * len(cards)):
+        length_s = fault.duration_s or next(lengths_s)
+        faults.append(replace(fault, at_s=round(at_s, 3), duration_s=length_s, seed=random.getrandbits(16)))
+        at_s += length_s * random.uniform(0.3, 1.5) + 0.02
     return until_faults_end(replace(plan, faults=tuple(faults)))
 
 

@@ -7,6 +7,7 @@ from random import Random
 
 from msgspec.structs import replace
 
+from harness.randomness import deck
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.small_limits import limits_of
 from impl.cli.node_process import HAND_OVER_ELECTION_TIMEOUTS
@@ -73,10 +74,9 @@ def timeouts_of(plan: Plan) -> dict[str, float]:
 
 def lengths_around(random: Random, timeouts_s: Iterable[float]) -> Iterator[float]:
     """Yield lengths of faults without end. Each round has one below and one above every timeout, in random order."""
-    deck = [(timeout_s, side) for timeout_s in sorted(set(timeouts_s)) for side in (SHORTER, LONGER)]
-    while deck:
-        for timeout_s, side in random.sample(deck, len(deck)):
-            yield round(timeout_s * random.uniform(*side), 3)
+    sides = [(timeout_s, side) for timeout_s in sorted(set(timeouts_s)) for side in (SHORTER, LONGER)]
+    for timeout_s, side in deck(random, sides):
+        yield round(timeout_s * random.uniform(*side), 3)
 
 
 def until_faults_end(plan: Plan) -> Plan:

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from itertools import count, islice
-from random import Random
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias
 
 import httpx2
 import trio
@@ -22,6 +21,7 @@ from harness.chat.replay.differences import shortened
 from harness.chat.workloads.client_calls import PASSWORD
 from harness.chat.workloads.sessions import ADMINISTRATOR
 from harness.chat.workloads.websocket_client import credential_headers
+from harness.randomness import deck
 from harness.simulation.cluster.clients import ChatClients
 from harness.simulation.cluster.http_transport import ObservedTransport, SmallTransport
 from harness.simulation.cluster.outcome import Event
@@ -29,8 +29,6 @@ from harness.simulation.runtime.scheduler import Process
 from harness.simulation.workloads.workload import Workload
 from impl.http.header_formats import PROBLEM_PREFIX, TXN_HEADER
 from spec import chat
-
-T = TypeVar("T")
 
 TIMEOUTS_S = {"connect": 2.0, "read": 30.0, "write": 30.0}
 PAUSE_S = 0.2
@@ -79,12 +77,6 @@ class Draft:
 
     def extended(self, **extensions: Any) -> Draft:
         return replace(self, extensions={**self.extensions, **extensions})
-
-
-def deck(random: Random, cards: Sequence[T]) -> Iterator[T]:
-    """Yield the cards without end, each once per round."""
-    while True:
-        yield from random.sample(cards, len(cards))
 
 
 def problem_of(response: httpx2.Response) -> str:

@@ -14,10 +14,11 @@ from itertools import islice
 import trio
 
 from harness.chat.workloads.client_calls import PASSWORD
+from harness.randomness import deck
 from harness.simulation.checks.http_layer import ACCOUNT_BURST
 from harness.simulation.checks.quotas import Bucket
 from harness.simulation.faults.service_errors import Effect, disturbing
-from harness.simulation.workloads.api.caller import Caller, Draft, Interrupted, User, deck, problem_of
+from harness.simulation.workloads.api.caller import Caller, Draft, Interrupted, User, problem_of
 from harness.simulation.workloads.api.passwords import FULL_WIDTH, barely_strong_passwords, weak_passwords
 from impl.chat.commands import UseSession
 from impl.client.credentials import session_of

@@ -6,7 +6,8 @@ from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
-from harness.simulation.workloads.api.caller import Caller, Draft, deck
+from harness.randomness import deck
+from harness.simulation.workloads.api.caller import Caller, Draft
 
 WORDS = ("tea", "Kettle", "caf\u00e9", "x")
 MARKERS = {"*": ("em",), "_": ("em",), "**": ("strong",), "~~": ("s",), "***": ("em", "strong")}

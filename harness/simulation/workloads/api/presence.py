@@ -14,8 +14,9 @@ import trio
 
 from harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
 from harness.chat.workloads.subscription import Subscription
+from harness.randomness import deck
 from harness.simulation.faults.service_errors import Effect, disturbing
-from harness.simulation.workloads.api.caller import Caller, Draft, Interrupted, User, calling, deck
+from harness.simulation.workloads.api.caller import Caller, Draft, Interrupted, User, calling
 from harness.simulation.workloads.workload import Workload
 from impl.chat.commands import ListMembers
 from impl.chat.node.node import PRESENCE_KIND

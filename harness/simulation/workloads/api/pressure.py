@@ -13,9 +13,10 @@ from typing import Any
 
 import trio
 
+from harness.randomness import deck
 from harness.simulation.checks.http_layer import MAX_WAITING_HASHES
 from harness.simulation.faults.service_errors import Effect, disturbing
-from harness.simulation.workloads.api.caller import Caller, Draft, Interrupted, User, deck
+from harness.simulation.workloads.api.caller import Caller, Draft, Interrupted, User
 from harness.simulation.workloads.api.variants import handshake
 from impl.client.credentials import session_of
 

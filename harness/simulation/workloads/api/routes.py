@@ -10,8 +10,9 @@ from dataclasses import replace
 from datetime import datetime
 
 from harness.chat.workloads.client_calls import PASSWORD
+from harness.randomness import deck
 from harness.simulation.cluster.machines import START_MS
-from harness.simulation.workloads.api.caller import Caller, Draft, User, deck
+from harness.simulation.workloads.api.caller import Caller, Draft, User
 from harness.simulation.workloads.api.passwords import strong_password
 from harness.simulation.workloads.api.variants import VARIANTS, add_conditions, respell
 from impl.client.credentials import session_of

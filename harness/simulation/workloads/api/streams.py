@@ -15,8 +15,9 @@ import trio
 
 from harness.chat.workloads.subscribers import CONNECTION_ERRORS, connect_to
 from harness.chat.workloads.subscription import Notice, Page, Subscription, SubscriptionEnded
+from harness.randomness import deck
 from harness.simulation.faults.service_errors import Effect, disturbing
-from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, calling, deck
+from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, calling
 from harness.simulation.workloads.api.variants import handshake
 from harness.simulation.workloads.workload import Workload
 from impl.chat.commands import CatchUp, ListMembers

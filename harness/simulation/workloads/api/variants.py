@@ -15,8 +15,9 @@ from typing import NamedTuple
 import httpx2
 
 from harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS
+from harness.randomness import deck
 from harness.simulation.checks.api_contract import header_errors
-from harness.simulation.workloads.api.caller import Caller, Draft, User, deck
+from harness.simulation.workloads.api.caller import Caller, Draft, User
 from impl.http.header_formats import REQUEST_ID_HEADER, USER_HEADER
 
 CHANGING_HEADERS = ("date", "x-request-id", "connection", "transfer-encoding", "telegraft-")

@@ -10,7 +10,8 @@ from urllib.parse import urlencode
 
 from harness.chat.replay.api_model import ANY
 from harness.chat.replay.differences import contrast
-from harness.simulation.workloads.api.caller import Caller, deck
+from harness.randomness import deck
+from harness.simulation.workloads.api.caller import Caller
 from harness.simulation.workloads.api.markdown import WORDS
 
 URL = "https://ci.test/7"

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from itertools import count
+from itertools import count, islice
 from pathlib import Path
 from typing import Any, NamedTuple, Self, TypeVar
 
@@ -20,6 +20,7 @@ import httpx2
 import trio
 from msgspec import structs
 
+from harness.randomness import deck
 from harness.simulation.checks.liveness import unsettled
 from harness.simulation.checks.membership import observe_membership
 from harness.simulation.checks.status import Statuses
@@ -65,12 +66,10 @@ MAX_WORKLOAD_S = 200.0
 
 def dealt(workload: Workload, cards: Sequence[T]) -> Iterator[T]:
     """Yield a card for each step of a workload. Every card is dealt once before any is repeated."""
-    deck: list[T] = []
     end_s = trio.current_time() + MAX_WORKLOAD_S
-    for _ in range(workload.steps):
-        deck = deck or workload.random.sample(cards, len(cards))
+    for card in islice(deck(workload.random, cards), workload.steps):
         if trio.current_time() < end_s:
-            yield deck.pop()
+            yield card
 
 
 class Release(NamedTuple):

@@ -13,10 +13,10 @@ from itertools import count, islice
 import trio
 from msgspec.structs import replace
 
+from harness.randomness import deck
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.faults.file_damage import snapshots_of
 from harness.simulation.runtime.scheduler import wait_out
-from harness.simulation.workloads.api.caller import deck
 from harness.simulation.workloads.state.bare_nodes import LATENCY_S, MAX_DURATION_S, Route, direct, eventually
 from harness.simulation.workloads.state.compared_node import (
     PADDING,

@@ -17,9 +17,9 @@ from itertools import count, islice
 from pathlib import Path
 from typing import Any, TypeAlias
 
+from harness.randomness import deck
 from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.databases import CORRUPT, FULL, NO_MEMORY
-from harness.simulation.workloads.api.caller import deck
 from harness.simulation.workloads.state import costs, exports, queries, restarts, searches
 from harness.simulation.workloads.state.costs import Member
 from harness.simulation.workloads.state.exports import Exports

@@ -19,11 +19,11 @@ from unittest.mock import patch
 import trio
 
 from harness.chat.replay.specified_log import execute
+from harness.randomness import deck
 from harness.simulation.call_sites import Arming, CallSites
 from harness.simulation.cluster.databases import CORRUPT, ERRORS, FAILED_SYNC, FULL, Databases
 from harness.simulation.cluster.state_machine_process import SimulatedProcess
 from harness.simulation.faults.file_damage import segments_of, snapshots_of
-from harness.simulation.workloads.api.caller import deck
 from harness.simulation.workloads.state.bare_nodes import MAX_DURATION_S, BareNode, eventually
 from harness.simulation.workloads.state.history import History, marker, markers_in, markers_in_index
 from harness.simulation.workloads.state.restarts import run_script

@@ -20,6 +20,7 @@ from typing import Any, Generic, TypeVar
 
 import trio
 
+from harness.randomness import deck
 from harness.simulation.call_sites import CallSites
 from harness.simulation.disk import TEAR_BYTES, SimulatedDisk
 from harness.simulation.failing_disk import FailedCall, FailingDisk
@@ -146,7 +147,7 @@ class Rig:
         self.steps: deque[str] = deque(maxlen=SHOWN_STEPS)
         self._config = workload.cluster.machines[1].config()
         self._crash = ""
-        self._decks: dict[str, list[Any]] = {}
+        self._decks: dict[tuple[str, int], Iterator[int]] = {}
 
     def config(self, identity: Identity, **options: object) -> NodeConfig:
         values = {"cluster": identity.cluster, "node_id": identity.node_id, "data_dir": DIRECTORY, "trace_file": None}
@@ -156,12 +157,10 @@ class Rig:
         self.steps.append(step)
         self.journal.digest.update(step.encode())
 
-    def deal(self, deck: str, cards: Sequence[T]) -> T:
+    def deal(self, name: str, cards: Sequence[T]) -> T:
         """Return each of ``cards`` once, in random order, before any is repeated."""
-        if not self._decks.get(deck):
-            self._decks[deck] = self.random.sample(range(len(cards)), len(cards))
-        position: int = self._decks[deck].pop()
-        return cards[position]
+        positions = self._decks.setdefault((name, len(cards)), deck(self.random, range(len(cards))))
+        return cards[next(positions)]
 
     def pick(self, weights: Mapping[T, int]) -> T:
         return self.random.choices(list(weights), list(weights.values()))[0]
