@@ -6,14 +6,19 @@ loss, with its name. Entries that are read back are those that were written. Fil
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
+from harness.simulation.checks.node.watch import intercept
 from harness.simulation.checks.stored_log import LogState, Record, read_segments, state_of
 from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.supervisor import EXIT_S, Supervisor
 from impl.node.disk_watchdog import DISK_HUNG, HANG_CHECKS
 from impl.raft import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Persisted, Tick
 from impl.raft.leader import STALLED_ELECTION_TIMEOUTS
 from impl.raft.messages import Base, HardState
+from impl.storage.errors import StorageFailed
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.snapshots import snapshot_name
 
@@ -31,13 +36,14 @@ HANG_NOTICED = "hung disk noticed"
 COVERAGE = (STEPPED_DOWN, HANG_NOTICED)
 
 
-def check_storage(cluster: SimulatedCluster, journal: Journal) -> None:
+def check_storage(cluster: SimulatedCluster, supervisor: Supervisor, journal: Journal) -> None:
     """Observe every process that starts from now on."""
-    cluster.on_start.append(lambda process: _NodeStorage(process, journal).observe())
+    cluster.on_start.append(lambda process: _NodeStorage(process, supervisor, journal).observe())
 
 
 class _NodeStorage:
-    def __init__(self, process: NodeProcess, journal: Journal) -> None:
+    def __init__(self, process: NodeProcess, supervisor: Supervisor, journal: Journal) -> None:
+        self._supervisor = supervisor
         self._process = process
         self._disk = process.machine.disk
         self._raft = process.node.raft
@@ -60,6 +66,7 @@ class _NodeStorage:
         if recovered != in_memory or any(log.term_at(entry.index) != entry.term for entry in stored.entries):
             self._fail("log-durability", f"starts with {recovered}, but its disk durably holds {stored}")
         self._raft.driver.on_step.append(self._step)
+        intercept(self._raft.log_reader.wal, "read", self._read)
 
     def _fail(self, name: str, detail: str) -> None:
         self._journal.fail(name, f"node {self._process.node_id} {detail}")
@@ -114,6 +121,24 @@ class _NodeStorage:
         # A newer snapshot or a fault may have removed it meanwhile.
         if self._disk.exists(path) and not self._disk.is_durable(path):
             self._fail("snapshot-durability", f"relies on its snapshot at entry {base.index}, which is not durable")
+
+    def _read(self, read: Callable[..., object], first: int, last: int, **options: object) -> object:
+        """Require that a failed read of the log stops the node, unless its entries are compacted when it returns."""
+        process = self._process
+        machine = process.machine
+
+        def judge() -> None:
+            if first > self._latest.base.index:
+                self._supervisor.require_exit(process, EXIT_S, "survived-disk-error", f"a failed read of entry {first}")
+
+        try:
+            return read(first, last, **options)
+        except StorageFailed as failure:
+            if any(failed.error is failure.error for failed in process.disk.failed_calls):
+                latency_s = machine.cluster.disk_latency_s + machine.extra_disk_latency_s
+                returned_s = max(process.clock.now, machine.disk_hangs_until_s) + latency_s
+                process.clock.call_at(returned_s, process.when_idle, judge)
+            raise
 
     def _check_loaded(self, event: Loaded) -> None:
         needed = tuple(entry for entry in event.entries if entry.index > self._latest.base.index)

@@ -24,6 +24,15 @@ class Record(NamedTuple):
     entries: tuple[Entry, ...] = ()
     base: Base | None = None
 
+    def __str__(self) -> str:
+        parts = []
+        if self.hard_state is not None:
+            parts.append(f"term {self.hard_state.term}, vote {self.hard_state.voted_for}")
+        if base := self.base:
+            parts.append(f"base {base.index} of term {base.term} and configuration {base.configuration_index}")
+        parts += [f"entry {entry.index} of term {entry.term}" for entry in self.entries]
+        return f"a record with {', '.join(parts) or 'no content'}"
+
 
 class LogState(NamedTuple):
     """The content of a log."""

@@ -19,8 +19,9 @@ from harness.simulation.cluster.supervisor import EXIT_S
 from harness.simulation.faults.injection import FaultKinds, Injection
 from impl.node.disk_io import RETRY_S
 from impl.runtime import log_events
+from impl.storage.recovery import read_extent
 
-OPTIONAL_CALLS = ("disk.file_id", "disk.file_size", "disk.list_directory", "disk.remove", "disk.close")
+OPTIONAL_CALLS = ("disk.file_id", "disk.file_size", "disk.list_directory", "disk.remove", "disk.truncate", "disk.close")
 """The calls that are also used to poll or to clean up, where a node may ignore their errors."""
 
 READS = ("disk.read", "disk.list_directory", "disk.file_size")
@@ -50,7 +51,9 @@ def _note_error(injection: Injection, injected: InjectedError) -> None:
     injection.count()
 
     is_failure = injected.call.startswith("disk.") and injected.call not in OPTIONAL_CALLS
-    if is_failure or injected.call == "space.sync_directory":
+    # A compaction may overtake a read of the log, so ``checks.storage`` judges that one.
+    is_log_read = injected.site.startswith(read_extent.__name__) and process.server is not None
+    if (is_failure and not is_log_read) or injected.call == "space.sync_directory":
         injection.supervisor.require_exit(process, EXIT_S, "survived-disk-error", cause)
     else:
         # The node may retry later, or raise an alarm until its next check.

@@ -7,6 +7,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
+import trio
 
 from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.faults import FAULT_KINDS
@@ -14,9 +15,10 @@ from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.failing_disk import ERRORS, FailingDisk, FailingFile
-from harness.simulation.runtime.scheduler import Process, VirtualClock
+from harness.simulation.runtime.scheduler import Process, VirtualClock, run_deterministically
 from impl.node.disk_watchdog import WatchedWorker
 from impl.node.environment import Environment
+from impl.node.log_reader import LogReader
 from impl.storage.checksummed_file import read_if_exists
 from impl.storage.disk import Disk, DiskFile, find_file
 from impl.storage.errors import StorageFailed
@@ -71,6 +73,29 @@ def test_rare_site_fails_about_as_often_as_frequent_one_and_gets_every_error():
     assert {error.error for error in arming.errors if error.site == "read_if_exists"} == {*ERRORS["read_file"].failures}
 
 
+PRODUCT = """
+def command(run):
+    return run()
+
+def read_all(draw):
+    return [draw("disk.read", ["EIO"]) for _ in range(50)]
+"""
+
+
+def test_site_depends_on_neither_the_command_that_runs_it_nor_the_python_version():
+    product = {"__name__": "impl.example"}
+    exec(PRODUCT, product)
+    clock = VirtualClock()
+    sites = CallSites()
+
+    async def main():
+        with Process(clock, "a").entered(), sites.arming("a", "disk", Random(1)) as arming:
+            product["read_all"](sites.draw)
+        return [error.site for error in arming.errors]
+
+    assert product["command"](lambda: run_deterministically(main, clock, 1)) == ["read_all"]
+
+
 def outcome_of(*faults, duration_s=1.0):
     options = {"tick_ms": 50, "heartbeat_ticks": 2, "election_ticks": 6, "snapshot_entries": 4}
     limits = {"disk_check_s": 0.05}
@@ -101,3 +126,16 @@ def test_broken_promise_of_storage_is_found(monkeypatch, owner, method, faults, 
     monkeypatch.setattr("harness.simulation.checks.recovery.TRIAL_RATE", 0)
     monkeypatch.setattr(owner, method, lambda *_: None)
     assert phrase in outcome_of(*faults, duration_s=2.0).failure.detail
+
+
+@pytest.mark.long
+def test_ignored_failure_of_a_log_read_is_found(monkeypatch):
+    async def run(self):
+        while True:
+            await trio.sleep(0.02)
+            with suppress(StorageFailed):
+                self.wal.read(1, 1)
+
+    monkeypatch.setattr(LogReader, "run", run)
+    plan = Plan(seed=1, duration_s=2.0, voters=1, clients=1, faults=(Fault("read-error", 0.0, 1.0),))
+    assert "after a failed read of entry 1" in run_plan(plan).failure.detail

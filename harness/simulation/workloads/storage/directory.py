@@ -17,16 +17,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from harness.simulation.failing_disk import FailedCall
-from harness.simulation.workloads.storage.rig import (
-    DIRECTORY,
-    KILL,
-    POWER_LOSS,
-    Rig,
-    require,
-    require_equal,
-    snapshot_as_machine,
-    substituted,
-)
+from harness.simulation.workloads.storage.promises import require, require_equal
+from harness.simulation.workloads.storage.rig import DIRECTORY, KILL, POWER_LOSS, Rig, snapshot_as_machine, substituted
 from harness.simulation.workloads.storage.snapshot_files import spoiled
 from impl.node.data_directory import OpenDirectory, open_directory
 from impl.raft.configuration import initial_configuration
@@ -137,7 +129,9 @@ class _DirectoryRound:
         while True:
             rig.restart(crash)
             before = rig.files()
-            attempt = rig.attempt("open", self._open_as)
+            # Until one start has succeeded, a power loss can undo a formatting that missed its last sync.
+            is_formatted = rig.disk.files(DIRECTORY, durable=True).keys() & {"identity", "identity.copy"}
+            attempt = rig.attempt("open", self._open_as, has_faults=bool(is_formatted))
             if attempt.value is not None:
                 break
             if not attempt.has_crashed:
@@ -217,6 +211,7 @@ class _DirectoryRound:
     def _reopen_formatted(self) -> None:
         """Open a new directory, whose formatting may have been killed just before its last sync, and use its log."""
         self._reopen(KILL)
+        self._require_durable(DIRECTORY)
         opened = self._opened
         require(not opened.entries and not opened.hard_state.term, "a new log is not empty")
         require_equal("the size of a new log", opened.wal.statistics().allocated_bytes, LIMITS.segment_bytes)
@@ -275,9 +270,8 @@ class _DirectoryRound:
         rig = self._rig
         pins = self._opened.pins
         number = self._random.randrange(1, 100)
-        match name := rig.deal(
-            "change", ("versions", "addresses", "is_superseded", "has_accounts", *["integrity"] * 2)
-        ):
+        name = rig.deal("change", ("versions", "addresses", "is_superseded", "has_accounts", "integrity", "integrity"))
+        match name:
             case "versions":
                 versions = (PeerVersion(4, 1, number, 6, 5, False),)
                 self._change(name, versions, partial(pins.set_versions, versions), "pins")

@@ -12,18 +12,9 @@ from functools import partial
 import msgspec
 
 from harness.simulation.checks.stored_log import FRAME_HEADER, Frame, LogState, Record, Segment, read_segments, state_of
+from harness.simulation.workloads.storage.promises import require, require_equal, require_within
 from harness.simulation.workloads.storage.records import FRAME_MAGIC, KINDS, draw_near_miss, draw_record
-from harness.simulation.workloads.storage.rig import (
-    DIRECTORY,
-    FINE_TEAR,
-    SECTORS,
-    Attempt,
-    Rig,
-    require,
-    require_equal,
-    require_within,
-    substituted,
-)
+from harness.simulation.workloads.storage.rig import DIRECTORY, FINE_TEAR, SECTORS, Attempt, Rig, substituted
 from impl.raft.log import ENTRY_OVERHEAD_BYTES, RaftLog
 from impl.raft.messages import CONFIGURATION, Base, Entry, HardState
 from impl.storage import codec, reserved_space, wal

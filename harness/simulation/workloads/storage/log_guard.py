@@ -17,7 +17,8 @@ from msgspec.msgpack import decode, encode
 from msgspec.structs import replace
 
 from harness.simulation.checks.stored_log import LogState, Record
-from harness.simulation.workloads.storage.rig import DIRECTORY, POWER_LOSS, Rig, require, require_equal
+from harness.simulation.workloads.storage.promises import require, require_equal
+from harness.simulation.workloads.storage.rig import DIRECTORY, POWER_LOSS, Rig
 from impl.node import log_guard
 from impl.node.alarms import Alarms
 from impl.node.log_guard import FENCED_PERIOD_S, MARK_PERIOD_S, LogGuard

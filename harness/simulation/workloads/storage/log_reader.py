@@ -13,8 +13,9 @@ from typing import Any, TypeVar
 import trio
 
 from harness.simulation.checks.stored_log import LogState, Record
+from harness.simulation.workloads.storage.promises import require, require_equal
 from harness.simulation.workloads.storage.records import base_at, draw_record
-from harness.simulation.workloads.storage.rig import DIRECTORY, HOST, Rig, require, require_equal
+from harness.simulation.workloads.storage.rig import DIRECTORY, HOST, Rig
 from impl.node.log_reader import LogReader
 from impl.raft.events import Loaded
 from impl.raft.messages import Entry

@@ -19,16 +19,9 @@ from msgspec.structs import replace
 from harness.simulation.checks.stored_log import FRAME_HEADER, LogState, read_segments, state_of
 from harness.simulation.workloads.storage import log_damage, snapshot_files
 from harness.simulation.workloads.storage.log_damage import Remains
+from harness.simulation.workloads.storage.promises import require, require_equal, require_within
 from harness.simulation.workloads.storage.records import APPEND_ONLY_KINDS, KINDS, base_at, draw_record
-from harness.simulation.workloads.storage.rig import (
-    DIRECTORY,
-    Rig,
-    require,
-    require_equal,
-    require_within,
-    snapshot_as_machine,
-    substituted,
-)
+from harness.simulation.workloads.storage.rig import DIRECTORY, SECTORS, Rig, snapshot_as_machine, substituted
 from impl.node.data_directory import OpenDirectory, open_directory
 from impl.node.log_repair import LogRepair, StoredState
 from impl.raft.configuration import initial_configuration
@@ -113,9 +106,8 @@ class _History:
         wal.close()
 
     def restore(self) -> None:
-        self.rig.steps.clear()
+        self.rig.begin(self._disk.crash(self.rig.random, SECTORS))
         self.rig.note(f"a log has {self.state}")
-        self.rig.use(self._disk.crash(self.rig.random, (512,)))
         self.rig.disk.put(DIRECTORY / "log.synced", self._marker)
 
     def snapshot_file(self, base: Base) -> bytes:
@@ -182,7 +174,7 @@ class _History:
         forgery: dict[str, Any] = rig.deal(
             "frame", ({"field": 3}, {"field": 4}, {"body": msgspec.msgpack.encode(invalid)})
         )
-        rig.note(f"the last frame is replaced: {forgery}")
+        rig.note("the last frame is replaced with one that does not continue the log")
         rig.disk.put(path, log_damage.with_frame(segment, frame, **forgery))
         self.require_damage_at(segment.name, frame.offset)
 
@@ -413,7 +405,8 @@ class _Repair:
 
     def _check_refusal(self, error: Exception | None) -> None:
         self._rig.journal.coverage["storage: repair refused"] += 1
-        require(self._is_on_its_own and not self._keeps_log(), f"a node that can be repaired is refused: {error}")
+        refusal = f"is refused with {type(error).__name__}"
+        require(self._is_on_its_own and not self._keeps_log(), f"a node that can be repaired {refusal}")
         require(self._files.items() <= self._rig.files().items(), "a refused repair has changed the log")
         if self._is_loss_unbounded or (self._is_state_ahead and not self._for_backup):
             return
@@ -424,14 +417,14 @@ class _Repair:
         for start in starts:
             last_index = start.index + len(self._remains.proven_after(start, is_append_only=self._is_sole_voter))
             is_complete = last_index >= max(self._remains.last_index, self._applied.index)
-            require(not is_complete, f"everything from entry {start.index} on is intact, but it refuses: {error}")
+            require(not is_complete, f"everything from entry {start.index} on is intact, but the node {refusal}")
 
     def _check_new_log(self, opened: OpenDirectory[Any]) -> None:
         history = self._history
         remains = self._remains
         state = history.durable_state(opened)
         if state.base != self._snapshot:
-            require(self._may_export, f"the new log starts at {state.base} and not at {self._snapshot}")
+            require(self._may_export, f"the new log starts at {state.base.index} with a state that it may not export")
             index, configuration = remains.configuration_at(self._applied.index, self._snapshot)
             exported = replace(self._applied, configuration=configuration, configuration_index=index)
             require_equal("the base of the exported state", state.base, exported)

@@ -7,8 +7,9 @@ wherever the boundaries of sectors fall, and as damaged if nothing in it looks u
 from __future__ import annotations
 
 from harness.simulation.checks.stored_log import FRAME_HEADER, LogState, Record
+from harness.simulation.workloads.storage.promises import BrokenPromise, require
 from harness.simulation.workloads.storage.records import draw_near_miss, draw_record
-from harness.simulation.workloads.storage.rig import Rig, Violation, require
+from harness.simulation.workloads.storage.rig import Rig
 from harness.simulation.workloads.storage.snapshot_files import flipped
 from impl.storage.codec import encode_frame
 from impl.storage.record_validation import Discontinuity, LogEnd
@@ -47,10 +48,10 @@ def _validate_records(rig: Rig) -> None:
             record = draw_near_miss(rig.random, state)
             is_valid = state.may_become(state.after(record))
             drops = _drops(state, record)
-            if _accepts(whole, record, drops=drops) != is_valid or (
-                is_valid and not _accepts(resumed, record, drops=drops)
-            ):
-                raise Violation(f"a log with {state} {'refuses' if is_valid else 'accepts'} {record}")
+            if is_valid and not all(_accepts(end, record, drops=drops) for end in (whole, resumed)):
+                raise BrokenPromise(f"a log with {state} refuses {record}")
+            if not is_valid and _accepts(whole, record, drops=drops):
+                raise BrokenPromise(f"a log with {state} accepts {record}")
             if record.base is not None:
                 require(not _accepts(whole, record, drops=not drops), "a record may lie about dropping the log")
             if is_valid:

@@ -15,16 +15,9 @@ from typing import Any
 import trio
 
 from harness.simulation.checks.stored_log import LogState, Record, read_segments, state_of
+from harness.simulation.workloads.storage.promises import require, require_equal, require_within
 from harness.simulation.workloads.storage.records import KINDS, base_at, draw_record
-from harness.simulation.workloads.storage.rig import (
-    DIRECTORY,
-    HOST,
-    Rig,
-    check_named_error,
-    require,
-    require_equal,
-    require_within,
-)
+from harness.simulation.workloads.storage.rig import DIRECTORY, HOST, Rig, check_named_error
 from harness.simulation.workloads.storage.threads import LATENCY_S, Threads
 from impl.node.alarms import Alarms
 from impl.node.disk_io import HANGS_AFTER_S, RETRY_S, DiskMonitor

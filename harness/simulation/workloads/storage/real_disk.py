@@ -17,7 +17,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from harness.simulation.workloads.storage.rig import HOST, Rig, require, require_equal, substituted
+from harness.simulation.workloads.storage.promises import require, require_equal
+from harness.simulation.workloads.storage.rig import HOST, Rig, substituted
 from impl.storage import disk as disk_module
 from impl.storage.disk import AlreadyLocked, Disk, RealDisk, find_file, sync_output_directory
 

@@ -7,28 +7,27 @@ faults move on to ever rarer code.
 from __future__ import annotations
 
 import errno
-import traceback
-from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
-from reprlib import Repr
 from types import ModuleType
 from typing import Any, Generic, TypeVar
 
 import trio
 
 from harness.randomness import deck
-from harness.simulation.call_sites import CallSites
+from harness.simulation.call_sites import CallSites, InjectedError
 from harness.simulation.disk import TEAR_BYTES, SimulatedDisk
 from harness.simulation.failing_disk import FailedCall, FailingDisk
 from harness.simulation.runtime.scheduler import Process
+from harness.simulation.workloads.state.verdict import Steps, Violation
+from harness.simulation.workloads.storage.promises import BrokenPromise, require, require_equal
 from harness.simulation.workloads.workload import Workload
 from impl.runtime.config import NodeConfig
 from impl.runtime.output import leaf_exceptions
-from impl.storage.errors import DiskFull, StorageFailed
+from impl.storage.errors import RECOVERY_ADVICE, DiskFull, StorageFailed
 from impl.storage.identity import Identity
 
 T = TypeVar("T")
@@ -44,7 +43,6 @@ CRASHES = (KILL, POWER_LOSS, FINE_TEAR)
 
 SECTORS = (512,)
 SITE_FRAMES = 4
-SHOWN_STEPS = 8
 
 MAX_VIRTUAL_S = 200.0
 """No round begins later, because the run would be given up before it ends."""
@@ -58,27 +56,6 @@ ADVICE = {
     errno.ENOMEM: "free some memory",
 }
 """What a message must tell the operator. After any other error, it is to check the disk."""
-
-
-class Violation(Exception):
-    """The storage has broken a promise."""
-
-
-def require(condition: object, problem: str) -> None:
-    if not condition:
-        raise Violation(problem)
-
-
-def require_equal(subject: str, actual: object, expected: object) -> None:
-    if actual != expected:
-        brief = Repr()
-        brief.maxother = 200
-        raise Violation(f"{subject} should be {brief.repr(expected)}, but is {brief.repr(actual)}")
-
-
-def require_within(subject: str, actual: float, least: float, most: float) -> None:
-    if not least <= actual <= most:
-        raise Violation(f"{subject} should be from {least:g} to {most:g}, but is {actual:g}")
 
 
 @contextmanager
@@ -144,7 +121,8 @@ class Rig:
         """The messages of the last operation."""
         self.changes: list[tuple[str, Path]] = []
         """The calls with which the last operation has changed the disk."""
-        self.steps: deque[str] = deque(maxlen=SHOWN_STEPS)
+        self.steps = Steps(workload)
+        self._workload = workload
         self._config = workload.cluster.machines[1].config()
         self._crash = ""
         self._decks: dict[tuple[str, int], Iterator[int]] = {}
@@ -154,8 +132,16 @@ class Rig:
         return self._config.model_copy(update=values | options)
 
     def note(self, step: str) -> None:
-        self.steps.append(step)
-        self.journal.digest.update(step.encode())
+        self.steps.note(step)
+
+    def begin(self, disk: SimulatedDisk) -> None:
+        """Start over on a disk to which the earlier steps do not matter."""
+        self.steps = Steps(self._workload)
+        self.use(disk)
+
+    def _note_error(self, injected: InjectedError) -> None:
+        call = injected.call.partition(".")[2] or "a change"
+        self.note(f"{injected.error} at {call} in {injected.site}")
 
     def deal(self, name: str, cards: Sequence[T]) -> T:
         """Return each of ``cards`` once, in random order, before any is repeated."""
@@ -219,11 +205,8 @@ class Rig:
         with ExitStack() as stack:
             if has_faults:
                 calls = self.random.choice(("disk", "space", ("disk", "space"), ("crash", "reorder"), "reorder"))
-                arming = self.call_sites.arming(HOST, calls, self.random, limit=self.random.choice((1, 3)))
-                errors = stack.enter_context(arming).errors
-                stack.callback(
-                    lambda: [self.note(f"{error.error} at {error.call} in {error.site}") for error in errors]
-                )
+                limit = self.random.choice((1, 3))
+                stack.enter_context(self.call_sites.arming(HOST, calls, self.random, self._note_error, limit=limit))
             try:
                 attempt.value = operation()
             except Exception as error:
@@ -245,7 +228,7 @@ class Rig:
         """Check that an operation raises exactly ``kind``, with a message, and changes no file. Return the error."""
         before = self.files()
         error = self.attempt(step, operation, kind, has_faults=False).error
-        require(type(error) is kind and str(error), f"it should be refused with {kind.__name__}, not {error!r}")
+        require(type(error) is kind and str(error), f"it should be refused with {kind.__name__}, not with: {error}")
         require(self.files() | {"lock": b""} == before | {"lock": b""}, "it is refused, but has changed files")
         return error
 
@@ -258,7 +241,7 @@ def check_named_error(error: StorageFailed | DiskFull, calls: Sequence[FailedCal
     """Check that an error names a call that has failed, with its file, and gives the right advice."""
     cause = next((failed for failed in calls if failed.error is error.error), None)
     if cause is None:
-        raise Violation(f"no failed call explains this error: {error}")
+        raise BrokenPromise(f"no failed call explains this error: {error}")
     is_nearby = isinstance(error.file, Path) and {error.file, error.file.parent} & {cause.path, cause.path.parent}
     require(is_nearby and str(error.file) in str(error), f"{cause} is reported for another file: {error}")
     advice = ADVICE.get(cause.error.errno or 0, "check the disk")
@@ -277,14 +260,13 @@ async def run_rounds(name: str, run_round: Callable[[Rig], Awaitable[None] | Non
         await trio.lowlevel.checkpoint()
         if rig.clock.now > MAX_VIRTUAL_S:
             return
-        rig.steps.clear()
-        rig.use(SimulatedDisk(rig.random.getrandbits(32)))
+        rig.begin(SimulatedDisk(rig.random.getrandbits(32)))
         try:
             with rig.process.entered():
                 if (running := run_round(rig)) is not None:
                     await running
         except* Exception as errors:
             error = leaf_exceptions(errors)[0]
-            problem = str(error) if isinstance(error, Violation) else f"it raises {type(error).__name__}: {error}"
-            detail = f"{problem}. The last steps were: {'; '.join(rig.steps)}"
-            workload.journal.fail(name, detail, traceback="".join(traceback.format_exception(error)))
+            problem = str(error) if isinstance(error, BrokenPromise) else f"it raises {type(error).__name__}: {error}"
+            problem = problem.removesuffix(f" {RECOVERY_ADVICE}")
+            rig.steps.fail(Violation(name, problem).with_traceback(error.__traceback__))

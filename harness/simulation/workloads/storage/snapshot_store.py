@@ -14,15 +14,8 @@ from typing import TypeVar
 
 from msgspec.structs import asdict, replace
 
-from harness.simulation.workloads.storage.rig import (
-    DIRECTORY,
-    Attempt,
-    Rig,
-    require,
-    require_equal,
-    require_within,
-    substituted,
-)
+from harness.simulation.workloads.storage.promises import require, require_equal, require_within
+from harness.simulation.workloads.storage.rig import DIRECTORY, Attempt, Rig, substituted
 from harness.simulation.workloads.storage.snapshot_files import encode, intact_bytes, name_of, spoiled
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.configuration import initial_configuration
@@ -155,7 +148,8 @@ class _StoreRound:
                 pass
         if attempt.must_restart or len(attempt.failed_calls) > 1:
             self._restart()
-        files = self._files()
+        # A partial file that could not be removed is resumed as after a restart.
+        files = [name for name in self._files() if not attempt.has_failed("remove", name)]
         self._received_bytes = {name: size for name, size in self._received_bytes.items() if name in files}
         return attempt
 

@@ -15,7 +15,8 @@ from types import SimpleNamespace
 
 import trio
 
-from harness.simulation.workloads.storage.rig import Rig, require, substituted
+from harness.simulation.workloads.storage.promises import require
+from harness.simulation.workloads.storage.rig import Rig, substituted
 from impl.node import worker_thread
 
 LATENCY_S = 0.0005

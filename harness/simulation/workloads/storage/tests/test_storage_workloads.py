@@ -2,14 +2,17 @@
 
 import pytest
 
+from harness.simulation.checks.stored_log import LogState
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.themes.storage import FILE_ROUNDS, LOG_ROUNDS, SLOW_TICKS
 from harness.simulation.workloads.storage.kinds import KINDS
+from harness.simulation.workloads.storage.promises import BrokenPromise, require_equal
 from impl.node import data_directory
 from impl.node.disk_watchdog import WatchedWorker
 from impl.node.log_guard import LogGuard
 from impl.node.log_reader import LogReader
+from impl.raft.messages import Entry
 from impl.storage.disk import RealFile
 from impl.storage.record_validation import LogEnd
 from impl.storage.salvage import Salvage
@@ -50,3 +53,20 @@ def test_workload_finds_injected_bug(name):
         failure = run_plan(plan).failure
     assert failure.property == name
     assert phrase in failure.detail
+    assert len(failure.detail) < 250
+
+
+@pytest.mark.parametrize(
+    ("entry", "sentence"),
+    [
+        (Entry(1, 1, bytes(998) + b"?"), "byte 998 of the payload of item 1 of the entries of the log is wrong"),
+        (
+            Entry(1, 1, bytes(50)),
+            "the payload of item 1 of the entries of the log should be 999 bytes, but is 50 bytes",
+        ),
+    ],
+)
+def test_difference_is_named_without_printing_payloads(entry, sentence):
+    with pytest.raises(BrokenPromise) as raised:
+        require_equal("the log", LogState(entries=(entry,)), LogState(entries=(Entry(1, 1, bytes(999)),)))
+    assert str(raised.value) == sentence
