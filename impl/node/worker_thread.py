@@ -71,14 +71,14 @@ class WorkerThread(Worker):
 
     async def result(self) -> Any:
         """Wait for the call started by ``begin`` to finish, and return its result or raise its exception."""
-        done = self._is_done or await self._wait_for_start()
         try:
+            done = self._is_done or await self._wait_for_start()
             await done.wait()
         except trio.Cancelled:
             # The caller may go on to close what the running call uses, so give the call time to finish.
-            if self._is_busy:
+            if self._is_busy and self._is_done is not None:
                 with trio.move_on_after(self._cancel_timeout_s, shield=True):
-                    await done.wait()
+                    await self._is_done.wait()
                     self._consume_signal()
             raise
         self._consume_signal()

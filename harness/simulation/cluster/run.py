@@ -155,7 +155,7 @@ class Simulation:
         check_components(cluster, self._raft, self.journal)
         self._peer_links = PeerLinks(cluster, self.journal)
         SnapshotChecks(cluster, self.journal)
-        check_storage(cluster, self.journal)
+        check_storage(cluster, self.nemesis.supervisor, self.journal)
         self._trials = RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
         observe_membership(cluster, self.journal)
         Statuses(cluster, self.journal)

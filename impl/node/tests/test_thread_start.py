@@ -1,8 +1,11 @@
 """Real threads that cannot start at first."""
 
 import threading
+from unittest.mock import patch
 
 import pytest
+import trio
+import trio.testing
 from trio._core._thread_cache import THREAD_CACHE
 
 from impl.node import low_priority_thread, thread_start
@@ -36,3 +39,23 @@ async def test_call_runs_once_when_its_thread_can_start(kind, monkeypatch):
 async def test_runtime_error_of_the_function_is_not_retried():
     with pytest.raises(RuntimeError, match="release unlocked lock"):
         await ThreadPool(1)(threading.Lock().release)
+
+
+async def test_canceled_wait_for_a_thread_outlasts_the_call_that_has_started_it(monkeypatch):
+    monkeypatch.setattr(thread_start, "RETRY_S", 60)
+    worker = WorkerThread("test")
+    may_end = threading.Event()
+    async with trio.open_nursery() as nursery:
+        with patch.object(threading.Thread, "start", side_effect=RuntimeError("can't start new thread")):
+            nursery.start_soon(worker.result)
+            await trio.testing.wait_all_tasks_blocked()
+
+        worker.begin(may_end.wait)
+        nursery.cancel_scope.cancel()
+        with trio.CancelScope(shield=True):
+            await trio.testing.wait_all_tasks_blocked()
+        is_waiting = bool(nursery.child_tasks)
+        may_end.set()
+
+    worker.close()
+    assert is_waiting
