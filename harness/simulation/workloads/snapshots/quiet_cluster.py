@@ -102,7 +102,8 @@ class QuietCluster:
         is_durable = machine.disk.is_durable(FOLDER / snapshot_name(event.snapshot))
         self.require(is_durable, "snapshot-durability", machine, f"compacts its log before snapshot {index} is durable")
 
-        entries = index - self._bases[process]
+        # A comparison that began just before the snapshot became due gives one of an earlier entry.
+        entries = process.node.raft.applier.applied_index - self._bases[process]
         has_cause = entries >= self.config.snapshot_entries or machine in self.needs_snapshot
         self.require(has_cause, "needless-snapshot", machine, f"takes a snapshot only {entries} entries after the last")
         self._bases[process] = index

@@ -81,11 +81,11 @@ def quiet_plan(seed: int, steps: int, keep_entries: int) -> Plan:
 
 
 async def _leave_behind(quiet: QuietCluster, *, later_entries: int = 0) -> None:
-    """Let the leader compact entries that the follower lacks."""
+    """Let the leader compact entries that the follower lacks, and commit ``later_entries`` after its snapshot."""
     log = running(quiet.leader).node.raft.driver.core.log
     last_index = log.last_index
     with quiet.severed(quiet.follower):
-        while log.base.index <= last_index:
+        while log.base.index <= last_index or quiet.backlog(quiet.leader):
             running(quiet.leader).node.raft.on_loss(quiet.follower.node_id)
             await quiet.write_until_snapshot(quiet.leader)
             await trio.sleep(0.01)
