@@ -213,7 +213,7 @@ class NodeServer:
             )
         )
         make_id = request_ids(environment.entropy)
-        self._fast_path = FastPath(
+        self.fast_path = FastPath(
             node, request_timeout_s=timeout_s, make_id=make_id, authenticator=authenticator, quotas=quotas
         )
 
@@ -225,7 +225,7 @@ class NodeServer:
         serve_http = partial(
             serve,
             limits=node.raft.limits,
-            fast_path=self._fast_path,
+            fast_path=self.fast_path,
             https=self.https,
             proxies=node.config.proxies,
             open_files=self._environment.open_files,

@@ -15,6 +15,7 @@ from typing import Any
 from harness.chat.replay.differences import shortened
 from harness.chat.replay.specified_log import CommittedWrite
 from harness.simulation.checks.committed_log import CommittedLog
+from harness.simulation.checks.node.watch import Watch, intercept
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
 from impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
@@ -95,17 +96,14 @@ class _DispatcherCheck:
         self._tracked: dict[Subscriber, _Tracked] = {}
         self._applied = 0  # the last entry that the node has reported as applied
         self._settled = 0  # the same when the node was last idle
-        self._is_check_due = False
         self._read_from_queues = 0
         self._fallen_behind = 0
 
-        dispatcher = self._dispatcher
-        vars(dispatcher).update(
-            subscribe=partial(self._subscribe, dispatcher.subscribe),
-            fall_behind=partial(self._fall_behind, dispatcher.fall_behind),
-        )
-        driver = process.node.raft.driver
-        vars(driver).update(applied=partial(self._note_applied, driver.applied))  # follows entries and snapshots
+        self._watch = Watch(f"the dispatcher of node {process.node_id}", process, journal)
+        self._watch.inspections.append(self._check_idle)
+        intercept(self._dispatcher, "subscribe", self._subscribe)
+        intercept(self._dispatcher, "fall_behind", self._fall_behind)
+        intercept(process.node.raft.driver, "applied", self._note_applied)  # follows entries and snapshots
 
     def _fail(self, text: str, tracked: _Tracked | None = None) -> None:
         process = self._process
@@ -117,9 +115,8 @@ class _DispatcherCheck:
             subject = f"a subscriber of user {tracked.user_id} at position {tracked.position}"
         detail = f"on node {process.node_id}, which has applied entry {self._applied}, {subject} {text}"
         requests = self._log.requests_for(self._log.writes_at(self._applied)[:1])
-        last = Event(
-            process.clock.now, "node", f"node {process.node_id} has applied entry {self._applied}", (process.node_id,)
-        )
+        progress = f"node {process.node_id} has applied entry {self._applied}"
+        last = Event(process.clock.now, "node", progress, (process.node_id,))
         self._journal.fail("dispatcher", shortened(detail, 400), (*requests, last))
 
     def _subscribe(self, subscribe: Callable[..., Subscriber], user_id: int, **options: Any) -> Subscriber:
@@ -134,9 +131,8 @@ class _DispatcherCheck:
             first_index=self._log.last_index,
         )
         self._tracked[subscriber] = tracked
-        vars(subscriber).update(
-            read=partial(self._read, tracked, subscriber.read), close=partial(self._close, tracked, subscriber.close)
-        )
+        intercept(subscriber, "read", partial(self._read, tracked))
+        intercept(subscriber, "close", partial(self._close, tracked))
         if self._dispatcher.close_reason and not subscriber.end_reason:
             self._fail("is accepted although the node is stopping", tracked)
         return subscriber
@@ -144,7 +140,7 @@ class _DispatcherCheck:
     def _close(self, tracked: _Tracked, close: Callable[[], None]) -> None:
         close()
         self._tracked.pop(tracked.subscriber, None)
-        self._check_soon()
+        self._watch.touch()
 
     def _fall_behind(self, fall_behind: Callable[[Subscriber], None], subscriber: Subscriber) -> None:
         if subscriber.is_live:
@@ -185,7 +181,7 @@ class _DispatcherCheck:
 
         tracked.position = subscriber.position
         if not was_live:
-            self._check_soon()
+            self._watch.touch()
         return result
 
     def _states_from(self, lowest: int) -> Iterator[State]:
@@ -247,16 +243,10 @@ class _DispatcherCheck:
     def _note_applied(self, applied: Callable[[int], None], index: int) -> None:
         self._applied = index
         if self._tracked:
-            self._check_soon()
+            self._watch.touch()
         applied(index)
 
-    def _check_soon(self) -> None:
-        if not self._is_check_due:
-            self._is_check_due = True
-            self._process.when_idle(self._check_idle)
-
     def _check_idle(self) -> None:
-        self._is_check_due = False
         if self._applied > self._log.last_index:
             return  # the log stops at the first failure
         self._settled = self._applied
@@ -282,10 +272,10 @@ class _DispatcherCheck:
 
         due = len(self._due(tracked, state))
         queued = subscriber.queued_messages
-        if not due <= queued <= due + len(self._deleted) or {subscriber.is_readable, subscriber.has_more} != {
-            queued > 0
-        }:
-            self._fail(f"has {queued} messages in its queue, or denies that, while {due} are due", tracked)
+        if not due <= queued <= due + len(self._deleted):
+            self._fail(f"has {queued} messages in its queue, while {due} are due", tracked)
+        if subscriber.is_readable != (queued > 0) or subscriber.has_more != (queued > 0):
+            self._fail(f"has {queued} messages in its queue, but misreports whether it can read", tracked)
 
         if tracked.is_expired(state):
             now_s = self._process.clock.now

@@ -2,8 +2,9 @@
 
 - Each 429, 500, 503 and 504 repeats what the node or a quota said, or has a cause in the HTTP layer itself.
 - The request is charged its price, to its own client, and counts as in flight while it runs.
-- The node is called in the caller's session, with the requested consistency and the time that remains.
+- The node is called as the caller and in its session, with the requested consistency and the time that remains.
 - A token is trusted no longer than the cache allows, and its use is recorded once an hour.
+- A request with the extension ``is_plain`` takes the fast path, unless its token must be looked up.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from harness.chat.replay.api_model import CHECKED_PASSWORDS, NEW_PASSWORDS, Json
 from harness.simulation.checks import request_costs as costs
 from harness.simulation.checks.api_contract import parameter_names
 from harness.simulation.checks.quotas import ROUNDING_S, Allowance, QuotaCheck
-from harness.simulation.checks.request_work import Admission, Call, Charge, Obstacle, RequestWork, Step
+from harness.simulation.checks.request_work import Admission, Call, Charge, Fallback, Obstacle, RequestWork, Step
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.faults.service_errors import InjectedBug
@@ -116,6 +117,10 @@ class HttpLayerCheck:
 
         if question.operation.admin_only and question.operation.method != "GET" and response.is_success:
             yield from (("service-call", text) for text in _authorization_errors(served))
+
+        is_plain = question.request.extensions.get("is_plain") and response.is_success and not served.lookups
+        if is_plain and any(isinstance(step, Fallback) for step in served.steps):
+            yield "fast-path", "leaves a request in its plain form to the application, which takes ten times as long"
 
         yield from (("request-cost", text) for text in self._cost_errors(served))
         if served.calls and not question.request.extensions.get("is_invalid"):
@@ -253,6 +258,8 @@ class HttpLayerCheck:
             name = type(call.commands[0]).__name__
             if call.session_id != question.session_id and name != "SearchQuery":  # which follows ``MaySearch``
                 yield f"executes {name} outside of the caller's session"
+            if _names_user(question) and getattr(call.commands[0], "actor", question.actor) != question.actor:
+                yield f"executes {name} as another user than the caller"
             if call.consistency != consistency and not is_local:
                 yield f"executes {name} as {call.consistency} instead of {consistency}"
             if call.weight < self._least_weight(served, call):
@@ -354,6 +361,12 @@ def _cost_of(call: Call) -> int:
     return sum(costs.message_cost(send.text) for send in call.commands)
 
 
+def _names_user(question: Question) -> bool:
+    if question.session_id:
+        return True
+    return USER_HEADER in question.request.headers and USER_HEADER in parameter_names(question.operation)
+
+
 def _client_of(served: _Served) -> str:
     """Name the client whose quota a request uses. Raises one of ``Question.INVALID`` if that is not certain."""
     question = served.question
@@ -362,7 +375,7 @@ def _client_of(served: _Served) -> str:
         return f"session {question.session_id}"
     if question.session_id:
         return f"user {question.actor}"
-    if USER_HEADER in headers and USER_HEADER in parameter_names(question.operation):
+    if _names_user(question):
         return f"user {question.actor} without a token"
     if "X-Forwarded-For" in headers:
         raise ValueError("the address depends on the proxies")

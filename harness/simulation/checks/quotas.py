@@ -9,10 +9,12 @@ from __future__ import annotations
 import math
 from collections import Counter, defaultdict
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from trio.lowlevel import Task, current_task
 
+from harness.simulation.checks.node.watch import Original, Watch, intercept
 from harness.simulation.checks.request_work import Admission, Charge, RequestWork
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
@@ -108,16 +110,15 @@ class QuotaCheck:
 
         quota = process.server.quotas.writes if is_write else process.server.quotas.reads
         self._quota = quota
-        self._real_try_enter = quota.try_enter
-        self._real_enter = quota.enter
-        self._real_leave = quota.leave
-        self._real_take = quota.rate.take
-        vars(quota).update(try_enter=self._try_enter, enter=self._enter, leave=self._leave)
-        vars(quota.rate).update(take=self._take)
+        self._watch = Watch(f"the {self._kind} quota of node {process.node_id}", process, journal)
+        intercept(quota, "try_enter", self._try_enter)
+        intercept(quota, "enter", self._enter)
+        intercept(quota, "leave", self._leave)
+        intercept(quota.rate, "take", self._take)
 
     def _fail(self, text: str) -> None:
         if not self._process.has_ended:
-            self._journal.fail("quota", f"the {self._kind} quota of node {self._process.node_id} {text}")
+            self._journal.fail("quota", f"{self._watch.name} {text}")
 
     def _new_entry(self, client: object, units: int, weight: int) -> _Entry:
         if self._work.weights[current_task()]:
@@ -125,14 +126,14 @@ class QuotaCheck:
         now_s = self._process.clock.now
         return _Entry(Admission(time_s=now_s, is_write=self._is_write, client=client, units=units, weight=weight))
 
-    def _try_enter(self, client: Any, units: int, weight: int) -> bool:
+    def _try_enter(self, try_enter: Original, client: Any, units: int, weight: int) -> bool:
         task = current_task()
         outer = self._entries.get(task)
         entry = outer or self._new_entry(client, units, weight)
         is_blocked = bool(self._queues[client]) or self._in_flight[client] >= self._max_in_flight
 
         self._entries[task] = entry
-        is_admitted = self._real_try_enter(client, units, weight)
+        is_admitted: bool = try_enter(client, units, weight)
         if outer is None:
             del self._entries[task]
 
@@ -151,17 +152,17 @@ class QuotaCheck:
             self._check_soon(client)
         return is_admitted
 
-    async def _enter(self, client: Any, units: int, weight: int, timeout_s: float) -> float:
+    async def _enter(self, enter: Original, client: Any, units: int, weight: int, timeout_s: float) -> float:
         clock = self._process.clock
         entry = self._new_entry(client, units, weight)
         admission = entry.admission
         admission.timeout_s = timeout_s
         self._work.add(admission)
         self._entries[current_task()] = entry
-        clock.call_later(timeout_s + 2 * ROUNDING_S, self._check_soon, client)
+        self._watch.after(_deadline_of(entry) + 2 * ROUNDING_S, partial(self._check_queue, client))
 
         try:
-            reported_s = await self._real_enter(client, units, weight, timeout_s)
+            reported_s: float = await enter(client, units, weight, timeout_s)
         except (Problem, NotDone) as refusal:
             admission.refusal = refusal
             self._check_refusal(entry, refusal)
@@ -197,11 +198,12 @@ class QuotaCheck:
         if entry.denied_s == now_s:
             self._fail("refuses without a pause, so nothing slows a client that ignores refusals")
 
-    def _take(self, client: Any, tokens: int, *, on_credit: bool = False) -> float:
+    def _take(self, take: Original, client: Any, tokens: int, **options: bool) -> float:
+        on_credit = options.get("on_credit", False)
         now_s = self._process.clock.now
         bucket = self._buckets[client]
         due_s = 0.0 if on_credit else bucket.wait_s(tokens, now_s)
-        wait_s = self._real_take(client, tokens, on_credit=True) if on_credit else self._real_take(client, tokens)
+        wait_s: float = take(client, tokens, **options)
         if not math.isclose(wait_s, due_s, abs_tol=ROUNDING_S):
             self._fail(f"grants {tokens} units in {wait_s:.3f} s, but the client has them in {due_s:.3f} s")
         if not wait_s:
@@ -251,8 +253,8 @@ class QuotaCheck:
         entry.has_turn = True
         self._add_weight(client, entry.admission.weight)
 
-    def _leave(self, client: Any, weight: int) -> None:
-        self._real_leave(client, weight)
+    def _leave(self, leave: Original, client: Any, weight: int) -> None:
+        leave(client, weight)
         self._add_weight(client, -weight)
 
     def _add_weight(self, client: object, weight: int) -> None:
@@ -264,7 +266,7 @@ class QuotaCheck:
             self._check_soon(client)
 
     def _check_soon(self, client: object) -> None:
-        self._process.when_idle(lambda: self._check_queue(client))
+        self._watch.after(self._process.clock.now, partial(self._check_queue, client))
 
     def _check_queue(self, client: Any) -> None:
         """Check that no request waits without need or past its deadline, and that the quota reports the truth."""

@@ -1,7 +1,7 @@
 """Records what a node's HTTP layer does for each request: its calls of the chat service, and its use of the quotas.
 
 A connection is served by one task, so the steps that a task takes before it writes to a socket belong to the request
-on that socket. Nothing here depends on how requests are routed.
+on that socket.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import Any, TypeAlias
 
 from trio.lowlevel import Task, current_task
 
+from harness.simulation.checks.node.watch import Original, intercept
 from harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, SimulatedCluster
 from harness.simulation.faults.service_errors import disturbed
 from harness.simulation.runtime.network import Socket
@@ -67,7 +68,14 @@ class Obstacle:
     reason: str
 
 
-Step: TypeAlias = Call | Admission | Charge | Obstacle
+@dataclass(eq=False, kw_only=True)
+class Fallback:
+    """The fast path has left the request to the application."""
+
+    time_s: float
+
+
+Step: TypeAlias = Call | Admission | Charge | Obstacle | Fallback
 
 
 class RequestWork:
@@ -97,13 +105,17 @@ class RequestWork:
 
     def _observe(self, process: NodeProcess) -> None:
         node = process.node
-        vars(node).update(
-            execute=partial(self._call, process, node.execute),
-            execute_many=partial(self._call, process, node.execute_many),
-            search=partial(self._call, process, node.search),
-            overload=partial(self._overload, node.overload),
-            supports_schema=partial(self._supports_schema, node.supports_schema),
-        )
+        for method in ("execute", "execute_many", "search"):
+            intercept(node, method, partial(self._call, process))
+        intercept(node, "overload", self._overload)
+        intercept(node, "supports_schema", self._supports_schema)
+        intercept(process.server, "fast_path", self._offer)
+
+    async def _offer(self, fast_path: Original, *request: object) -> Any:
+        response = await fast_path(*request)
+        if response is None:
+            self.add(Fallback(time_s=self._clock.now))
+        return response
 
     async def _call(
         self, process: NodeProcess, method: Callable[..., Awaitable[Any]], request: Any, **options: Any

@@ -219,10 +219,8 @@ class SubscriptionChecks:
             self._note_invitations(watch)
         elif notice == "keep-alive":
             watch.keep_alives += 1
-            if (
-                watch.keep_alives * self._cluster.limits.stream_keep_alive_s
-                > self._cluster.clock.now - watch.requested_s
-            ):
+            open_s = self._cluster.clock.now - watch.requested_s
+            if watch.keep_alives * self._cluster.limits.stream_keep_alive_s > open_s:
                 self._fail(watch, "wrong-delivery", f"has received {watch.keep_alives} keep-alives, more than were due")
         elif notice == "accepted":
             watch.is_accepted = True
@@ -594,11 +592,8 @@ class SubscriptionChecks:
                 return f"{_describe(undelivered[0])}, which {node} has applied"
 
         follows_one_chat = subscription.only_chat and watch.has_begun and index >= watch.first_index
-        if (
-            follows_one_chat
-            and may_receive
-            and watch.user_id not in chat_of(state.chat, subscription.only_chat).members
-        ):
+        has_left = follows_one_chat and watch.user_id not in chat_of(state.chat, subscription.only_chat).members
+        if has_left and may_receive:
             return f"the end of its stream, although {node} has applied its departure from the chat"
         return ""
 

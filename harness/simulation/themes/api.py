@@ -14,6 +14,7 @@ from harness.simulation.cluster.probes import all_probes
 from harness.simulation.cluster.small_limits import draw_limits
 from harness.simulation.themes.common import BEHIND_PROXY, SLOW_RETRIES, draw_fault
 from harness.simulation.workloads.api.catalog import ACTIONS
+from harness.simulation.workloads.api.cutoff import CUTOFF_S
 from harness.simulation.workloads.api.streams import STEP_S
 
 SLOW_TICKS = {"tick_ms": 250, "heartbeat_ticks": 2, "election_ticks": 5}
@@ -23,13 +24,10 @@ TOUR_FAULTS = ("reset", "hung-disk", "pause", "kill")
 """They leave outcomes unknown, and cost little."""
 
 PRESENCE_S = 14
-CHANGES = 82
-
-LAGS = (Fault("sever", 0.0, 2.4, hits_peer=True, load=8), Fault("sever", 0.0, 2.5, hits_peer=True))
-"""Long enough to need a snapshot, and too short to end the streams. They come before any fault that does end them."""
+CHANGES = 56
 
 SUBSCRIBER_OUTAGES = (
-    Fault("sever", 0.0, 5.5),
+    Fault("sever", 0.0, 5.5, load=8),
     Fault("full-database", 0.0, 0.8, hits_peer=True),
     Fault("full-database", 0.0, 0.4),
     Fault("terminate", 0.0, 0.1, hits_peer=True),
@@ -105,7 +103,7 @@ def draw_tour(seed: int, turn: int) -> Plan:
 def draw_subscribers(seed: int, turn: int) -> Plan:
     """Return a plan whose subscribers stay on their nodes through snapshots, rollbacks and changes of membership."""
     random = substream(seed, "subscribers")
-    duration_s = PRESENCE_S + CHANGES * STEP_S
+    duration_s = PRESENCE_S + CUTOFF_S + CHANGES * STEP_S
     limits = {
         "retry_pause_s": 0.3,
         "queue_events": random.choice((4, 5)),
@@ -126,7 +124,7 @@ def draw_subscribers(seed: int, turn: int) -> Plan:
     return Plan(
         seed=seed,
         duration_s=duration_s,
-        options=timing | {"snapshot_entries": 10, "keep_entries": 0},
+        options=timing | {"snapshot_entries": 25, "keep_entries": 0},
         limits=limits,
         auth="required",
         out_of_process=turn % 8 == 7,
@@ -135,7 +133,7 @@ def draw_subscribers(seed: int, turn: int) -> Plan:
         rate_per_client=0.3,
         mix={"send": 1},
         subscribers=(Behavior(before_login=True),),
-        visits={"read": 1} if turn % 4 == 1 else {},  # without visitors, a fault has no burst
+        visits={"read": 1} if turn % 8 == 3 else {},  # without visitors, a fault has no burst
         visit_rate=0.01,
         audit_rate=0.01,
         workloads={"presence": PRESENCE_S, "streams": CHANGES},
@@ -144,8 +142,9 @@ def draw_subscribers(seed: int, turn: int) -> Plan:
 
 
 def _draw_subscriber_faults(random: Random, end_s: float) -> Iterator[Fault]:
-    at_s = PRESENCE_S + 1.0
-    for outage in (*LAGS, *random.sample(SUBSCRIBER_OUTAGES, len(SUBSCRIBER_OUTAGES))):
+    begin_s = PRESENCE_S + CUTOFF_S
+    at_s = begin_s
+    for outage in random.sample(SUBSCRIBER_OUTAGES, len(SUBSCRIBER_OUTAGES)):
         yield replace(outage, at_s=round(at_s, 3), seed=random.getrandbits(16))
         at_s += outage.duration_s + 0.6
 
@@ -153,6 +152,6 @@ def _draw_subscriber_faults(random: Random, end_s: float) -> Iterator[Fault]:
         yield draw_fault(random, "reset", random.uniform(end_s - 7.0, end_s - 1.0), 3)
 
     kinds = deck(random, SUBSCRIBER_HICCUPS)
-    for _ in range(100):
-        fault = draw_fault(random, next(kinds), random.uniform(PRESENCE_S, end_s - 0.1), 3)
+    for _ in range(70):
+        fault = draw_fault(random, next(kinds), random.uniform(begin_s, end_s - 0.1), 3)
         yield replace(fault, duration_s=random.choice((0.01, 0.03, 0.1)))

@@ -159,8 +159,8 @@ def _log_guesses_of_pattern(piece: str) -> float | None:
     """Estimate log10 of the guesses for a repeated character, a run of keys or a year; None for anything else."""
     if len(set(piece)) == 1:
         return 1.5
-    if len(piece) > 2 and any(piece in row for row in _key_sequences()):
-        return 1.0 if any(row.startswith(piece) for row in _key_sequences()) else 2.0
+    if len(piece) > 2 and "\n" not in piece and piece in _key_rows():
+        return 1.0 if f"\n{piece}" in _key_rows() else 2.0
     if len(piece) == 4 and piece.isdigit() and piece[:2] in ("19", "20"):
         return 2.0
     return None
@@ -172,5 +172,6 @@ def _ranks() -> dict[str, int]:
 
 
 @cache
-def _key_sequences() -> tuple[str, ...]:
-    return (*KEY_SEQUENCES, *(row[::-1] for row in KEY_SEQUENCES))
+def _key_rows() -> str:
+    """Return each run of keys forwards and backwards, after a line break, so that one search covers all."""
+    return "".join(f"\n{row}\n{row[::-1]}" for row in KEY_SEQUENCES)

@@ -23,6 +23,7 @@ from impl.api.rate_limiter import RateLimiter
 from impl.api.slack import mrkdwn
 from impl.api.websocket import WebSocket
 from impl.chat import emphasis
+from impl.chat.node.node import ChatNode
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.presence import Presence
 
@@ -83,6 +84,7 @@ HTTP_BUGS = {
     ),
     "invalid-request: DNS rebinding": (variants.call_from_browsers, cross_site._check_origin, "not is_safe", "False"),
     "equal-responses: header": (routes.vary_frequent_requests, FastPath.__call__, "_JSON +", "_JSON + b'a: b\\r\\n' +"),
+    "fast-path: never taken": (routes.vary_frequent_requests, FastPath.__call__, "headers.is_unusual", "True"),
     "export: no retry": (pressure.interrupt_exports, ExportEndpoints._page, "= PAGE_RETRIES", "= 0"),
     "websocket: no pong": (frames.send_frames, WebSocket._take_frame, "Opcode.PING", "None"),
     "markdown: within a word": (markdown.parse_markdown, emphasis._opens, "starts_word and ", ""),
@@ -127,6 +129,19 @@ def test_a_bug_of_the_dispatcher_is_described(detail, inject):
     assert detail in run_plan(STREAMS).failure.detail
 
 
+@pytest.mark.parametrize(
+    ("bug", "violated"),
+    [
+        ((ChatNode._on_restored, "resync", "applied"), "dispatcher"),
+        ((ChatNode.__init__, "masks_stored_response(replies)", "False"), "false-not-done"),
+    ],
+)
+def test_a_bug_in_the_return_of_a_cut_off_follower_is_found(bug, violated, inject):
+    inject(*bug)
+    plan = replace(ONE_NODE, voters=3, options={"tick_ms": 50, "keep_entries": 0}, workloads={"streams": 1})
+    assert run_plan(plan).failure.property == violated
+
+
 def test_a_busy_stream_must_end_when_its_token_expires(inject, run_action):
     outcome = run_action(streams.outlive_token)
     assert outcome.failure is None
@@ -138,7 +153,5 @@ def test_a_busy_stream_must_end_when_its_token_expires(inject, run_action):
 
 def test_typing_that_never_expires_is_found(inject):
     inject(Presence.set_typing, "TYPING_S", "60")
-    assert (
-        run_plan(replace(ONE_NODE, duration_s=13.0, rate_per_client=0.5, workloads={"presence": 13})).failure.property
-        == "wrong-presence"
-    )
+    plan = replace(ONE_NODE, duration_s=13.0, rate_per_client=0.5, workloads={"presence": 13})
+    assert run_plan(plan).failure.property == "wrong-presence"

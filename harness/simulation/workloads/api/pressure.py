@@ -16,7 +16,7 @@ import trio
 from harness.randomness import deck
 from harness.simulation.checks.http_layer import MAX_WAITING_HASHES
 from harness.simulation.faults.service_errors import Effect, disturbing
-from harness.simulation.workloads.api.caller import Caller, Draft, Interrupted, User
+from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User
 from harness.simulation.workloads.api.variants import handshake
 from impl.client.credentials import session_of
 
@@ -131,16 +131,24 @@ async def write_too_much(caller: Caller) -> None:
 
 async def log_in_at_once(caller: Caller) -> None:
     """Send more logins than may wait for the thread that verifies passwords."""
-    excess = 10
-    bodies = [{"username": caller.new_name(), "password": ""} for _ in range(1 + MAX_WAITING_HASHES + excess)]
-    statuses = await _volley(
-        caller, (Draft(None, "POST", "/v1/sessions", body, address=caller.new_address()) for body in bodies)
-    )
+    served = 1 + MAX_WAITING_HASHES
+    names = [caller.new_name() for _ in range(served + 2)]
+    together_s = trio.current_time() + PAUSE_S
+
+    def align(command: Any) -> Effect:
+        """Make the lookups of all accounts end at once."""
+        return max(together_s - trio.current_time(), 0.0) if getattr(command, "username", "") in names else ""
+
+    logins = [Draft(None, "POST", "/v1/sessions", {"username": name, "password": ""}) for name in names]
+    with disturbing(caller.cluster, align):
+        statuses = await _volley(caller, (replace(login, address=caller.new_address()) for login in logins))
+
     plan = caller.workload.plan
-    arrive_together = max(*plan.latency_s, plan.disk_latency_s) <= 0.001 and plan.voters == 1
-    if caller.is_undisturbed and arrive_together and "max_open_requests" not in plan.limits:
-        detail = f"node 1 refuses {statuses.count(503)} of {len(bodies)} logins, of which {MAX_WAITING_HASHES} may wait"
-        caller.require(503 in statuses and statuses.count(401) > MAX_WAITING_HASHES - excess, "http-refusal", detail)
+    is_alone = plan.auth == "header" and len(plan.workloads) == 1 and not plan.visits
+    is_quick = max(*plan.latency_s, plan.disk_latency_s) <= 0.001 and plan.voters == 1
+    if caller.is_undisturbed and is_alone and is_quick and "max_open_requests" not in plan.limits:
+        detail = f"node 1 serves {statuses.count(401)} of {len(names)} logins, of which {MAX_WAITING_HASHES} may wait"
+        caller.require(statuses.count(401) == served, "http-refusal", detail)
 
 
 async def open_too_many_streams(caller: Caller) -> None:

@@ -125,8 +125,9 @@ async def read_long_chat(caller: Caller) -> None:
 async def vary_frequent_requests(caller: Caller) -> None:
     """Apply every variant to the requests for which a node may have a faster path, and to an export."""
     random = caller.random
-    users = deck(random, (await caller.new_user(), await caller.new_user(logs_in=True)))
-    chat_id = await caller.new_chat(next(users), next(users))
+    members = (await caller.new_user(), await caller.new_user(logs_in=True))
+    chat_id = await caller.new_chat(*members)
+    users = deck(random, members)
     read = f"/v1/chats/{chat_id}/messages?after=0&limit=2"
     export = Draft(next(users), "GET", f"/v1/chats/{chat_id}/export")
     disposition = (await caller.send(export)).headers.get("Content-Disposition", "")
@@ -140,8 +141,13 @@ async def vary_frequent_requests(caller: Caller) -> None:
         await variant(caller, Draft(next(users), "GET", read))
     await respell(caller, Draft(next(users), "GET", "/v1/chats/1/messages"))
 
+    for user, text in zip(members, TEXTS, strict=False):
+        browsing = Draft(user, "GET", read, headers=(("Sec-Fetch-Site", "same-origin"), ("If-None-Match", '"a"')))
+        for draft in (caller.message(user, chat_id, text), caller.batch(user, chat_id, [text] * 2), browsing):
+            await caller.send(draft.extended(is_plain=True))
+
     costly = ("a" * 1023, "a" * 1024, "@a " * random.randint(90, 400), "`@a` @b " + "a" * random.randint(100, 900))
-    for text in (*TEXTS, *costly):
+    for text in (*TEXTS[2:], *costly):
         await caller.send(caller.message(next(users), chat_id, text))
     for text in costly:
         await caller.send(caller.message(next(users), chat_id, text, kind="text"))
@@ -255,6 +261,7 @@ async def use_tokens(caller: Caller) -> None:
     user = await caller.new_user(logs_in=True)
     chat_id = await caller.new_chat(user)
     path = f"/v1/chats/{chat_id}"
+    await caller.send(Draft(user, "POST", "/v1/state-machine/queries", {"query": 1}))
     revocations = deck(caller.random, ("one", "others"))
     for scope in ("read", "post", "write", "webhook"):
         only_chat = str(chat_id) if scope == "webhook" or caller.random.randrange(2) else None

@@ -18,6 +18,7 @@ from harness.chat.workloads.subscription import Notice, Page, Subscription, Subs
 from harness.randomness import deck
 from harness.simulation.faults.service_errors import Effect, disturbing
 from harness.simulation.workloads.api.caller import PAUSE_S, Caller, Draft, Interrupted, User, calling
+from harness.simulation.workloads.api.cutoff import cut_off_follower
 from harness.simulation.workloads.api.variants import handshake
 from harness.simulation.workloads.workload import Workload
 from impl.chat.commands import CatchUp, ListMembers
@@ -105,9 +106,8 @@ class _Streams:
     def delay(self, command: Any) -> Effect:
         """Hold back some replies to subscribers, so that newer changes are dispatched before they arrive."""
         random = self._caller.random
-        is_own = isinstance(command, CatchUp | ListMembers) and any(
-            command.actor == user.user_id for user in self._users
-        )
+        user_ids = [user.user_id for user in self._users]
+        is_own = isinstance(command, CatchUp | ListMembers) and command.actor in user_ids
         return random.uniform(0, 2 * STEP_S) if is_own and random.random() < DELAYED_SHARE else ""
 
     async def make_changes(self, count: int) -> None:
@@ -196,6 +196,8 @@ async def run_streams(workload: Workload) -> None:
                 for number in range(len(LISTENERS)):
                     nursery.start_soon(streams.listen, number, next(nodes), Random(random.getrandbits(32)))
                 await trio.sleep_until(begin_s)
+                with suppress(Interrupted):
+                    await cut_off_follower(caller, owner, users[0], chats[0])
                 await streams.make_changes(workload.steps)
                 await trio.sleep(1.0)
                 nursery.cancel_scope.cancel()
