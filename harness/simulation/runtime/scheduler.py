@@ -133,17 +133,6 @@ class Process:
         else:
             function()
 
-    def when_idle(self, function: Callable[[], object]) -> None:
-        """Call ``function`` once this process has done all that it can do now, unless it ends first."""
-
-        def call() -> None:
-            if self.is_paused:
-                self.when_running(lambda: self.when_idle(function))
-            elif not self.has_ended:
-                function()
-
-        self.clock.call_later(0.0, call)
-
     def pause(self) -> None:
         """Stop running the tasks and blocking calls, like SIGSTOP. Time passes and data still arrives."""
         if self.is_paused or self.has_ended:
