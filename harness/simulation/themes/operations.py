@@ -20,6 +20,10 @@ PERIODIC_WORK = ("search_index_period_s", "comparison_period_s", "max_erase_s", 
 CALM_CALLS = 8
 """The kinds of calls that visitors make in a calm run. Each is made at least once."""
 
+CALM_RATE = 1.2
+CALM_VISIT_RATE = 0.3
+"""The most actions of all clients, and visits, per second. They go on until the last of the operator's actions."""
+
 ACTIONS = {
     "change-voters": (28, 0.15),
     "request-transfer": (16, 0.04),
@@ -40,6 +44,7 @@ AIMED_LENGTHS_S = (0.005, 0.005, 0.05, 0.2, 0.2, 0.5, 0.8, 1.3)
 LIFECYCLE_STEPS = {
     "bootstrap": 3,
     "required-login": 1,
+    "lost-replies": 3,
     "restores": 3,
     "health": 12,
     "clocks": 11,
@@ -78,7 +83,18 @@ def draw_calm(seed: int, turn: int) -> Plan:
 
     # New machines come last, because each makes all later actions more expensive.
     actions = sorted(plan.faults, key=lambda action: action.kind in ("join", "replace-node"))
-    return replace(plan, duration_s=8.0, options=options, limits=limits, visits=visits, faults=tuple(actions), probes=0)
+    return replace(
+        plan,
+        rate_per_client=min(plan.rate_per_client, round(CALM_RATE / plan.clients, 2)),
+        visit_rate=min(plan.visit_rate, CALM_VISIT_RATE),
+        audit_rate=0.0,
+        duration_s=8.0,
+        options=options,
+        limits=limits,
+        visits=visits,
+        faults=tuple(actions),
+        probes=0,
+    )
 
 
 def _draw_changes(random: Random, nodes: int) -> Iterator[Fault]:

@@ -105,6 +105,7 @@ async def run_downloads(workload: Workload) -> None:
     with OperatedCluster(workload, [61]) as cluster:
         cluster.limits = replace(cluster.limits, backup_piece_bytes=workload.random.randint(900, 1500))
         cluster.network.conditions = replace(cluster.network.conditions, window_bytes=2048)
+        cluster.watch_files()
         cluster.start()
         (machine,) = cluster.members
         account = await cluster.create_user()

@@ -32,6 +32,9 @@ NOTICE_S = 5.0
 CHECK_S = 1.5
 """The time in which a leader sees that the peers it once logged as unreachable are back. It logs none twice."""
 
+VIEW_S = 1.8
+"""The time for a view of the cluster: the second that a member has to answer, two heartbeats, and some latency."""
+
 HANG_S = 6.0
 
 UNREACHABLE = "peer is unreachable"
@@ -78,6 +81,10 @@ def _states_at(leader: OperatedMachine) -> dict[int, str]:
     return {node_id: health.public_state for node_id, health in leader.node.raft.statistics().members.items()}
 
 
+def _applied_at(leader: OperatedMachine) -> set[int | None]:
+    return {health.applied_index for health in leader.node.raft.statistics().members.values()}
+
+
 def _peers_logged(machine: OperatedMachine, message: str) -> list[int]:
     return sorted(fields["peer"] for fields in machine.logged(message))
 
@@ -120,7 +127,10 @@ class _Drill:
         """Ask a node for the cluster's health, compare it with the members, and return it."""
         expect = partial(self._cluster.expect, "wrong-health")
         before = {node_id: node.status() for node_id, node in self._cluster.nodes.items()}
+        asked_s = trio.current_time()
         view: dict[str, Any] = (await via.request("GET", "/v1/cluster/health")).json()
+        expect(f"whether {via} returns the health in {VIEW_S:g} s", trio.current_time() - asked_s <= VIEW_S, True)
+
         shown = {member["node_id"]: member["state"] for member in view["members"]}
         expect(f"the health of the members that {via} returns", shown, states)
         expect("the status of the cluster", view["status"], overall_health(view))
@@ -152,6 +162,9 @@ class _Drill:
 
         if is_unreachable:
             await trio.sleep(CHECK_S)
+            subject = f"the applied indexes of the idle members on {leader}"
+            read = partial(_applied_at, leader)
+            await cluster.expect_soon("wrong-health", subject, read, {cluster.history.last_index}, NOTICE_S)
         leader.lines.clear()
         with condition.fault(target):
             if is_unreachable:
@@ -184,6 +197,7 @@ class _Drill:
     async def transfer(self) -> None:
         """Request transfers through each kind of node. Each must succeed, and cause exactly one election."""
         cluster = self._cluster
+        await self.recovered()  # a node whose disk still hangs, or was just full, can have applied the whole log
         for position, names_target in ((0, True), (1, True), (2, True), (1, False), (2, False)):
             machines = await cluster.settled()
             term = machines[0].node.status().term
@@ -334,6 +348,7 @@ async def run_health(workload: Workload) -> None:
     """Each step is one condition; twelve steps have all."""
     with OperatedCluster(workload, NODE_IDS) as cluster:
         cluster.expected_errors += ["alarm raised clock-skew", MEMBERSHIP_LOST_MESSAGES["removed"]]
+        cluster.watch_files()
         metrics = Metrics(cluster)
         cluster.start()
         drill = _Drill(cluster, metrics, await cluster.create_user())

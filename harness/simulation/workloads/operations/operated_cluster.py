@@ -54,7 +54,9 @@ T = TypeVar("T")
 
 OPTIONS: dict[str, Any] = {"tick_ms": 100, "heartbeat_ticks": 3, "election_ticks": 9}
 
-LIMITS = replace(SIMULATED_LIMITS, retry_pause_s=0.1, comparison_period_s=1000.0, search_index_period_s=1000.0)
+LIMITS = replace(
+    SIMULATED_LIMITS, retry_pause_s=0.1, comparison_period_s=1000.0, search_index_period_s=1000.0, disk_check_s=1000.0
+)
 """Periodic work that other plans cover would be most of the cost."""
 
 RECOVERY_S = 20.0
@@ -328,6 +330,10 @@ class OperatedCluster(SimulatedCluster):
 
     def __exit__(self, *_: object) -> None:
         self.stop()
+
+    def watch_files(self) -> None:
+        """Make the nodes that start from now on check their files as often as in production."""
+        self.limits = replace(self.limits, disk_check_s=SIMULATED_LIMITS.disk_check_s)
 
     def start(self) -> None:
         for machine in self.members:

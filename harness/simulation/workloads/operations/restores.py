@@ -1,7 +1,7 @@
 """Backs a cluster up in each documented way, restores the backup as a new cluster, and repeats that with the new one.
 
 The checks are the promises of ``docs/recovery.md``. A damaged backup is refused, a failed restore leaves nothing, and
-an interrupted one nothing that starts. The new cluster has exactly the state of the backup, without its claim secrets.
+an interrupted one nothing that starts. The new cluster has exactly the state of the backup, but no one-time secrets.
 It announces a new epoch, and accepts exactly those positions of subscribers that are in its own history.
 """
 
@@ -31,11 +31,11 @@ from impl.chat import commands
 from impl.chat.node.node import ChatNode
 from impl.chat.rules.accounts import REVOKED_CLAIM
 from impl.cli.backup import save
-from impl.cli.restore import import_state
+from impl.cli.restore import restore_chat
 from impl.node.data_directory import check_owner, open_directory
 from impl.node.environment import Environment
 from impl.node.rescue import RESCUE_FOLDER
-from impl.node.restore import CannotRestore, restore_directory
+from impl.node.restore import CannotRestore
 from impl.storage.errors import StorageError
 from impl.storage.identity import IDENTITY_FILE
 from impl.storage.snapshot_file import Header
@@ -84,6 +84,7 @@ def _copy_out(disk: SimulatedDisk, source: Path, target: Path) -> None:
 
 async def _from_survivor(cluster: OperatedCluster, account: Account) -> Backup:
     """Lose all nodes but the leader, and back up its files. They hold a last write that may not be committed."""
+    await _from_leader(cluster, account)  # so that the files hold a snapshot, and a log after it
     survivor, *others = await cluster.settled()
     for machine in others:
         machine.kill()
@@ -141,9 +142,10 @@ COVERAGE = tuple(f"restored from {source}" for source in SOURCES)
 def _restore(machine: OperatedMachine, *, same_name: bool = True) -> Header:
     cluster = machine.cluster
     machine.database_dir = Path(tempfile.mkdtemp(dir=cluster.folder))
-    environment = Environment(disk=machine.disk, limits=cluster.limits, entropy=cluster.random)
-    import_chat = partial(import_state, database_dir=machine.database_dir)
-    return restore_directory(environment, machine.config(), BACKUP, import_chat, same_name=same_name)
+    environment = Environment(
+        disk=machine.disk, limits=cluster.limits, entropy=cluster.random, database_dir=machine.database_dir
+    )
+    return restore_chat(environment, machine.config(), BACKUP, same_name=same_name)
 
 
 def _new_disk(machine: OperatedMachine, backup: Backup) -> None:
@@ -270,6 +272,9 @@ class _Generations:
         account = self._account
         if old.history.state.administrators:
             secrets = [await new_claim(old.members[0])]
+            await old.commit(
+                account.signed(commands.IssueResetCode(account.user_id, account.user_id, old.new_txn_id()))
+            )
         else:
             secrets = await valid_secrets(old)
         retried = old.new_message(account)
@@ -300,6 +305,7 @@ class _Generations:
     def _restored(self, old: OperatedCluster, backup: Backup, size: int) -> OperatedCluster:
         """Return a stopped cluster that is restored from a backup, and must begin with the old one's state."""
         new = self._clusters.enter_context(OperatedCluster(self._workload, NODE_IDS[:size], BEHIND_PROXY))
+        new.watch_files()
         new.name = old.random.choice((old.name, f"restored-{new.seed:x}"))
         index = _restore_members(new, backup, same_name=new.name == old.name)
         new.expect("wrong-backup", "the last entry of the backup", index, max(index, backup.last_index))
@@ -310,7 +316,8 @@ class _Generations:
 
         state = old.history.states[index]
         claim = "" if state.administrators else REVOKED_CLAIM
-        new.history.begin_at(index, state._replace(claim=claim, offered_claims=frozenset()))
+        codes = tuple(code._replace(ends_ms=0) for code in state.reset_codes)
+        new.history.begin_at(index, state._replace(claim=claim, offered_claims=frozenset(), reset_codes=codes))
         return new
 
     async def _start(self, cluster: OperatedCluster) -> None:
@@ -358,6 +365,7 @@ async def run_restores(workload: Workload) -> None:
     sizes = workload.random.sample((1, 2, 3), 3)
     with ExitStack() as clusters:
         first = clusters.enter_context(OperatedCluster(workload, NODE_IDS[:2], BEHIND_PROXY))
+        first.watch_files()
         first.start()
         generations = _Generations(workload, clusters, first, await first.register())
         for number, source in enumerate(dealt(workload, list(SOURCES))):

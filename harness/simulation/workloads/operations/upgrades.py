@@ -38,6 +38,9 @@ CURRENT = Release(FORMAT, commands.SCHEMA_VERSION)
 EARLIER = (Release(0, 2), Release(0, 4), Release(0, 5), Release(0, 6))
 """Releases before format 6 announce no format."""
 
+SLOW_TICKS = {"tick_ms": 200}
+"""Most of the time passes in waiting for handshakes, during which heartbeats are the only cost."""
+
 HANDSHAKE_S = 1.5
 """The time in which running nodes connect with each other, and store what they have learned."""
 
@@ -207,7 +210,7 @@ class _Upgrades:
 
 async def run_upgrades(workload: Workload) -> None:
     """Each step is one way to change releases; five steps have all."""
-    with OperatedCluster(workload, NODE_IDS, BEHIND_PROXY) as cluster:
+    with OperatedCluster(workload, NODE_IDS, BEHIND_PROXY | SLOW_TICKS) as cluster:
         # The oldest release cannot require logins, so the cluster must come up without them.
         cluster.expected_errors.append(EXPOSED_PROBLEM)
         for machine in cluster.members:
