@@ -1,21 +1,22 @@
 """``telegraft restore``: bootstraps a new cluster from a backup.
 
 ``impl.node.restore`` creates the data directory. The chat's state begins a new epoch in it, by which clients recognize
-the restore (``impl.chat.store.epochs``), and loses its claim secrets.
+the restore (``impl.chat.store.epochs``), and loses its claim secrets and reset codes.
 """
 
 from __future__ import annotations
 
 import sqlite3
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 from impl.chat.node.data_directory import DATABASE, origin_of
-from impl.chat.rules.accounts import revoke_restored_claims
+from impl.chat.rules.accounts import revoke_restored_secrets
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, update_user_version
 from impl.chat.store.epochs import Epoch, save_epoch
-from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state, rename_cluster
+from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state, read_rows, rename_cluster
 from impl.cli.ownership import advice_for_root, keeping_owner
 from impl.cli.path_limits import check_path_length
 from impl.node.environment import Environment
@@ -31,18 +32,34 @@ from impl.storage.snapshot_file import Header, payload
 from impl.storage.snapshots import SnapshotStore
 
 
-def restore(config: NodeConfig, backup: Path, *, same_name: bool = False) -> Header:
+def restore(config: NodeConfig, backup: Path, *, same_name: bool = False, disk: Disk | None = None) -> Header:
     """Create an initial member's data directory from a backup, and return the backup's header. Raises
     ``CannotRestore``, ``ConfigError`` and ``StorageError``, leaving no files behind."""
     if not backup.is_file():
         raise CannotRestore(f"{backup} does not exist: specify a file written by `telegraft backup`")
     check_path_length(config.data_dir)
+    return restore_chat(Environment(disk=disk or RealDisk()), config, backup, same_name=same_name)
+
+
+def restore_chat(environment: Environment, config: NodeConfig, backup: Path, *, same_name: bool) -> Header:
+    """Do what ``restore`` does, in any environment."""
+    import_chat = partial(import_state, database_dir=environment.database_dir)
+    variant = partial(_import_variant, environment.disk, backup)
     try:
-        return restore_directory(Environment(), config, backup, import_state, same_name=same_name)
+        return restore_directory(environment, config, backup, import_chat, same_name=same_name, import_variant=variant)
     except SnapshotUnusable as error:
         raise CannotRestore(f"{backup} is not a backup that this release can use: {error}. {USE_ANOTHER}") from error
     except sqlite3.Error as error:
         raise unwritable(config.data_dir, error) from error
+
+
+def _import_variant(disk: Disk, backup: Path) -> bytes:
+    """Mark a backup that has secrets to revoke, because a restore by a version before 0.4.0 keeps them."""
+    for table, row in read_rows(payload(disk, backup), ("claims", "offered_claims", "reset_codes")):
+        has_ended = table == "reset_codes" and row[-1:] == [0]  # the column ``ends_ms``
+        if not has_ended:
+            return b"secrets revoked"
+    return b""
 
 
 def import_state(
@@ -71,7 +88,7 @@ def import_state(
             machine.database.conn.execute("PRAGMA synchronous = FULL")  # no log entry could replay this write
             with machine.database.conn as connection:
                 save_epoch(connection, Epoch(machine.last_id, 0))
-                revoke_restored_claims(machine)
+                revoke_restored_secrets(machine)
                 update_user_version(connection)
         store.save(base, machine.export_snapshot)
 

@@ -30,7 +30,7 @@ from impl.storage.peer_pins import PeerVersion
 from impl.transport.framing import Hello
 from impl.transport.peer_tls import PeerSecurity
 
-STOP_ELECTION_TIMEOUTS = 3
+HAND_OVER_ELECTION_TIMEOUTS = 3
 """How long a node that is being closed waits for a snapshot, and then for a successor."""
 
 
@@ -92,7 +92,7 @@ class EmbeddedMember:
     async def prepare_to_stop(self) -> None:
         """Try to take a snapshot, so that newer code need not replay this code's commands, and to hand over."""
         raft = self.raft
-        timeout_s = STOP_ELECTION_TIMEOUTS * self.config.election_ticks * self.config.tick_ms / 1000
+        timeout_s = HAND_OVER_ELECTION_TIMEOUTS * self.config.election_ticks * self.config.tick_ms / 1000
         has_new_commands = self.replica.changed_index > self.replica.replayed_index
         if has_new_commands and raft.alarms.blocking is None:
             with trio.move_on_after(timeout_s):

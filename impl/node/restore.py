@@ -49,10 +49,20 @@ class CannotRestore(Exception):
 
 
 def restore_directory(
-    environment: Environment, config: NodeConfig, backup: Path, import_state: ImportState, *, same_name: bool = False
+    environment: Environment,
+    config: NodeConfig,
+    backup: Path,
+    import_state: ImportState,
+    *,
+    same_name: bool = False,
+    import_variant: Callable[[], bytes] = bytes,
 ) -> Header:
     """Create an initial member's data directory from a backup, and return the backup's header. Raises
-    ``CannotRestore``, ``ConfigError`` and ``StorageError``, leaving no files behind."""
+    ``CannotRestore``, ``ConfigError`` and ``StorageError``, leaving no files behind.
+
+    ``import_variant`` returns a name for what ``import_state`` does to this backup, if earlier releases give another
+    state. It goes into the incarnations, so that members whose first states differ refuse each other.
+    """
     disk = environment.disk
     header = check_backup(disk, backup)
     if header.cluster == config.cluster and not same_name:
@@ -66,7 +76,7 @@ def restore_directory(
     check_certificate(config, header.cluster)
     target = config.data_dir
 
-    configuration = members_of(environment, config, backup)
+    configuration = members_of(environment, config, backup, import_variant())
     member = configuration.member(config.node_id)
     assert member is not None
     identity = Identity(config.cluster, config.node_id, header.group, member.incarnation)
@@ -167,14 +177,14 @@ def check_certificate(config: NodeConfig, old_cluster: str) -> None:
         ) from error
 
 
-def members_of(environment: Environment, config: NodeConfig, backup: Path) -> Configuration:
+def members_of(environment: Environment, config: NodeConfig, backup: Path, variant: bytes) -> Configuration:
     """Return the restored cluster's membership. Each member's incarnation (the number that distinguishes it from
     earlier nodes with its id) is derived from the cluster name and a hash of the backup. A sole member agrees
     with nobody and draws its own, which also fences the nodes of an earlier restore of the same backup."""
     hashed = hashlib.blake2b(digest_size=32)
     for offset in range(0, environment.disk.file_size(backup), BLOCK_BYTES):
         hashed.update(environment.disk.read_at(backup, offset, BLOCK_BYTES))
-    digest = hashed.digest()
+    digest = hashed.digest() + variant
     group = initial_configuration(config.voters)
 
     def incarnation(node_id: NodeId) -> int:

@@ -53,7 +53,7 @@ def unsettled(cluster: SimulatedCluster, members: list[int], last_indexes: dict[
     leader = nodes[leader_id].raft.driver.core
     index = last_indexes.setdefault(leader.term, leader.log.last_index)
     is_changing = leader.configuration.joint or leader.configuration_index > leader.commit_index
-    if is_changing or nodes[leader_id].raft.statistics().membership.waiting:
+    if is_changing or nodes[leader_id].raft.membership.statistics().waiting:
         return f"node {leader_id} still has a membership change or a transfer in progress"
 
     for node_id in members:

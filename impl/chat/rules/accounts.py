@@ -457,12 +457,13 @@ def offer_claim(state: State, _progress: Progress, command: commands.OfferClaim,
     return Done()
 
 
-def revoke_restored_claims(state: State) -> None:
-    """End the claims in a backup, in the caller's transaction: their secrets may have been used since.
+def revoke_restored_secrets(state: State) -> None:
+    """End the claims and reset codes in a backup, in the caller's transaction: they may have been used since.
 
     A cluster without an administrator stays unclaimed, so it still requires login, and each node offers a new secret.
     """
     auth = load_auth_mode(state)
+    reset_codes.end_all(state)
     _end_claims(state)
     if auth.needs_sessions and not auth.administrators:
         state.database.conn.execute("INSERT INTO claims (claim) VALUES (?)", (REVOKED_CLAIM,))

@@ -60,6 +60,11 @@ def end_for_user(state: State, user_id: int) -> None:
     state.database.conn.execute("UPDATE reset_codes SET ends_ms = 0 WHERE user_id = ?", (user_id,))
 
 
+def end_all(state: State) -> None:
+    """Invalidate every reset code. The work is not bounded, so no command may do this."""
+    state.database.conn.execute("UPDATE reset_codes SET ends_ms = 0")
+
+
 def end_for_issuer(state: State, issuer: int) -> None:
     """Invalidate the reset codes that a demoted administrator issued or may have issued.
 

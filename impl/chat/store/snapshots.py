@@ -28,7 +28,7 @@ import operator
 import sqlite3
 import struct
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -228,6 +228,17 @@ def rename_cluster(chunks: Iterable[bytes], origin: Origin, cluster: str) -> Ite
     yield encode_block(HEADER, msgspec.msgpack.encode(header))
     for block in stream:
         yield encode_block(block.kind, block.content)
+
+
+def read_rows(chunks: Iterable[bytes], names: Collection[str]) -> Iterator[tuple[str, list[Any]]]:
+    """Yield the rows that a snapshot has in some tables, each with its table's name. Raises ``SnapshotUnusable``."""
+    by_number = {bytes((number,)): table.name for number, table in enumerate((*LOGICAL_TABLES, *ADDED_TABLES))}
+    for block in read_blocks(chunks):
+        name = by_number.get(bytes(block.content[:1]), "")
+        if block.kind == ROWS and name in names:
+            with _decoding(f"the rows in {block.location} cannot be read"):
+                rows = msgspec.msgpack.decode(block.content[1:], type=list[list[Any]])
+            yield from ((name, row) for row in rows)
 
 
 # --- export -----------------------------------------------------------------------------------------------------

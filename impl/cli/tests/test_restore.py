@@ -19,7 +19,9 @@ from impl.cli.backup import CannotSave, save
 from impl.cli.init import format_node
 from impl.cli.restore import CannotRestore, main, restore
 from impl.node.disk_io import ThreadPool
+from impl.node.environment import Environment
 from impl.node.peer_verification import PeerVerifier
+from impl.node.restore import members_of
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Entry, HardState
 from impl.runtime.config import ConfigError, NodeConfig
@@ -181,7 +183,7 @@ FULL = OSError(28, "No space left on device")
     [FULL, DiskFull(Path("snapshot"), 262_152, FULL), sqlite3.OperationalError("No space left: database is full")],
 )
 def test_a_restore_that_fails_leaves_nothing_and_reports_what_to_do(tmp_path, backup, monkeypatch, error):
-    def fail(*_):
+    def fail(*_, **_options):
         raise error
 
     monkeypatch.setattr("impl.cli.restore.import_state", fail)
@@ -368,27 +370,68 @@ def test_a_node_without_its_entries_gives_no_backup(tmp_path):
     assert not [*tmp_path.glob("saved*")]
 
 
-@pytest.mark.parametrize("is_claimed", [False, True])
-def test_restore_revokes_pending_claims_and_login_stays_required(tmp_path, is_claimed):
-    user_id = 2 << 22
-    session_id = 3 << 22
-    writes = [
+USER_ID = 2 << 22
+SESSION_ID = 3 << 22
+CLAIM = commands.WriteInSession(SESSION_ID, commands.ClaimAdministration(USER_ID, "first"))
+ISSUE = commands.WriteInSession(SESSION_ID, commands.IssueResetCode(USER_ID, USER_ID, "code"))
+REDEEM = commands.RedeemResetCode("ann", "code", "new hash")
+
+
+def apply_write(machine, write):
+    index = machine.applied_index + 1
+    (reply,) = machine.apply([Entry(index, 1, encode_command(commands.stamped(write, index << 22)))])
+    return reply
+
+
+def backup_after(tmp_path, *writes):
+    """Return the backup of an unclaimed cluster with one session, after these writes."""
+    setup = (
         commands.AskForSessions("first"),
         commands.Register("t", "ann", "hash"),
-        commands.LogIn(user_id, "hash", "secret", ""),
-        commands.WriteInSession(session_id, commands.ClaimAdministration(user_id, "first" if is_claimed else "wrong")),
-        commands.OfferClaim("offered", is_requested=is_claimed),
-    ]
+        commands.LogIn(USER_ID, "hash", "secret", ""),
+    )
     with closing(ChatStateMachine.open(tmp_path / "old.db", Origin("before", 0, 1))) as old:
-        for index, write in enumerate(writes, 1):
-            old.apply([Entry(index, 1, encode_command(commands.stamped(write, index << 22)))])
-        assert (old.offered_claims, bool(old.auth.administrators)) == ({"offered"}, is_claimed)
+        for write in (*setup, *writes):
+            assert not isinstance(apply_write(old, write), Rejected)
         store = SnapshotStore(RealDisk(), tmp_path / "snapshots", Identity("before", 7))
-        saved = store.save(Base(len(writes), 1, initial_configuration((7,))), old.export_snapshot)
+        return store.save(Base(old.applied_index, 1, initial_configuration((7,))), old.export_snapshot).path
 
+
+@pytest.mark.parametrize("is_claimed", [False, True])
+def test_restore_revokes_pending_secrets_and_login_stays_required(tmp_path, is_claimed):
+    writes = (CLAIM, ISSUE) if is_claimed else ()
     at = config(tmp_path, 1)
-    restore(at, saved.path)
+    restore(at, backup_after(tmp_path, *writes, commands.OfferClaim("offered", is_requested=is_claimed)))
+
     with closing(open_chat_directory(RealDisk(), at, at.data_dir / "chat.db")) as opened:
         assert opened.machine.needs_sessions
         assert not opened.machine.offered_claims
         assert opened.machine.claim == ("" if is_claimed else REVOKED_CLAIM)
+        assert apply_write(opened.machine, REDEEM).reason == "wrong-reset-code"
+
+
+@pytest.mark.parametrize(
+    ("writes", "has_secrets"),
+    [
+        ((), True),
+        ((CLAIM, commands.OfferClaim("offered", is_requested=True)), True),
+        ((CLAIM, ISSUE), True),
+        ((CLAIM, ISSUE, REDEEM), False),
+    ],
+)
+def test_incarnation_differs_from_that_of_earlier_versions_only_if_secrets_are_revoked(tmp_path, writes, has_secrets):
+    backup = backup_after(tmp_path, *writes)
+    at = config(tmp_path, 1)
+    restore(at, backup)
+
+    earlier = members_of(Environment(), at, backup, b"").member(1)
+    assert (read_identity(RealDisk(), at.data_dir).incarnation != earlier.incarnation) == has_secrets
+
+
+def test_restore_uses_the_given_disk(tmp_path, backup):
+    class ReadOnlyDisk(RealDisk):
+        def rename(self, source, target):
+            raise OSError("read-only")
+
+    with pytest.raises(CannotRestore, match="read-only"):
+        restore(config(tmp_path, 1), backup, disk=ReadOnlyDisk())

@@ -24,6 +24,7 @@ from impl.embedded.machine import (
     StateMachineWithContext,
     check_machine,
 )
+from impl.embedded.member import HAND_OVER_ELECTION_TIMEOUTS as HAND_OVER_ELECTION_TIMEOUTS
 from impl.embedded.node import MAX_REQUEST_ID_BYTES, Node
 from impl.embedded.records import SET_ASIDE_FILE
 from impl.embedded.values import MAX_VALUE_BYTES
