@@ -5,11 +5,12 @@ from __future__ import annotations
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import msgspec
 import trio
 
-from harness.simulation.cluster.machines import Machine
+from harness.simulation.cluster.machines import DATA_DIR, Machine
 from harness.simulation.cluster.supervisor import EXIT_S
 from harness.simulation.faults.injection import (
     RARE_OPERATIONS,
@@ -22,6 +23,7 @@ from harness.simulation.faults.injection import (
 )
 from harness.simulation.faults.second_bootstrap import bootstrap_again
 from impl.raft.messages import Message
+from impl.storage.codec import first_sequence_of
 
 HOUR_MS = 3_600_000
 CLOCK_ERRORS_MS = (-24 * HOUR_MS, -5000, 5000, HOUR_MS, 3 * HOUR_MS, 25 * HOUR_MS)
@@ -57,6 +59,35 @@ async def _crash_in_operation(
 
         operation = await injection.at_disk_operation(names, strike)
         await injection.sustain(f"{injection.target_name} {text} in its {operation}")
+
+
+async def _torn_write(injection: Injection) -> None:
+    """Cut the power while the target syncs its log, with only the first half of the write on the disk.
+
+    Other power losses mostly keep all or nothing of a small write.
+    """
+    target = injection.target
+    torn: dict[Path, bytes] = {}
+
+    def has_unsynced_end(path: Path) -> bool:
+        if first_sequence_of(path.name) is None or path.parent != DATA_DIR:
+            return False
+        durable = target.disk.files(DATA_DIR, durable=True).get(path.name, b"")
+        before = durable.rstrip(b"\0")  # segments are preallocated
+        after = target.disk.files(DATA_DIR).get(path.name, b"").rstrip(b"\0")
+        torn.clear()
+        torn[path] = after[: (len(before) + len(after)) // 2].ljust(len(durable), b"\0")
+        return 0 < len(before) < len(after) and after.startswith(before)
+
+    with ExitStack() as held:
+
+        def strike(*_: object) -> None:
+            held.enter_context(injection.supervisor.holding(target))
+            target.power_off()
+            target.disk.put(*torn.popitem())
+
+        await injection.at_disk_operation(("sync",), strike, has_unsynced_end)
+        await injection.sustain(f"{injection.target_name} loses power with half of a log write on its disk")
 
 
 async def _crash_twice(injection: Injection) -> None:
@@ -154,6 +185,7 @@ KINDS: FaultKinds = {
     "crash-in-write": _crash_in_operation,
     "crash-in-rare-operation": partial(_crash_in_operation, names=RARE_OPERATIONS),
     "crash-in-recovery": _crash_twice,
+    "torn-write": _torn_write,
     "terminate": _terminate,
     "pause": _pause,
     "out-of-memory": _out_of_memory,

@@ -24,12 +24,13 @@ SNAPSHOT_OPTIONS: tuple[dict[str, Any], ...] = (
     {"snapshot_bytes": 2000, "keep_entries": 5},
 )
 
-TIMING_OPTIONS: tuple[dict[str, Any], ...] = (
-    {},
-    {"heartbeat_ticks": 10, "lease_ms": 270},
-    *[{"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 7, "lease_ms": 200}] * 4,
-    *[{"tick_ms": 40, "heartbeat_ticks": 3, "election_ticks": 6}] * 4,
+SLOW_TIMING_OPTIONS: tuple[dict[str, Any], ...] = (
+    {"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 7, "lease_ms": 200},
+    {"tick_ms": 40, "heartbeat_ticks": 3, "election_ticks": 6},
 )
+"""Heartbeats are most of what waiting costs, and these have half as many as the defaults."""
+
+TIMING_OPTIONS: tuple[dict[str, Any], ...] = ({}, {"heartbeat_ticks": 10, "lease_ms": 270}, *SLOW_TIMING_OPTIONS * 4)
 
 SLOW_RETRIES = {"retry_pause_s": 0.12}
 """At the default pace, the retries of requests that wait for a leader are a sixth of a run's cost."""
@@ -88,8 +89,9 @@ def around_timeouts(plan: Plan, random: Random, longest_s: float) -> Plan:
     return until_faults_end(replace(plan, faults=tuple(faults)))
 
 
-def draw_options(random: Random) -> dict[str, Any]:
-    options = random.choice(SNAPSHOT_OPTIONS) | random.choice(TIMING_OPTIONS)
+def draw_options(random: Random, nodes: int) -> dict[str, Any]:
+    timings = TIMING_OPTIONS if nodes <= 3 else SLOW_TIMING_OPTIONS
+    options = random.choice(SNAPSHOT_OPTIONS) | random.choice(timings)
     for name, values in RARE_OPTIONS.items():
         if random.random() < 0.2:
             options[name] = random.choice(values)

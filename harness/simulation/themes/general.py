@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from harness.chat.workloads.revoked_subscribers import draw_behaviors
 from harness.randomness import substream
-from harness.simulation.cluster.client_mix import draw_clients, draw_key_value_clients
+from harness.simulation.cluster.client_mix import draw_clients
 from harness.simulation.cluster.operators import MAX_MACHINES, OPERATOR_ACTIONS
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.small_limits import draw_limits
@@ -58,19 +58,22 @@ LASTING_KINDS = (*SLOW_ACTING, "hung-disk", "client-cut", "pause", "kill", "powe
 MAX_HEARTBEATS = 420
 """Limits the cost of a long fault, summed over all nodes. Only small clusters with slow ticks get the longest."""
 
-MAX_LOAD_GROWTH = 1.5
+MAX_LOAD_GROWTH = 1.25
 """The factor by which a long fault may increase the number of a plan's requests."""
+
+MAX_CALLS = 8
+"""The most kinds of calls that a plan's visitors make. Each is made at least once."""
 
 
 def draw_mixed(seed: int, turn: int) -> Plan:
-    return replace(draw_general(seed, is_calm=False), trace_bytes=(300_000, 30_000))
+    plan = draw_general(seed, is_calm=False)
+    return replace(plan, trace_bytes=(300_000, 30_000), probes=4, loses_history=turn % 4 == 3)
 
 
 def _draw_cluster(seed: int, random: Random, *, is_calm: bool) -> Plan:
     """Return a plan that sets only the cluster's shape and the duration. Large and TLS clusters get short runs."""
     if is_calm:
-        voters = random.choice((3,))  # removing this draw would shift all later draws
-        return Plan(seed=seed, duration_s=CALM_S, voters=voters)
+        return Plan(seed=seed, duration_s=CALM_S)
     if random.random() < 1 / 6:
         return Plan(seed=seed, duration_s=2.0, voters=random.choice((2, 3)), tls=True)
 
@@ -80,7 +83,7 @@ def _draw_cluster(seed: int, random: Random, *, is_calm: bool) -> Plan:
     return Plan(seed=seed, duration_s=duration_s, voters=voters, learners=learners)
 
 
-def draw_general(seed: int, state_machine: str = "", *, is_calm: bool) -> Plan:
+def draw_general(seed: int, *, is_calm: bool) -> Plan:
     """Return a plan whose cluster, load and faults are drawn independently of each other.
 
     If ``is_calm``, the plan has operator actions instead of faults, and no request may fail.
@@ -94,9 +97,9 @@ def draw_general(seed: int, state_machine: str = "", *, is_calm: bool) -> Plan:
     max_subscribers = 1 if is_light or is_calm else random.choice((2, 2, 4))
     clients = draw_clients(substream(seed, "client mix"), plan.duration_s, is_calm=is_calm, is_light=is_light)
     clients["subscribers"] = draw_behaviors(substream(seed, "subscribers"))[:max_subscribers]
-    if state_machine:
-        clients |= draw_key_value_clients(substream(seed, "key-value clients"), plan.duration_s)
-    plan = replace(plan, state_machine=state_machine, **clients)
+    calls = list(clients["visits"].items())
+    clients["visits"] = dict(substream(seed, "calls").sample(calls, min(len(calls), MAX_CALLS)))
+    plan = replace(plan, **clients)
 
     if not is_calm:
         return _with_faults(plan, random)
@@ -108,7 +111,7 @@ def draw_general(seed: int, state_machine: str = "", *, is_calm: bool) -> Plan:
 def _with_conditions(plan: Plan, random: Random, *, is_calm: bool) -> Plan:
     """Return a copy of the plan with a random mode, node options, limits, and network and disk behavior."""
     mode = "majority" if random.random() < 0.55 else "faults"
-    options = draw_options(random)
+    options = draw_options(random, plan.voters + plan.learners)
 
     delivery_limits = substream(plan.seed, "delivery").choice(DELIVERY_LIMITS)
     limits = delivery_limits | draw_limits(substream(plan.seed, "limits"), is_calm=is_calm)

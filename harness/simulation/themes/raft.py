@@ -17,6 +17,7 @@ from harness.randomness import deck, substream
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
 from harness.simulation.workloads.raft import old_messages, requests
+from impl.transport.tcp import CONNECT_TIMEOUT_S
 
 TIMING: dict[str, Any] = {"tick_ms": 12, "heartbeat_ticks": 4, "election_ticks": 9}
 LONGEST_LEASE_MS = (TIMING["election_ticks"] - 3) * TIMING["tick_ms"]
@@ -118,11 +119,15 @@ def draw_consensus(seed: int, turn: int) -> Plan:
     plan = _with_deck(
         plan, random, ELECTION_FAULTS, 3 if plan.voters == 3 else 2, ("heartbeat", "election", "longest election")
     )
-    plan = _followed_by(plan, Fault("concurrent-changes", 0.6, 0.5, seed=random.getrandbits(16)))
+
+    # The operator may ask a node that still waits for a lost connection attempt to time out.
+    times_s = (0.1, 0.5, CONNECT_TIMEOUT_S + 0.1)
+    changes = [Fault("concurrent-changes", at_s, 0.2, seed=random.getrandbits(16)) for at_s in times_s]
+    plan = _followed_by(plan, *changes)
     workloads = {
         "direct-writes": _steps(plan, requests.INTERVAL_S),
         "old-messages": _steps(plan, old_messages.INTERVAL_S),
-        "bare-cores": 16,
+        "bare-cores": 14,
     }
     return replace(plan, workloads=workloads)
 
@@ -145,8 +150,6 @@ def draw_reads(seed: int, turn: int) -> Plan:
         "old-messages": _steps(plan, old_messages.INTERVAL_S) // 2,
         "applier": 16,
     }
-    # New machines make everything more expensive, so they come after the reads.
-    plan = _followed_by(plan, Fault("join", 0.2), Fault("replace-node", 0.55, 1.1, hits_peer=True))
     return replace(plan, workloads=workloads)
 
 

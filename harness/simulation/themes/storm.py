@@ -15,8 +15,8 @@ from harness.simulation.cluster.small_limits import draw_limits
 from harness.simulation.themes.common import (
     NO_RETRIES,
     SLOW_RETRIES,
+    SLOW_TIMING_OPTIONS,
     SNAPSHOT_OPTIONS,
-    TIMING_OPTIONS,
     around_timeouts,
     draw_fault,
     preceded_by,
@@ -25,20 +25,22 @@ from harness.simulation.themes.common import (
 VOTERS = 3
 """The check of a lost history, with which a storm ends, needs this many."""
 
-STORM_S = 2.0
-STORM_FAULTS = 24
+STORM_S = 1.7
+UNAIMED_FAULTS = 9
 LONGEST_FAULT_S = 0.5
 
 OPENING = (
     Fault("transfer", 0.0),
     Fault("reset", 0.2, trigger="transaction"),
-    Fault("client-cut", 0.15, 0.1),
+    Fault("client-cut", 0.15, 0.1, trigger="write"),
     Fault("flipped-database", 0.3, 0.05, hits_peer=True),
     Fault("wrong-row", 0.4, 0.05),
-    Fault("restart", 0.7, 0.05),
+    Fault("inspect", 0.55),  # compares the states before a later fault can remove the wrong row
+    Fault("restart", 0.9, 0.05),
 )
-OPENING_S = 1.0
 """These take effect only while the cluster is healthy."""
+
+OPENING_S = 1.2
 
 STEP_S = 0.15
 """The time between two faults of the round in which each kind occurs once."""
@@ -59,12 +61,13 @@ def draw_storm(seed: int, turn: int) -> Plan:
         duration_s=STORM_S,
         mode="majority",
         voters=VOTERS,
-        options=random.choice(SNAPSHOT_OPTIONS[2:4]) | random.choice(TIMING_OPTIONS[2:]),
+        options=random.choice(SNAPSHOT_OPTIONS[2:4]) | random.choice(SLOW_TIMING_OPTIONS),
         limits=draw_limits(random, is_calm=False) | SMALL_CACHES | (SLOW_RETRIES, NO_RETRIES)[turn % 2],
         auth="sessions",
         rate_per_client=2.0,
         mix={"send": 6, "send_batch": 2, "send_and_read": 2, "resend": 1},
         faults=tuple(_draw_dense_faults(random)),
+        loses_history=True,
     )
     plan = around_timeouts(plan, random, LONGEST_FAULT_S)
     each_kind = list(_draw_each_kind(random))
@@ -78,14 +81,19 @@ def _draw_each_kind(random: Random) -> Iterator[Fault]:
     kinds = [kind for kind in GENERAL_KINDS if kind not in opening_kinds]
     for number, kind in enumerate(random.sample(kinds, len(kinds))):
         fault = draw_fault(random, kind, number * STEP_S, VOTERS)
+        if kind in ("full-disk", "full-database"):
+            fault = replace(fault, trigger="write")  # a node that writes nothing would not notice
         yield replace(fault, node=number % VOTERS + 1, duration_s=min(fault.duration_s, 0.9 * STEP_S))
 
 
 def _draw_dense_faults(random: Random) -> Iterator[Fault]:
-    """Yield faults of a third of the kinds, which overlap freely."""
+    """Yield faults of a third of the kinds, which overlap freely. One is aimed at each moment."""
     kinds = random.sample([*GENERAL_KINDS], len(GENERAL_KINDS) // 3)
-    for at_s in sorted(random.uniform(0, STORM_S) for _ in range(STORM_FAULTS)):
+    triggers = [*MOMENTS, *[""] * UNAIMED_FAULTS]
+    random.shuffle(triggers)
+    times_s = sorted(random.uniform(0, STORM_S) for _ in triggers)
+    for at_s, trigger in zip(times_s, triggers, strict=True):
         fault = draw_fault(random, random.choice(kinds), at_s, VOTERS)
-        if random.random() < 0.4:
-            fault = replace(fault, trigger=random.choice([*MOMENTS]), node=0, hits_peer=random.random() < 0.3)
+        if trigger:
+            fault = replace(fault, trigger=trigger, node=0, hits_peer=random.random() < 0.3)
         yield replace(fault, duration_s=min(fault.duration_s, LONGEST_FAULT_S))

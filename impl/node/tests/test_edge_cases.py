@@ -171,6 +171,7 @@ async def test_a_node_without_space_that_is_asked_to_take_over_refuses_and_logs_
         assert follower.status().role == "candidate"
         await chat.cluster.leader(among={chat.followers[0]})
         await chat.cluster.settled()
+        assert await ask_to_take_over(1) == []  # a late copy of the request starts no election
         follower = next(node for node in chat.cluster.nodes.values() if node.status().role == "follower")
         asked = structs.replace(asked, target=follower.config.node_id)
         refused = [("leadership transfer refused", "it is not a voter, or follows another leader")]

@@ -35,13 +35,10 @@ class ReadinessCheck:
         return raft.alarms.blocking is not None or self._catch_up.applied_index < self._watch.core.log.evicted
 
     def _on_step(self, core: Core, event: Event, _effects: Effects) -> None:
-        if core.role == "leader":
-            self._check_resignation(core, event)
-            return
+        self._check_resignation(core, event)
 
-        self._ticks_with_successor = 0
         message = event.message if type(event) is Receive else None
-        if type(message) is InstallSnapshot:
+        if type(message) is InstallSnapshot:  # even a late one to a leader holds committed entries
             self._fall_behind(math.inf)  # the next append may move the target again
             self._needed_index = max(self._needed_index, message.base.index)
         elif type(message) is AppendEntries and message.term == core.term:
@@ -91,7 +88,7 @@ class ReadinessCheck:
 
     def _check_resignation(self, core: Core, event: Event) -> None:
         raft = self._watch.raft
-        if raft.alarms.blocking is None or type(event) is Transfer:
+        if core.role != "leader" or raft.alarms.blocking is None or type(event) is Transfer:
             self._ticks_with_successor = 0
             return
 

@@ -109,6 +109,7 @@ class RetryCheck:
     async def _follow(self, request: _Request, run: Callable[[], Awaitable[Any]]) -> Any:
         watch = self._watch
         is_admitted = bool(request.attempts) or self._has_room(request.count)
+        watch.journal.cover_if("limit reached: open requests", not is_admitted)
         watch.require_end(request, "its deadline has passed", request.deadline, POLLING_S)
         watch.open_requests += request.count
         try:

@@ -128,7 +128,8 @@ class WriteCheck:
 
     def _overload(self, original: Original, count: int, now_s: float) -> Any:
         error = original(count, now_s)
-        if (error is not None) != self._queue.is_overloaded():
+        expected = OVERLOADED if self._queue.is_overloaded() else None
+        if (error and summary(error)) != expected:
             self._watch.fail("wrong-admission", f"answers {error!r} when asked whether its write queue is overloaded")
         if error is not None:
             self._begun += count

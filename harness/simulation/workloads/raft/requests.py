@@ -33,6 +33,10 @@ BURSTS = (1, 1, 1, 2, 2, 3, 6)
 QUERIES = (FindSession(NEVER_AN_ID), FindSession(NEVER_AN_ID), ListMembers(1, 1))
 """The last is a long one."""
 
+FLOOD = 18
+FLOOD_PERIOD = 70
+"""The steps between two bursts of ``FLOOD`` requests, which exceed a small limit on open requests."""
+
 
 class _Callers:
     def __init__(self, workload: Workload) -> None:
@@ -49,12 +53,17 @@ class _Callers:
         for observe, process in product(observers, cluster.processes()):
             observe(process)
 
-        for _ in range(self._workload.steps):
+        for step in range(1, self._workload.steps + 1):
             await trio.sleep(random.expovariate(1 / INTERVAL_S))
             processes = [*cluster.processes()]
             # A deposed leader is the most likely to answer wrongly.
             processes += [process for process in processes if process.node.raft.driver.core.role == "leader"]
-            if processes:
+            if not processes:
+                continue
+
+            if "scripted" in weights and step % FLOOD_PERIOD == 0:
+                self._start(random.choice(processes), "scripted", FLOOD)
+            else:
                 (kind,) = random.choices([*weights], [*weights.values()])
                 self._start(random.choice(processes), kind, 1 if kind == "transfer" else random.choice(BURSTS))
 

@@ -1,0 +1,20 @@
+"""The plans that consecutive seeds draw."""
+
+from math import gcd
+
+from harness.simulation.checks.coverage import required_events
+from harness.simulation.cluster.draw import CYCLE, PLUGIN_CYCLE, draw_plan
+from harness.simulation.cluster.http_transport import HTTPX_SEED_PERIOD
+
+
+def test_one_cycle_of_a_plugin_plans_every_required_fault_and_moment():
+    plans = [draw_plan(seed, state_machine="kv.py") for seed in range(len(PLUGIN_CYCLE))]
+    faults = [fault for plan in plans for fault in plan.faults]
+    planned = {f"fault: {fault.kind}" for fault in faults} | {f"aimed: {fault.trigger}" for fault in faults}
+    required = {event for event in required_events(has_state_machine=True) if event.startswith(("fault:", "aimed:"))}
+    assert required <= planned
+    assert any(plan.loses_history for plan in plans)
+
+
+def test_every_theme_gets_both_http_transports():
+    assert gcd(HTTPX_SEED_PERIOD, len(CYCLE)) == gcd(HTTPX_SEED_PERIOD, len(PLUGIN_CYCLE)) == 1
