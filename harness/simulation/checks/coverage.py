@@ -25,6 +25,7 @@ from harness.simulation.checks import (
 )
 from harness.simulation.cluster import dense_actions, nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
+from harness.simulation.cluster.faults import FAULT_KINDS, PLUGIN_KINDS
 from harness.simulation.workloads.api import catalog
 from harness.simulation.workloads.connections import kinds as connections
 from harness.simulation.workloads.operations import kinds as operations
@@ -38,7 +39,9 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
 
     ``has_state_machine`` means that the nodes run a user's state machine in place of the built-in chat service.
     """
+    fault_kinds = PLUGIN_KINDS if has_state_machine else tuple(FAULT_KINDS)
     common = (
+        *(f"fault: {kind}" for kind in fault_kinds),
         *nemesis.COVERAGE,
         *route_events(has_state_machine=has_state_machine),
         *raft.COVERAGE,

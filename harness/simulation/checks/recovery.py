@@ -161,14 +161,14 @@ class RecoveryTrials:
     async def check_verification(self, committed: Sequence[Entry]) -> None:
         """Check the ``verify`` tool, which compares a database with the log, on the leader's database.
 
-        With an even seed, the tool must find no problem. With an odd seed, the usernames are altered first, and the
-        tool must report exactly that.
+        For two seeds in five, the usernames are altered first, and the tool must report exactly that. Otherwise it
+        must find no problem.
         """
         machine = self._cluster.machines.get(self._cluster.leader_id())
         if machine is None or machine.process is None:
             return
         process = machine.process
-        is_changed = self._cluster.seed % 2 == 1
+        is_changed = self._cluster.seed % 5 < 2  # 5 is coprime with the number of themes, so each gets both
         scratch_path = self._random.choice((None, machine.database_dir / "verified"))
 
         def compare(_: object) -> list[str]:

@@ -10,6 +10,8 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from harness.randomness import substream
+from harness.simulation.cluster.client_mix import draw_key_value_clients
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
 from harness.simulation.themes import api, connections, disks, general, operations, raft, storage, storm
@@ -53,19 +55,21 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
 CYCLE = tuple(THEMES)
 """The theme of a seed, by its remainder."""
 
-CALM_PERIOD = 12
-"""One seed in this many of a plug-in is calm."""
+PLUGIN_CYCLE = ("calm", "mixed", "mixed", "mixed", "storm", "mixed")
+"""Likewise for a plug-in. The other themes need the chat's clients, or hardly use the state machine."""
 
 
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str = "") -> Plan:
     """Return the plan for a seed."""
     if service:
         return replace(draw_service_plan(seed, service), bug=bug)
-    if state_machine:
-        # Only mixed and calm plans work without the chat's clients.
-        is_calm = seed % CALM_PERIOD == CALM_PERIOD // 2
-        return replace(general.draw_general(seed, state_machine, is_calm=is_calm), bug=bug)
 
-    turn, remainder = divmod(seed, len(CYCLE))
-    theme = CYCLE[remainder]
-    return replace(THEMES[theme](seed, turn), bug=bug, theme=theme)
+    cycle = PLUGIN_CYCLE if state_machine else CYCLE
+    turn, remainder = divmod(seed, len(cycle))
+    theme = cycle[remainder]
+    plan = replace(THEMES[theme](seed, turn), bug=bug, theme=theme)
+    if not state_machine:
+        return plan
+
+    clients = draw_key_value_clients(substream(seed, "key-value clients"), plan.duration_s)
+    return replace(plan, state_machine=state_machine, trace_bytes=(), **clients)

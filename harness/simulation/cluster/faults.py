@@ -8,6 +8,9 @@ from harness.simulation.faults.injection import FaultKinds
 GENERAL_KINDS: FaultKinds = network.KINDS | processes.KINDS | disks.KINDS
 """The faults that general plans and storms combine freely."""
 
+PLUGIN_KINDS = tuple(kind for kind in GENERAL_KINDS if kind != "flipped-database")
+"""Those of them that can hit a node with a plug-in, which does not check its database against its log."""
+
 FAULT_KINDS: FaultKinds = {
     **GENERAL_KINDS,
     **call_errors.KINDS,

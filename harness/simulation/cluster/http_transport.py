@@ -35,8 +35,8 @@ from impl.client.connections import LIMITS
 from impl.http.header_formats import USER_HEADER
 from impl.http.parser import Body, ChunkedBody, Malformed
 
-HTTPX_SEED_PERIOD = 6
-"""One seed in this many uses the transport of httpx2."""
+HTTPX_SEED_PERIOD = 7
+"""One seed in this many uses the transport of httpx2. It is coprime with the number of themes, so each gets both."""
 
 SOCKET_PERIOD = 3
 """One batch in this many travels on a WebSocket."""

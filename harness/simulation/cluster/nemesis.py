@@ -38,7 +38,6 @@ REPAIR_ATTEMPTS = 5
 """Attempts to add a machine after healing. A delayed request of an earlier action can defeat one."""
 
 COVERAGE = (
-    *(f"fault: {kind}" for kind in FAULT_KINDS),
     *(f"operator: {kind}" for kind in OPERATOR_ACTIONS),
     *(f"aimed: {moment}" for moment in MOMENTS),
     "majority served alone",

@@ -96,6 +96,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     operation_timeout_s: float = 2.5
 
     faults: tuple[Fault, ...] = ()
+    loses_history: bool = False
+    """Whether a cluster of three voters loses committed entries at the very end, which it must report."""
 
     bug: str = ""
     """The name of an injected bug, as for ``--bug``."""

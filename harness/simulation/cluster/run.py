@@ -251,8 +251,7 @@ class Simulation:
             await self._trials.check_verification(self.log.entries)
 
         # This check destroys committed entries beyond repair, so it must come last.
-        has_rollback = any(fault.kind == "rollback" for fault in self.plan.faults)
-        if has_rollback and self.plan.seed % 2 == 1:
+        if self.plan.loses_history:
             await check_lost_history(self.cluster, self.journal, substream(self.plan.seed, "lost history"))
 
     def _kills_companion(self, process: NodeProcess) -> bool:

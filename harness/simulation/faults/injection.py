@@ -76,11 +76,16 @@ class Injection:
             if ends:
                 self.journal.note("heal", ends, self.target.node_id)
 
-    async def at_disk_operation(self, names: Iterable[str], action: Callable[[NodeProcess, str], None]) -> str:
+    async def at_disk_operation(
+        self,
+        names: Iterable[str],
+        action: Callable[[NodeProcess, str], None],
+        accepts: Callable[[Path], bool] = lambda _: True,
+    ) -> str:
         """Call ``action(process, operation)`` inside one of the target's next few disk operations.
 
-        Only the operations listed in ``names`` count. Wait for that call, and return a description of the operation,
-        such as "sync (snapshot)".
+        Only the operations listed in ``names`` count, and only on paths that it ``accepts``. Wait for that call, and
+        return a description of the operation, such as "sync (snapshot)".
         """
         remaining = self.random.choice((1, 1, 2, 3, 5))
         struck = trio.Event()
@@ -88,7 +93,7 @@ class Injection:
 
         def observe(process: NodeProcess, operation: str, path: Path) -> None:
             nonlocal remaining, description
-            if process.machine is not self.target or operation not in names:
+            if process.machine is not self.target or operation not in names or not accepts(path):
                 return
             remaining -= 1
             if remaining == 0:
