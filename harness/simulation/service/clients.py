@@ -20,6 +20,7 @@ from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import wait_out
 from harness.simulation.service import coverage, diagnosis
+from harness.simulation.service.async_mistakes import ASYNCIO_ADVICE, comes_from_asyncio, requiring_awaits
 from harness.simulation.service.committed_commands import MAX_EVIDENCE, Question
 from harness.simulation.service.diagnosis import described, shown, user_traceback
 from harness.simulation.service.history import Call, History
@@ -59,9 +60,10 @@ class ServiceClients:
     async def run(self) -> None:
         """Run the operations until canceled. Their calls wait for ``resume``."""
         self.journal.cover_if(coverage.COMMAND_SUCCEEDED, has_occurred=False)
-        async with trio.open_nursery() as nursery:
-            for number in range(self.plan.clients):
-                nursery.start_soon(self._repeat_operations, _Client(self, number))
+        with requiring_awaits(self.journal):
+            async with trio.open_nursery() as nursery:
+                for number in range(self.plan.clients):
+                    nursery.start_soon(self._repeat_operations, _Client(self, number))
 
     def resume(self) -> None:
         self._resumed.set()
@@ -94,18 +96,21 @@ class ServiceClients:
         if error in self._query_errors:
             name = diagnosis.EXCEPTION
             detail = f"a query raises {described(error)}, and the operations do not catch that"
-        elif isinstance(error, AssertionError) or type(error).__name__ == "Failed":
+        elif diagnosis.is_failed_assertion(error):
             name = diagnosis.ASSERTION
             detail = f"the operations of client {client.number} raise {described(error)}"
         else:
             name = diagnosis.UNUSABLE
             detail = f"the operations raise {described(error)}"
+            if comes_from_asyncio(error):
+                detail += f". {ASYNCIO_ADVICE}"
 
         relevant = [call for call in calls if call.client == client.number or call.has_effect]
         evidence = tuple(call.event() for call in relevant[-MAX_EVIDENCE:])
         self.journal.fail(name, detail, evidence, user_traceback(error))
 
     async def _fail(self, name: str, detail: str, call: Call) -> NoReturn:
+        call.ended_s = trio.current_time()  # a counterexample ends with its evidence
         self.journal.fail(name, detail, (call.event(),))
         await trio.sleep_forever()  # the failure has canceled the run
 
@@ -164,6 +169,7 @@ class ServiceClients:
     def _check_not_done(self, request_id: str) -> None:
         if request_id in self._not_done and request_id in self.commands.by_request:
             call = self._not_done[request_id]
+            call.ended_s = self.cluster.clock.now
             index = self.commands.by_request[request_id].index
             detail = f"{call} is committed as entry {index}, but its client was told that it had failed"
             self.journal.fail("false-not-done", detail, (call.event(),))

@@ -21,6 +21,11 @@ EXCEPTION = "state-machine-exception"
 INVARIANT = "invariant"
 ASSERTION = "assertion"
 
+SERVICE_PROPERTIES = (
+    *(NOT_DETERMINISTIC, SHARED_STATE, READ_CHANGES_STATE, REFUSAL_CHANGES_STATE),
+    *(INCOMPLETE_SNAPSHOT, INCOMPLETE_RESTORE, INCOMPATIBLE_UPGRADE, EXCEPTION, INVARIANT, ASSERTION),
+)
+
 UNUSABLE = "unusable-service"
 """A mistake in the description of the service. A campaign reports it as a usage error."""
 
@@ -44,6 +49,11 @@ class Diagnosis(Exception):
         """The commands and queries that lead to it, if it is found only after the run."""
         self.traceback = user_traceback(cause) if cause else ""
         self.place = _place_of(cause) if cause else ""
+
+
+def is_failed_assertion(error: BaseException) -> bool:
+    """Include the failures of pytest, which are no ``Exception``."""
+    return isinstance(error, AssertionError) or type(error).__name__ == "Failed"
 
 
 def without_addresses(text: str) -> str:

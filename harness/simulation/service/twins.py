@@ -9,7 +9,7 @@ cache that snapshots omit, or that a query fills, is no failure.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import islice
 from random import Random
 from typing import Any
@@ -128,13 +128,17 @@ class Twins:
         violated = f"{name} does not hold after {step}"
         try:
             holds = invariant(self._inspected.machine)
-        except AssertionError as error:
-            raise Diagnosis(diagnosis.INVARIANT, f"{violated}: {described(error)}", error) from None
-        except Exception as error:
+        except KeyboardInterrupt:
+            raise
+        except BaseException as error:
+            if diagnosis.is_failed_assertion(error):
+                raise Diagnosis(diagnosis.INVARIANT, f"{violated}: {described(error)}", error) from None
             raise Diagnosis(diagnosis.UNUSABLE, f"{name} raises {described(error)} after {step}", error) from None
 
-        if isinstance(holds, str):  # it could be a complaint, and would count as true
-            raise Diagnosis(diagnosis.UNUSABLE, f"{name} returns a string, but must assert or return True or False")
+        # A complaint, conditions without all(), or a method that is not called would count as true.
+        if isinstance(holds, Iterable | Awaitable) or callable(holds):
+            detail = f"{name} returns {diagnosis.shown(holds)}, but must assert or return True or False"
+            raise Diagnosis(diagnosis.UNUSABLE, detail)
         if holds is not None and not holds:
             raise Diagnosis(diagnosis.INVARIANT, violated)
 

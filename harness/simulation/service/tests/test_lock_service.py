@@ -55,7 +55,7 @@ def test_lock_service_survives_replacement_upgrade_and_restore(edited):
     ],
 )
 def test_bug_in_lock_service_is_found_and_shrunk(edited, old, new, name, clue):
-    plan = replace(PLAN, service=edited(old, new))
+    plan = replace(PLAN, service=edited(old, new), restored_voters=1)
     shrinker = Shrinker(plan, run_plan(plan), lambda plans: ((each, run_plan(each)) for each in plans))
     shrinker.run(budget_s=600)
 
@@ -63,6 +63,7 @@ def test_bug_in_lock_service_is_found_and_shrunk(edited, old, new, name, clue):
     assert failure.property == name
     assert clue in failure.detail
     assert shrinker.plan.faults == ()
+    assert shrinker.plan.restored_voters == 0
     assert run_plan(shrinker.plan).digest == shrinker.outcome.digest
 
 

@@ -1,5 +1,6 @@
 """Runs of small services that this file defines: the checks of results, models, usage errors and campaigns."""
 
+import asyncio
 import json
 import re
 from pathlib import Path
@@ -69,6 +70,19 @@ async def misspelled(client):
     await client.exeute(1)
 
 
+async def asserts_coroutine(client):
+    assert client.query()
+
+
+async def keeps_coroutine(client):
+    answer = client.query()
+    assert answer is not None
+
+
+async def sleeps_in_asyncio(client):
+    await asyncio.sleep(1)
+
+
 CORRECT = Service(Register, write_and_read, model="register")
 WRONG = Service(KeepsMaximum, write_and_read, model="register")
 HASHED = Service(IteratesOverSet, write_and_read)
@@ -78,6 +92,12 @@ NO_METHODS = Service(dict, write_and_read)
 UNKNOWN_MODEL = Service(Register, write_and_read, model="registr")
 UNFIT_MODEL = Service(Register, write_and_read, model="queue")
 BROKEN_INVARIANT = Service(Register, write_and_read, invariants=[lambda machine: machine.valeu])
+WITHOUT_ALL = Service(Register, write_and_read, invariants=[lambda machine: (value < 0 for value in [machine.value])])
+WITH_MESSAGE = Service(Register, write_and_read, invariants=[lambda machine: (machine.value < 0, "too large")])
+PYTEST_FAILS = Service(Register, write_and_read, invariants=[lambda _: pytest.fail("wrong")])
+ASSERTS_COROUTINE = Service(Register, asserts_coroutine)
+KEEPS_COROUTINE = Service(Register, keeps_coroutine)
+ASYNCIO = Service(Register, sleeps_in_asyncio)
 
 
 @pytest.fixture(autouse=True)
@@ -98,6 +118,10 @@ def campaign_of(plan, folder):
 def test_model_accepts_correct_service_and_rejects_wrong_one():
     assert run_plan(plan_for("CORRECT", hash_seed=1)).failure is None
     assert run_plan(plan_for("WRONG")).failure.property == "linearizability"
+
+
+def test_invariant_that_fails_through_pytest_is_a_violation():
+    assert run_plan(plan_for("PYTEST_FAILS")).failure.property == "invariant"
 
 
 def test_order_of_set_is_found_although_nodes_share_a_hash_seed():
@@ -129,7 +153,9 @@ def test_node_that_misreports_a_command_fails_without_a_model(monkeypatch, name)
         return replace(response, value=b"\x07")
 
     monkeypatch.setattr(EmbeddedMember, "execute", misreport)
-    assert run_plan(plan_for("HASHED")).failure.property == name
+    failure = run_plan(plan_for("HASHED")).failure
+    assert failure.property == name
+    assert failure.evidence[-1].end_s == failure.time_s
 
 
 def test_damaged_replica_that_raises_no_alarm_fails(monkeypatch):
@@ -153,6 +179,11 @@ def test_run_whose_commands_are_all_refused_is_unknown(tmp_path):
         ("UNKNOWN_MODEL", "unknown model 'registr'"),
         ("UNFIT_MODEL", "the model fails"),
         ("BROKEN_INVARIANT", "no attribute 'valeu'"),
+        ("WITHOUT_ALL", "returns <generator"),
+        ("WITH_MESSAGE", "returns (False, 'too large'), but must"),
+        ("ASSERTS_COROUTINE", "an `await` is missing at test_run.py:"),
+        ("KEEPS_COROUTINE", "an `await` is missing"),
+        ("ASYNCIO", "wait with client.sleep"),
         ("ABSENT", "NAME is one of CORRECT, WRONG"),
     ],
 )
