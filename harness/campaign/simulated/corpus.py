@@ -29,7 +29,7 @@ SHIFTS_S = (-0.3, -0.03, -0.003, 0.003, 0.03, 0.3)
 class KeptPlan(NamedTuple):
     plan: Plan
     discovered: frozenset[BlockId]
-    """The blocks that no earlier plan had reached."""
+    """The blocks that no earlier passing plan had reached."""
 
 
 class Corpus:
@@ -39,12 +39,14 @@ class Corpus:
         self.hits: Counter[BlockId] = Counter()
         """How many plans reached each block."""
         self.kept: list[KeptPlan] = []
+        self._reached_by_kept: set[BlockId] = set()
 
     def add(self, plan: Plan, outcome: Outcome) -> None:
-        discovered = outcome.reached.difference(self.hits)
+        discovered = outcome.reached - self._reached_by_kept
         self.hits.update(outcome.reached)
         if discovered and outcome.failure is None:
             self.kept.append(KeptPlan(plan, discovered))
+            self._reached_by_kept |= discovered
 
     def rarest_first(self) -> list[Plan]:
         """Return the kept plans, ordered by how seldom the campaign reached what they discovered."""

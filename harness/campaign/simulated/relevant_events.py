@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from harness.simulation.cluster.outcome import Event, Failure
+from harness.simulation.service.diagnosis import SERVICE_PROPERTIES
 
 MAX_EXTERNAL = 60
 """Faults, elections and actions. A plan that has not been shrunk can have hundreds."""
@@ -26,6 +27,8 @@ def relevant_events(events: Sequence[Event], failure: Failure) -> tuple[list[Eve
     earlier = [event for event in events if event.time_s <= end_s]
     external = [event for event in earlier if event.kind != "internal"]
     internal = [event for event in earlier if event.kind == "internal"]
+    if failure.evidence and failure.property in SERVICE_PROPERTIES:
+        internal = []  # the calls alone explain a bug in a user's code
 
     involved = _nodes_of(failure) or {node for event in internal for node in event.nodes}
     chosen = {*external[-MAX_EXTERNAL:], *_latest_of(internal, involved)[:MAX_INTERNAL]}
@@ -49,14 +52,19 @@ def _nodes_of(failure: Failure) -> set[int]:
 
 
 def _latest_of(events: Sequence[Event], nodes: set[int]) -> list[Event]:
-    """Return the last few events of each sort on these nodes, or on no node in particular, the latest first."""
+    """Return the last few events of each sort on these nodes, or on no node in particular.
+
+    The latest of every sort comes before any repetition, because all nodes report the same election or restart.
+    """
     counts: Counter[tuple[tuple[int, ...], str]] = Counter()
-    latest = []
+    repetitions: Counter[str] = Counter()
+    ranks: dict[Event, int] = {}
     for event in reversed(events):
         if event.nodes and nodes.isdisjoint(event.nodes):
             continue
         wording = re.sub(r"\d+|\(.*", "", event.text)
         counts[event.nodes, wording] += 1
         if counts[event.nodes, wording] <= MAX_PER_SORT:
-            latest.append(event)
-    return latest
+            repetitions[wording] += 1
+            ranks.setdefault(event, repetitions[wording])
+    return sorted(ranks, key=lambda event: ranks[event])

@@ -39,6 +39,13 @@ def _without_other_process(plan: Plan) -> Iterator[Plan]:
         yield replace(plan, hash_seed=0)
 
 
+def _without_restore(plan: Plan) -> Iterator[Plan]:
+    """Comes before the run is shortened, or a service's restored cluster would stay only for its further commands."""
+    if plan.restored_voters:
+        for factor in (1, 3):
+            yield replace(plan, restored_voters=0, restored_commands=0, duration_s=round(plan.duration_s * factor, 3))
+
+
 def _shorter_runs(plan: Plan) -> Iterator[Plan]:
     """Yield shorter versions of a plan, shortest first. Each keeps only the beginning or only the end of the run."""
     for share in (0.2, 0.5, 0.75):
@@ -114,6 +121,7 @@ def _is_valid(plan: Plan) -> bool:
 
 PASSES = (
     _without_other_process,
+    _without_restore,
     _shorter_runs,
     _fewer_faults,
     _fewer_steps,

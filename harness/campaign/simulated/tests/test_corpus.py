@@ -72,6 +72,14 @@ def test_a_plan_that_fails_or_reaches_nothing_new_is_not_kept():
     assert corpus.rarest_first() == [two_kills(1)]
 
 
+def test_a_passing_plan_is_kept_for_code_that_only_a_failing_one_had_reached():
+    corpus = Corpus()
+    failing = replace(two_kills(1), faults=(Fault("kill", 0.1),) * DEPTH)
+    for plan in (failing, two_kills(2)):
+        corpus.add(plan, ladder(plan))
+    assert corpus.rarest_first() == [two_kills(2)]
+
+
 @pytest.mark.long
 def test_variants_of_every_theme_can_be_loaded_again():
     random = Random(1)

@@ -68,6 +68,25 @@ def test_a_rare_internal_event_of_an_involved_node_is_shown_despite_many_later_o
     assert "has 49 more events" in as_text(shown)
 
 
+def test_a_rare_internal_event_is_shown_although_all_nodes_report_an_election_later():
+    installed = Event(0.6, "internal", "node 3: snapshot installed", (3,))
+    routine = [
+        Event(time_s, "internal", f"node {node}: {text}", (node,))
+        for time_s in (1.0, 1.1)
+        for text in ("peer is unreachable", "leader", "peer recorded")
+        for node in (1, 2, 3)
+    ]
+    outcome = Outcome(7, Failure("stale", "an old state", 1.9), "", {}, {}, 2, 3.0, 0.1, (installed, *routine))
+    assert installed in counterexample_of(outcome, "again").events
+
+
+def test_a_bug_in_a_service_is_shown_without_internal_events():
+    call = Event(0.8, "client", "execute(1) -> 2", (3,), "client 0", 0.9)
+    events = (*EVENTS[:2], Event(0.6, "internal", "node 3: peer recorded", (3,)))
+    outcome = Outcome(7, Failure("assertion", "wrong", 0.9, (call,)), "", {}, {}, 2, 3.0, 0.1, events)
+    assert counterexample_of(outcome, "again").events == (*EVENTS[:2], call)
+
+
 def test_the_report_lists_code_that_was_never_reached():
     gaps = [Gap("impl/<b>.py", 4, 6, "write", is_handler=True), Gap("impl/<b>.py", 9, 9, "write", is_handler=False)]
     page = render(Summary(first_seed=0, code=CodeCoverage(10, 7, 2, 1, gaps)))
