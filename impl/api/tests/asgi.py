@@ -142,4 +142,5 @@ def _check_problem(operation, answer):
 
 def head_of(method, target, headers):
     """The head of a request as a fast path gets it, also of one that the server would refuse."""
-    return SimpleNamespace(method=method, target=target, fields=SimpleNamespace(headers=headers, fast_path_cache=None))
+    fields = SimpleNamespace(headers=headers, fast_path_cache=None)
+    return SimpleNamespace(method=method, target=target, fields=fields, has_ended=lambda: False)
