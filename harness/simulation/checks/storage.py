@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from harness.simulation.checks.node.watch import intercept
+from harness.simulation.checks.node.watch import Watch, intercept
 from harness.simulation.checks.stored_log import LogState, Record, read_segments, state_of
 from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
@@ -137,7 +137,7 @@ class _NodeStorage:
             if any(failed.error is failure.error for failed in process.disk.failed_calls):
                 latency_s = machine.cluster.disk_latency_s + machine.extra_disk_latency_s
                 returned_s = max(process.clock.now, machine.disk_hangs_until_s) + latency_s
-                process.clock.call_at(returned_s, process.when_idle, judge)
+                Watch(f"node {process.node_id}", process, self._journal).after(returned_s, judge)
             raise
 
     def _check_loaded(self, event: Loaded) -> None:
