@@ -55,7 +55,6 @@ class EmbeddedCounter(System):
             "data_dir": str(site.directory / "data"),
             "snapshot_entries": 200,  # so that restarted nodes recover from snapshots
             "keep_entries": 20,
-            "check_results": not self.is_on("stale-reads"),  # the check keeps followers so current that the bug is rare
         }
         return [[sys.executable, str(SERVER), json.dumps(settings)]]
 

@@ -15,12 +15,14 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppres
 from typing import TypeVar
 
 import outcome
+import structlog
 import trio
 
 from impl.embedded.node import Node, has_stopped
 from impl.node.service import NodeStatus
 
 T = TypeVar("T")
+log = structlog.get_logger()
 
 
 def _resolve(future: asyncio.Future[T], value: T) -> None:
@@ -143,6 +145,8 @@ async def in_asyncio(opening: AbstractAsyncContextManager[Node]) -> AsyncIterato
         nonlocal has_cancelled
         if is_in_block:
             has_cancelled = host.cancel()
+            if not has_cancelled:  # a framework's startup hook has entered the block, and another task will leave it
+                log.error("the node has stopped", error=str(thread.failure))
 
     try:
         node = await asyncio.shield(thread.started)

@@ -13,6 +13,9 @@ outcome of every acknowledged command, and whoever applies that command later is
 - A running voter goes out of service and is rebuilt (``impl.node.rebuild``). It stops if no quorum could do that.
 - If no quorum agrees, there is no receipt. The leader raises an alarm and refuses commands until one does.
 
+A receipt may be stuck, as when the disks are full. Reads must go on, so the nodes then report to each other, and each
+answers queries as far as a quorum shares its outcomes.
+
 Reports are not acknowledged. They are repeated periodically, and to each new leader.
 """
 
@@ -28,6 +31,7 @@ from msgspec import msgpack
 
 from impl.embedded.records import Outcome, Receipt
 from impl.embedded.replica import MISMATCH_ADVICE, Replica, name_of
+from impl.embedded.state_hashes import StateHashes
 from impl.node import reasons
 from impl.node.alarms import AlarmKind
 from impl.node.comparison import DIVERGED
@@ -55,21 +59,24 @@ log = structlog.get_logger()
 class Confirmation:
     """One node's part in confirming outcomes."""
 
-    def __init__(self, raft: Node[Replica], *, needs_quorum: bool) -> None:
+    def __init__(self, raft: Node[Replica], hashes: StateHashes, *, needs_quorum: bool) -> None:
         self._raft = raft
         self._core = raft.driver.core
         self._replica = raft.machine
+        self._hashes = hashes
         self._needs_quorum = needs_quorum
 
         self._reports: dict[NodeId, dict[int, Outcome]] = {}  # each member's latest, by index
-        self._agreed_index = 0  # up to which this node, as the leader, has seen a quorum share its outcomes
+        self._oldest_index = 0  # of the unconfirmed commands at the last periodic check
+        self._agreed_without_receipt: set[Outcome] = set()
+        self._wants_hash = False  # even in a receipt without outcomes
         self._announced_index = 0  # the commit index for which it has last sent heartbeats
         self._disputed_index = 0  # at the last periodic check
         self._logged_mismatch = ""
         self._wake = Wakeup()
 
         raft.on_broadcast[OUTCOMES_KIND] = self._receive
-        raft.clock.on_check.append(self._update_dispute)
+        raft.clock.on_check += [self._update_dispute, self._share_if_stuck, self._hash_if_due]
 
     # --- for requests ------------------------------------------------------------------------------------------------
 
@@ -78,8 +85,9 @@ class Confirmation:
         request is repeated, if that state was wrong or has been replaced."""
         replica = self._replica
         is_confirmed = not replica.awaits_receipt(index)
-        if is_query and self._core.durability.disk_full:  # no receipt can be logged, but reads must go on
-            is_confirmed = is_confirmed or replica.changed_index <= self._agreed_index
+        if is_query and self._agreed_without_receipt:
+            outcomes = [command.outcome for command in replica.unconfirmed[:] if command.outcome.entry_index <= index]
+            is_confirmed = self._agreed_without_receipt.issuperset(outcomes)
         if replica.mismatch or replica.generation != generation:
             raise LeaderChanged
         return is_confirmed
@@ -99,6 +107,7 @@ class Confirmation:
 
     def check(self) -> None:
         """Act on a change of the state or of the leader. Raises ``ReplayMismatch``, which stops the node."""
+        self._hashes.update_alarm()
         if self._replica.mismatch:
             self._leave_service(self._replica.mismatch)
         elif self._replica.unconfirmed:
@@ -136,12 +145,13 @@ class Confirmation:
         core = self._core
         while True:
             await self._wake.wait()
-            outcomes = [command.outcome for command in self._replica.unconfirmed[:MAX_OUTCOMES]]
-            if not outcomes or self._replica.mismatch or core.leader_id == NOBODY:
+            if self._replica.mismatch or core.leader_id == NOBODY:
                 continue
 
+            outcomes = self._own_outcomes()
             if core.role != "leader":
-                self._raft.requests.notify(core.leader_id, OUTCOMES_KIND, msgpack.encode(outcomes))
+                if outcomes:
+                    self._raft.requests.notify(core.leader_id, OUTCOMES_KIND, msgpack.encode(outcomes))
             elif core.log.term_at(self._replica.applied_index) == core.term:  # no earlier leader's receipt can follow
                 try:
                     await self._confirm(outcomes)
@@ -149,22 +159,41 @@ class Confirmation:
                     await trio.sleep(self._raft.limits.retry_pause_s)
                     self._wake.notify()
 
+    def _own_outcomes(self) -> list[Outcome]:
+        return [command.outcome for command in self._replica.unconfirmed[:MAX_OUTCOMES]]
+
     async def _confirm(self, own: list[Outcome]) -> None:
         """Log a receipt for the oldest commands, as far as a quorum agrees on them."""
-        self._record(self._core.node_id, own)
-        agreed = self._agreed(own) if self._needs_quorum else own
-        deadline = trio.current_time() + self._raft.limits.request_timeout_s
+        agreed = self._agreed(own)
         if agreed:
             self._raft.alarms.clear(RESULTS_DISPUTED)
-            if agreed == own[: len(agreed)]:
-                self._agreed_index = agreed[-1].entry_index
-            await self._raft.writes.write(Receipt(agreed), deadline)
-        elif self._announced_index < own[0].entry_index:
+
+        state_hash = None
+        is_outvoted = agreed != own[: len(agreed)]
+        has_occasion = bool(agreed) if own else self._wants_hash
+        self._wants_hash = False
+        if has_occasion and not is_outvoted and self._hashes.is_due():
+            state_hash = await self._hashes.take()
+
+        deadline = trio.current_time() + self._raft.limits.request_timeout_s
+        if agreed or state_hash is not None:
+            await self._raft.writes.write(Receipt(agreed, state_hash), deadline)
+        elif own and self._announced_index < own[0].entry_index:
             self._announced_index = self._core.commit_index
             await self._raft.reads.read_index(deadline)  # its heartbeats tell the followers to apply the commands
 
     def _agreed(self, own: list[Outcome]) -> list[Outcome]:
         """Return the quorum's outcomes for these commands, up to the first that has none."""
+        self._record(self._core.node_id, own)
+        if not self._needs_quorum:
+            return own
+
+        # Usually a quorum has reported exactly the same, which is cheaper to test at once.
+        expected = self._reports[self._core.node_id].items()
+        identical = [member for member, report in self._reports.items() if expected <= report.items()]
+        if has_quorum(self._core.configuration, identical):
+            return own
+
         agreed = []
         for index, _, _ in own:
             outcome = self._quorum_outcome(index)
@@ -185,6 +214,24 @@ class Confirmation:
             if index in report:
                 members[report[index]].append(member)
         return members
+
+    # --- periodic checks ---------------------------------------------------------------------------------------------
+
+    def _hash_if_due(self) -> None:
+        """Make up for a hash that the last receipt had to omit."""
+        if self._core.role == "leader" and self._hashes.is_due():
+            self._wants_hash = True
+            self._wake.notify()
+
+    def _share_if_stuck(self) -> None:
+        """Compare outcomes with all members if two checks in a row find the same command without a receipt."""
+        own = self._own_outcomes()
+        index = own[0].entry_index if own else 0
+        self._agreed_without_receipt = set()
+        if own and index == self._oldest_index and not self._replica.mismatch:
+            self._raft.requests.broadcast(OUTCOMES_KIND, msgpack.encode(own))
+            self._agreed_without_receipt = set(self._agreed(own))
+        self._oldest_index = index
 
     def _update_dispute(self) -> None:
         """Raise the alarm if two checks in a row find the oldest command with several outcomes and no quorum."""

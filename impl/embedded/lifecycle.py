@@ -15,6 +15,7 @@ from impl.embedded.machine import StateMachine, StateMachineError, StateMachineW
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.node import Node
 from impl.embedded.replica import Replica
+from impl.embedded.state_hashes import last_state_hash
 from impl.node.data_directory import OpenDirectory, open_directory
 from impl.node.environment import Environment
 from impl.raft.configuration import initial_configuration
@@ -108,7 +109,8 @@ def _recover(
     def open_replica(
         _: Identity, base: Base, entries: list[Entry], read_snapshot: Callable[[], Iterable[bytes] | None]
     ) -> Replica:
-        return Replica(machine, config, environment.disk, read_snapshot(), entries[-1] if entries else base)
+        log_end = entries[-1] if entries else base
+        return Replica(machine, config, environment.disk, read_snapshot(), log_end, last_state_hash(entries))
 
     try:
         opened = open_directory(environment.disk, config, open_replica, limits=environment.limits)

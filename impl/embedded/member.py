@@ -13,8 +13,10 @@ from msgspec.structs import replace
 
 from impl.embedded.config import EmbeddedConfig
 from impl.embedded.confirmation import Confirmation
+from impl.embedded.log_time import LogTime
 from impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Request, Response
 from impl.embedded.replica import Answer, CapturedState, Replica
+from impl.embedded.state_hashes import REPLAY_DIFFERS, StateHashes
 from impl.embedded.values import fingerprint
 from impl.node import reasons
 from impl.node.comparison import DIVERGED
@@ -53,7 +55,6 @@ class EmbeddedMember:
         self.environment = environment
         self.security = security
         self.replica = opened.machine
-        self._stamped_term = 0
         self._changed = trio.Event()
 
         application = Application(
@@ -72,11 +73,13 @@ class EmbeddedMember:
         )
         self.raft: Node[Replica] = Node(config, environment, opened, application)
         self.network = self.raft.tcp_network(security)
-        self._confirmation: Confirmation = Confirmation(self.raft, needs_quorum=config.check_results)
+        hashes = StateHashes(self.raft, environment.timer_s)
+        self._confirmation: Confirmation = Confirmation(self.raft, hashes, needs_quorum=config.check_results)
+        self._restart_time()
 
         self._writes = replace(self.raft.writes.kind, execute=self._write, execute_batch=None)
         self.raft.requests.register(self._writes)
-        self.raft.on_leader_change.append(self._on_change)
+        self.raft.on_leader_change += [self._restart_time, self._on_change]
         self.raft.clock.on_check.append(self._on_change)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -93,8 +96,9 @@ class EmbeddedMember:
         """Try to take a snapshot, so that newer code need not replay this code's commands, and to hand over."""
         raft = self.raft
         timeout_s = HAND_OVER_ELECTION_TIMEOUTS * self.config.election_ticks * self.config.tick_ms / 1000
-        has_new_commands = self.replica.changed_index > self.replica.replayed_index
-        if has_new_commands and raft.alarms.blocking is None:
+        # A snapshot would replace the entries from which the previous code can recover.
+        is_in_doubt = self.replica.is_unchecked_replay() or REPLAY_DIFFERS in raft.alarms
+        if self.replica.changed_index and raft.alarms.blocking is None and not is_in_doubt:
             with trio.move_on_after(timeout_s):
                 await raft.snapshotter.cover(self.replica.changed_index)
         await raft.hand_over(timeout_s)
@@ -104,7 +108,11 @@ class EmbeddedMember:
 
     # --- changes -----------------------------------------------------------------------------------------------------
 
+    def _restart_time(self) -> None:
+        self._time = LogTime(self.raft.clock, self.environment.monotonic_ms, self.replica.time_ms)
+
     def _on_change(self) -> None:
+        self._time.observe(self.replica.time_ms)
         self._confirmation.check()
         self._changed.set()
         self._changed = trio.Event()
@@ -166,20 +174,11 @@ class EmbeddedMember:
             *request,
             fingerprint=call.fingerprint or fingerprint(msgpack.decode(call.command)),
             keep_response_bytes=self.config.keep_response_bytes,
-            time_ms=self._stamp_ms(),
+            time_ms=self._time.stamp_ms(),
             version=min([self.config.version, *map(version_of, peers)]),
             needs_receipt=self.config.check_results,
         )
         return msgpack.encode(command)
-
-    def _stamp_ms(self) -> int:
-        clock = self.raft.clock
-        term = self.raft.driver.core.term
-        if term != self._stamped_term:
-            clock.check_compared()
-            clock.note_logged(self.replica.time_ms)
-            self._stamped_term = term
-        return clock.now_ms()
 
     # --- queries -----------------------------------------------------------------------------------------------------
 

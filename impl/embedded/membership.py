@@ -82,7 +82,8 @@ async def add_member(
         is_swap = replaces != node_id and replaces in layout.members
         if is_swap and node_id in layout.voters:
             raise _bad_change(f"node {node_id} votes already, so the cluster would only lose node {replaces}")
-        gets_vote = replaces in layout.voters if is_swap else not learner
+        # If the old member is gone, this is a repetition, which must not promote the successor of a learner.
+        gets_vote = not learner if replaces in (NOBODY, node_id) else replaces in layout.voters
         voters = layout.voters | {node_id} if gets_vote else layout.voters
         final = Layout(layout.members | {node_id: new}, voters)
         return Step(final.without(replaces) if is_swap else final, is_last=True)

@@ -52,10 +52,19 @@ class Outcome(NamedTuple):
     result_hash: bytes
 
 
+class StateHash(NamedTuple):
+    """A hash of the leader's state machine after one entry."""
+
+    entry_index: int
+    is_of_digest: bool  # of ``state_digest`` rather than of ``snapshot``
+    value: bytes
+
+
 class Receipt(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """A log entry with the outcomes that a quorum got for earlier commands, oldest first."""
 
     outcomes: list[Outcome]
+    state_hash: StateHash | None = None
 
 
 class Unconfirmed(NamedTuple):

@@ -28,6 +28,7 @@ from impl.embedded.records import (
     Request,
     Response,
     State,
+    StateHash,
     Status,
     Unconfirmed,
     VersionedState,
@@ -43,6 +44,8 @@ from impl.embedded.values import (
     describe,
     fingerprint,
     serialize,
+    short_hash,
+    unordered_hash,
 )
 from impl.node import reasons
 from impl.node.service import NotDone
@@ -115,14 +118,22 @@ class Replica:
     uncommitted = 0
 
     def __init__(
-        self, machine: Any, config: EmbeddedConfig, disk: Disk, snapshot: Iterable[bytes] | None, log_end: Base | Entry
+        self,
+        machine: Any,
+        config: EmbeddedConfig,
+        disk: Disk,
+        snapshot: Iterable[bytes] | None,
+        log_end: Base | Entry,
+        logged_hash: StateHash | None = None,
     ) -> None:
-        """Start from a snapshot, if there is one. ``log_end`` is the last entry in the data directory."""
+        """Start from a snapshot, if there is one. ``log_end`` is the last entry in the data directory, and
+        ``logged_hash`` the last hash there (``impl.embedded.state_hashes``)."""
         self.machine = machine
         self._takes_context = takes_context(machine)
         self._config = config
         self._disk = disk
         self._log_end = log_end
+        self._logged_hash = logged_hash if config.check_results else None
 
         # The replicated state, besides the user's.
         self.applied_index = 0
@@ -136,6 +147,9 @@ class Replica:
         self.replayed_index = 0  # of the last such command that was in the log at the start
         self.generation = 0  # counts the times that a snapshot has replaced the state
         self.mismatch = ""  # how the state contradicts a receipt
+        self.differing_index = 0  # at which the replay has contradicted the logged hash
+        self.has_unhashed_commands = False
+        self.snapshot_bytes = 0  # of the user's state, when it was last serialized
         self._failure: StateMachineError | None = None
         if snapshot is not None:
             self.restore(snapshot)
@@ -163,6 +177,8 @@ class Replica:
             for entry in entries:
                 is_ours = entry.payload and entry.kind == NORMAL
                 responses.append(self._apply_entry(entry) if is_ours else None)
+                if self._logged_hash is not None and entry.index == self._logged_hash.entry_index:
+                    self._check_state(self._logged_hash)
                 self.applied_index = entry.index
         return responses
 
@@ -224,6 +240,7 @@ class Replica:
         if isinstance(request, Command) and request.needs_receipt:
             outcome = Outcome(index, status, fingerprint(result) if status == "ok" else b"")
             self.unconfirmed.append(Unconfirmed(outcome, request.request_id, abbreviated(request.command)))
+            self.has_unhashed_commands = True
         return Response(status, value, index, command_hash(request))
 
     # --- receipts ----------------------------------------------------------------------------------------------------
@@ -235,8 +252,11 @@ class Replica:
 
     def _check_receipt(self, receipt: Receipt) -> None:
         """Compare outcomes with a receipt. If it repeats an earlier one, that one counts."""
+        if receipt.state_hash is not None and receipt.state_hash.entry_index >= self.changed_index:
+            self.has_unhashed_commands = False
+
         logged = {outcome.entry_index: outcome for outcome in receipt.outcomes}
-        count = bisect_right(self.unconfirmed, max(logged), key=lambda command: command.outcome.entry_index)
+        count = bisect_right(self.unconfirmed, max(logged, default=0), key=lambda command: command.outcome.entry_index)
         for command in self.unconfirmed[:count]:
             expected = logged[command.outcome.entry_index]
             if command.outcome != expected and self._config.check_results and not self.mismatch:
@@ -266,6 +286,30 @@ class Replica:
     def mismatch_error(self) -> ReplayMismatch:
         return ReplayMismatch(f"The {self.mismatch}. {MISMATCH_ADVICE}")
 
+    # --- hashes of the state -----------------------------------------------------------------------------------------
+
+    def hash_state(self) -> StateHash | None:
+        """Return a hash of the user's state, or None if that fails. Only a snapshot that is needed stops the node."""
+        try:
+            user_state, user_digest = self._serialize_state()
+        except Exception:
+            return None
+        if user_digest is None:
+            return StateHash(self.applied_index, is_of_digest=False, value=unordered_hash(user_state))
+        return StateHash(self.applied_index, is_of_digest=True, value=short_hash(user_digest))
+
+    def _check_state(self, logged: StateHash) -> None:
+        if not self.changed_index:
+            return  # the state comes from a snapshot, which newer code may encode differently
+        own = self.hash_state()
+        if own is not None and own.is_of_digest == logged.is_of_digest and own.value != logged.value:
+            self.differing_index = logged.entry_index
+
+    def is_unchecked_replay(self) -> bool:
+        """Return whether the log may still contradict the commands that were replayed so far."""
+        awaits_hash = self._logged_hash is not None and self.applied_index < self._logged_hash.entry_index
+        return awaits_hash or self.awaits_receipt(self.replayed_index)
+
     # --- queries and snapshots ---------------------------------------------------------------------------------------
 
     def query(self, query: Any) -> Answer:
@@ -283,11 +327,17 @@ class Replica:
         except CODEC_ERRORS as error:
             raise ResultError(f"Cannot return the result of the query: {error}") from None
 
-    def open_snapshot(self, *, verify: bool = False) -> CapturedState:
+    def _serialize_state(self) -> tuple[bytes, bytes | None]:
+        """Return the results of the user's ``snapshot`` and, if there is one, ``state_digest``."""
+        user_state = bytes(memoryview(self.machine.snapshot()))  # rejects anything but a bytes-like object
+        self.snapshot_bytes = len(user_state)
         state_digest = getattr(self.machine, "state_digest", None)
+        user_digest = msgpack.encode(state_digest(), order="deterministic") if callable(state_digest) else None
+        return user_state, user_digest
+
+    def open_snapshot(self, *, verify: bool = False) -> CapturedState:
         with self._fatal(lambda: "take a snapshot"):
-            user_state = bytes(memoryview(self.machine.snapshot()))  # rejects anything but a bytes-like object
-            user_digest = msgpack.encode(state_digest(), order="deterministic") if callable(state_digest) else None
+            user_state, user_digest = self._serialize_state()
 
         common = self.applied_index, self._responses.evicted_index, dict(self._responses.by_id), user_state
         state = State(*common)
@@ -296,7 +346,7 @@ class Replica:
         return CapturedState(
             state,
             user_digest,
-            is_unchecked_replay=self.awaits_receipt(self.replayed_index),
+            is_unchecked_replay=self.is_unchecked_replay(),
             mismatched_node=self._config.node_id if self.mismatch else 0,
         )
 
@@ -327,6 +377,8 @@ class Replica:
         self.version = state.version
         self.unconfirmed = state.unconfirmed
         self.mismatch = ""
+        self.differing_index = 0
+        self.snapshot_bytes = len(state.user_state)
         self.applied_index = state.applied_index
 
     def digest(self) -> str:

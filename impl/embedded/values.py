@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 import hashlib
+import math
 import reprlib
+import zlib
+from enum import Enum
 from typing import Any
 
 import msgspec
@@ -20,8 +23,9 @@ MAX_DESCRIPTION_LENGTH = 400
 
 CODEC_ERRORS = (TypeError, ValueError, OverflowError, RecursionError, msgspec.MsgspecError)
 
-_SCALARS = frozenset({type(None), bool, int, float, str, bytes})
+_SCALARS = frozenset({type(None), bool, int, str, bytes})
 _MAP_MARK = b"\xc1"  # begins no MessagePack value
+_BYTE_WEIGHTS = [hashlib.shake_128(bytes([number])).digest(256) for number in range(4)]
 
 _printer = reprlib.Repr()
 _printer.maxstring = _printer.maxother = 80
@@ -41,16 +45,25 @@ def short_hash(data: bytes) -> bytes:
     return hashlib.blake2b(data, digest_size=8).digest()
 
 
+def unordered_hash(data: bytes) -> bytes:
+    """Return a hash that ignores the order of the bytes, and so that of the sets and dicts in most encodings."""
+    sums = [zlib.adler32(data.translate(weights)) & 0xFFFF for weights in _BYTE_WEIGHTS]  # its low half is a plain sum
+    return short_hash(msgpack.encode([len(data), *sums]))
+
+
 def fingerprint(value: Any) -> bytes:
     """Return a hash of a serializable value that does not depend on the order of its dicts and sets."""
     return short_hash(canonical(value))
 
 
 def canonical(value: Any, depth: int = 0) -> bytes:
-    """Encode a value with its dicts and sets sorted. msgspec can sort only keys that are comparable."""
+    """Encode a value with its dicts and sets sorted, and equal numbers alike. msgspec sorts only comparable keys."""
     if type(value) in _SCALARS or depth > MAX_SORTED_DEPTH:
         return msgpack.encode(value)
 
+    if isinstance(value, dict):
+        pairs = [canonical(key, depth + 1) + canonical(item, depth + 1) for key, item in value.items()]
+        return _MAP_MARK + _array(sorted(pairs))
     if isinstance(value, list | tuple):
         if _SCALARS.issuperset(map(type, value)):  # the same bytes, much faster
             return msgpack.encode(value)
@@ -58,11 +71,19 @@ def canonical(value: Any, depth: int = 0) -> bytes:
     if isinstance(value, set | frozenset):
         return _array(sorted([canonical(item, depth + 1) for item in value]))
 
-    fields = value if isinstance(value, dict) else _fields(value)
-    if fields is None:
-        return msgpack.encode(value)
-    pairs = [canonical(key, depth + 1) + canonical(item, depth + 1) for key, item in fields.items()]
-    return _MAP_MARK + _array(sorted(pairs))
+    if isinstance(value, Enum):
+        return canonical(value.value, depth)
+    if isinstance(value, float):
+        return msgpack.encode(_simplest_number(value))
+    fields = _fields(value)
+    return msgpack.encode(value) if fields is None else canonical(fields, depth)
+
+
+def _simplest_number(value: float) -> float:
+    """Remove what a snapshot often loses: the difference between 1 and 1.0, and the sign of a zero or a NaN."""
+    if value.is_integer() and -(2**63) <= value < 2**64:
+        return int(value)
+    return math.nan if math.isnan(value) else value
 
 
 def _array(items: list[bytes]) -> bytes:

@@ -2,8 +2,10 @@
 
 import asyncio
 import threading
+from contextlib import AsyncExitStack
 
 import pytest
+from structlog.testing import capture_logs
 
 from impl.embedded.tests.clusters import PATIENCE_S, Journal, alone
 from impl.transport.tests.endpoints import free_port
@@ -87,3 +89,19 @@ def test_repeated_cancellation_releases_the_node_and_ends_its_calls(tmp_path):
             await call
 
     asyncio.run(main())
+
+
+def test_failure_is_logged_if_the_task_that_opened_the_node_has_ended(tmp_path):
+    async def main():
+        stack = AsyncExitStack()
+        node = await asyncio.create_task(stack.enter_async_context(alone(tmp_path)))
+        with pytest.raises(OutcomeUnknown):
+            await node.execute("crash", timeout_s=PATIENCE_S)
+        async with asyncio.timeout(PATIENCE_S):
+            while not any("Its command is 'crash'" in line.get("error", "") for line in lines):
+                await asyncio.sleep(0.002)
+        with pytest.raises(StateMachineError):
+            await stack.aclose()
+
+    with capture_logs() as lines:
+        asyncio.run(main())

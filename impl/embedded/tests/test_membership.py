@@ -70,3 +70,13 @@ async def test_unsuitable_change_is_refused_and_changes_nothing(tmp_path):
         with pytest.raises(ValueError, match="not an address"):
             await one.add_member(5, "nowhere")
         assert await roles(one) == {1: "voter"}
+
+
+async def test_repeated_replacement_of_a_learner_gives_no_vote(tmp_path):
+    async with running(tmp_path, count=1) as cluster:
+        one = cluster.nodes[1]
+        await one.add_member(2, await cluster.join(2), learner=True)
+        address = await cluster.join(3)
+        for _ in range(2):
+            await one.replace_member(2, 3, address)
+            assert await roles(one) == {1: "voter", 3: "learner"}

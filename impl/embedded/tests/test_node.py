@@ -1,5 +1,6 @@
 """The node as a library (``telegraft.embedded``), on real disks and loopback sockets."""
 
+import errno
 import json
 import os
 import pickle
@@ -12,7 +13,10 @@ import pytest
 import trio
 import trio.testing
 
+from impl.embedded.records import Receipt, decode_entry
 from impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
+from impl.storage.errors import DiskFull
+from impl.storage.wal import Wal
 from impl.transport.tests.endpoints import free_port
 from telegraft.embedded import (
     ConfigError,
@@ -232,26 +236,24 @@ assert not loaded, loaded
 @pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="the harness tests other systems only on Linux")
 @pytest.mark.parametrize(
-    ("option", "duration_s", "verdict"),
+    ("option", "faults", "duration_s", "verdict"),
     [
-        ("", 15, "valid"),
-        ("stale-reads", 4, "invalid"),
-        pytest.param("no-request-ids", 15, "invalid", marks=pytest.mark.slow),
+        ("", "--faults kill,pause,partition", 15, "valid"),
+        (
+            "stale-reads",
+            "--faults partition --targets follower --fault-duration 2.5..3 --clients 64 --rate 8",
+            4,
+            "invalid",
+        ),
+        pytest.param("no-request-ids", "--faults kill,pause,partition", 15, "invalid", marks=pytest.mark.slow),
     ],
 )
-def test_the_harness_gives_the_example_and_its_broken_variants_the_right_verdict(option, duration_s, verdict, tmp_path):
+def test_the_harness_gives_the_example_and_its_broken_variants_the_right_verdict(
+    option, faults, duration_s, verdict, tmp_path
+):
     command = [sys.executable, "-P", "-m", "impl", "harness", "run"]
     command += ["--system", DOCS / "examples/embedded_counter_system.py"]
-    command += [
-        "--faults",
-        "kill,pause,partition",
-        "--duration",
-        str(duration_s),
-        "--seed",
-        "1",
-        "--no-report",
-        "--json",
-    ]
+    command += [*faults.split(), "--duration", str(duration_s), "--seed", "1", "--no-report", "--json"]
     command += ["--out", tmp_path, *(["--option", option] if option else [])]
     done = subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
     assert json.loads(done.stdout)["verdict"] == verdict, done.stdout
@@ -335,3 +337,31 @@ async def test_retry_with_reordered_keys_is_not_applied_again_although_its_resul
         with pytest.raises(ResultError, match=r"was applied.*no longer stored"):
             await node.execute(reordered, request_id="r")
         assert len(await node.query()) == 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_leader_full", [True, False])
+async def test_all_nodes_answer_queries_if_disks_fill_between_a_command_and_its_receipt(
+    tmp_path, monkeypatch, is_leader_full
+):
+    append = Wal.append
+
+    def append_no_receipt(wal, hard_state, entries, base=None):
+        records = [decode_entry(entry.payload) for entry in entries if entry.payload]
+        if wal in full and any(isinstance(record, Receipt) for record in records):
+            raise DiskFull(tmp_path, 1, OSError(errno.ENOSPC, "full"))
+        append(wal, hard_state, entries, base)
+
+    full = []
+    monkeypatch.setattr(Wal, "append", append_no_receipt)
+    async with running(tmp_path, count=2, election_ticks=100) as cluster, trio.open_nursery() as nursery:
+        leader = cluster.nodes[await cluster.leader()]
+        for node in cluster.nodes.values():
+            if is_leader_full or node is not leader:
+                full.append(node._member.raft.persistence._wal)
+
+        nursery.start_soon(lambda: retried(leader.execute, "jam", request_id="a"))
+        for node in cluster.nodes.values():
+            assert await node.wait_for(bool, timeout_s=PATIENCE_S) == ["jam"]
+        assert nursery.child_tasks  # the command is acknowledged only once there is space
+        full.clear()

@@ -1,6 +1,8 @@
 """The replica by itself, with entries that the tests write."""
 
+import enum
 import functools
+import math
 from dataclasses import dataclass
 
 import msgspec
@@ -11,7 +13,7 @@ from impl.embedded.config import configure
 from impl.embedded.machine import takes_context
 from impl.embedded.records import Command, Receipt, Request
 from impl.embedded.replica import Replica
-from impl.embedded.values import fingerprint
+from impl.embedded.values import fingerprint, unordered_hash
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Base, Entry
 from impl.storage.disk import RealDisk
@@ -180,11 +182,14 @@ class Give(Take):
     pass
 
 
-def test_fingerprint_ignores_the_order_of_dicts_and_sets_only():
+def test_fingerprint_ignores_the_order_of_dicts_and_sets_and_the_type_of_numbers_only():
     equal_groups = [
         [[{"a": {1: 2, "x": None}, "b": 0}], ({"b": 0, "a": {"x": None, 1: 2}},)],
         [Box({0, 8, "mixed"}), {"content": frozenset(["mixed", 8, 0])}],
         [Take({"a": 1, "b": 2}), Take({"b": 2, "a": 1})],
+        [[0, 7, math.nan, 1e300], [-0.0, 7.0, -math.nan, 1e300]],
+        [enum.Enum("Role", {"READER": frozenset([8, 0])}).READER, {0, 8}],
+        [1.5],
         *(
             [value]
             for value in (Give({"a": 1, "b": 2}), [1, 2], [2, 1], {1: 2}, {2: 1}, [[1, 2]], {}, [], 1, True, "1")
@@ -197,6 +202,7 @@ def test_fingerprint_ignores_the_order_of_dicts_and_sets_only():
 
 def test_stored_fingerprint_does_not_change():
     assert fingerprint({"b": [1.5, {2, 1}], "a": Box(b"x")}).hex() == "642eed2ed66f0bcf"
+    assert unordered_hash(b"marmalade").hex() == "07fd74f60590bb03"
 
 
 @pytest.mark.parametrize(
