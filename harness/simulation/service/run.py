@@ -32,6 +32,7 @@ from harness.simulation.service.nemesis import ServiceNemesis
 from harness.simulation.service.operators import Backup
 from harness.simulation.service.other_process import check_in_other_process
 from harness.simulation.service.replica_damage import check_damaged_replica
+from impl.embedded.state_hashes import REPLAY_DIFFERS
 from impl.node.comparison import SNAPSHOTS_DIFFER
 
 HEALTHY_COMMANDS = 4
@@ -91,7 +92,7 @@ class ServiceSimulation(Simulation):
 
     def _explains(self, _process: NodeProcess, _message: str, fields: Mapping[str, Any]) -> bool:
         """A user's equal states may have different snapshots. The reference checks that they are equal."""
-        return fields.get("alarm") == SNAPSHOTS_DIFFER.name and self.plan.service != BUILT_IN
+        return fields.get("alarm") in (SNAPSHOTS_DIFFER.name, REPLAY_DIFFERS.name) and self.plan.service != BUILT_IN
 
     async def _main(self) -> None:
         with forbid_escapes(), self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):
