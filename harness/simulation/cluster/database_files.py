@@ -1,4 +1,4 @@
-"""Simulates a power loss for SQLite's files, which are real.
+"""Simulates a power loss and the free space for SQLite's files, which are real.
 
 With ``synchronous=NORMAL``, SQLite syncs a -wal file only before a checkpoint copies its pages into the database. So
 the transactions after the last one with a copied page can be lost.
@@ -8,11 +8,22 @@ from __future__ import annotations
 
 import os
 import struct
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
+from unittest.mock import patch
 
 WAL_HEADER_BYTES = 32
 FRAME_HEADER_BYTES = 24
+
+PLENTY_BYTES = 2**40
+
+
+def simulated_free_space(free_bytes: Callable[[], int] = lambda: PLENTY_BYTES) -> AbstractContextManager[object]:
+    """During the block, hide the machine's free space, on which indexing and exports would depend."""
+    return patch("shutil.disk_usage", lambda _: SimpleNamespace(free=free_bytes()))
 
 
 def lose_unsynced_commits(folder: Path, random: Random) -> None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from random import Random
 
+from msgspec.structs import replace
+
 from harness.randomness import substream
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.themes.common import FREQUENT_SNAPSHOTS, SLOW_RETRIES, TIMING_OPTIONS
-from harness.simulation.workloads.state import comparisons, machines, maintenance, rules
+from harness.simulation.workloads.state import comparisons, lost_responses, machines, maintenance, rules
 
 ERRORS = 5
 ERROR_S = 0.25
@@ -26,7 +28,9 @@ def beside_idle_node(seed: int, workloads: dict[str, int]) -> Plan:
 
 
 def draw_rules(seed: int, turn: int) -> Plan:
-    return beside_idle_node(seed, {"chat-rules": len(rules.draw_scenarios(Random(seed))), "ids": 100})
+    """Return a plan that drives the rules by themselves, and in a node's separate process, which keeps dying."""
+    plan = beside_idle_node(seed, {"chat-rules": len(rules.draw_scenarios(Random(seed))), "ids": 100})
+    return replace(plan, out_of_process=True, duration_s=0.6, rate_per_client=20.0)
 
 
 def draw_database(seed: int, turn: int) -> Plan:
@@ -49,4 +53,9 @@ def draw_database(seed: int, turn: int) -> Plan:
 
 
 def draw_replicas(seed: int, turn: int) -> Plan:
-    return beside_idle_node(seed, {"comparisons": len(comparisons.EPISODES), "maintenance": len(maintenance.EPISODES)})
+    workloads = {
+        "comparisons": len(comparisons.EPISODES),
+        "lost-responses": len(lost_responses.CASES),
+        "maintenance": len(maintenance.EPISODES),
+    }
+    return beside_idle_node(seed, workloads)

@@ -175,7 +175,7 @@ class BareNode(ABC):
         for request in self._requests:
             request.cancel()
         for peer in self.peers.values():
-            peer._post(LATENCY_S, peer.raft.on_loss, self.node_id)
+            peer.notice_loss(self.node_id)
 
     async def stop(self) -> None:
         """Have the node close its files and exit."""
@@ -203,6 +203,10 @@ class BareNode(ABC):
 
     def _post(self, delay_s: float, handle: Callable[[T], object], argument: T) -> None:
         self.clock.call_later(delay_s, self._inbox.send_nowait, partial(handle, argument))
+
+    def notice_loss(self, peer: int) -> None:
+        """Tell the node that its connection to a peer has broken."""
+        self._post(LATENCY_S, self.raft.on_loss, peer)
 
     def send(self, message: WireMessage) -> bool:
         peer = self.peers[message.target]

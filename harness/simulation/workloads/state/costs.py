@@ -15,6 +15,9 @@ from harness.simulation.workloads.state.verdict import Violation, require, requi
 from impl.chat import commands
 from impl.runtime.limits import DEFAULT_LIMITS
 
+LONG_TEXT = 10_000
+"""So many characters that all overheads together are less than half a text."""
+
 MAX_LAG_STEPS = 8
 """The steps of two searches through one chat, and of the scans that lead to them."""
 
@@ -44,6 +47,8 @@ def use_caches(replica: Replica, member: Member) -> None:
     random = replica.world.random
     machine = replica.inner
     replica.catch_up()
+    member.post("." * LONG_TEXT)
+    replica.apply_without_errors(commit=False)  # an injected error may have emptied the caches
 
     def post(text: str) -> bool:
         """Apply a message, and return whether that has written rows."""
@@ -58,12 +63,11 @@ def use_caches(replica: Replica, member: Member) -> None:
         return bool(_statements_of(replica, partial(machine.query, commands.QueryInSession(member.session_id, query))))
 
     count = random.randint(2, 4)
-    length = 10_000  # so long that all overheads together are less than half a text
-    pages = {"max_cached_page_characters": count * length + length // 2}
-    for buffer in ({"max_buffered_responses": count}, {"max_buffered_bytes": count * length}):
+    pages = {"max_cached_page_characters": count * LONG_TEXT + LONG_TEXT // 2}
+    for buffer in ({"max_buffered_responses": count}, {"max_buffered_bytes": count * LONG_TEXT}):
         machine.set_limits(replace(DEFAULT_LIMITS, **pages, **buffer))
         read(0)  # empties the buffer, and caches the membership and the session
-        writes = [post("." * length) for _ in range(2 * count)]
+        writes = [post("." * LONG_TEXT) for _ in range(2 * count)]
         require_equal(BOUND, f"which messages write rows with {buffer}", writes, [*[False] * (count - 1), True] * 2)
 
     machine.cache.forget_pages()

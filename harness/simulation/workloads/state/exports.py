@@ -14,12 +14,12 @@ from typing import Any
 
 import msgspec
 
-from harness.simulation.workloads.state.file_system import PLENTY_BYTES
+from harness.simulation.cluster.database_files import PLENTY_BYTES
 from harness.simulation.workloads.state.replica import Interrupted, Replica, Snapshot, Stopped
 from harness.simulation.workloads.state.verdict import require, require_equal, require_refusal
 from impl.chat.state_machine import OutOfOrder
 from impl.chat.store import snapshots
-from impl.chat.store.snapshots import NEW_SUFFIX, SET_ASIDE_SUFFIX, SnapshotUnusable, StateSnapshot
+from impl.chat.store.snapshots import NEW_SUFFIX, SnapshotUnusable, StateSnapshot
 from impl.node.state_machine import SnapshotAbandoned, SnapshotSource
 from impl.runtime.checksum import crc32c
 
@@ -139,6 +139,7 @@ class Exports:
 
         replica.call(machine.checkpoint, repeats=2)
         if not replica.injected:
+            require(not machine.needs_checkpoint, "checkpoint", "a checkpoint is needed again without a commit")
             machine.checkpoint()
             # A checkpoint with nothing to copy can corrupt the file.
             require_equal("checkpoint", "the checkpoints after one commit", opened["checkpoint"] - before, 1)
@@ -222,9 +223,10 @@ def install(replica: Replica, snapshot: Snapshot, *, is_rebuild: bool) -> None:
 
     replica.snapshot = snapshot
     replica.generation += 1
-    aside = Path(f"{replica.path}{SET_ASIDE_SUFFIX}")
-    aside.unlink(missing_ok=True)
-    Path(f"{replica.path}{NEW_SUFFIX}").write_bytes(b"what a killed import has left")
+    aside = replica.remove_set_aside()
+    new = Path(f"{replica.path}{NEW_SUFFIX}")
+    new.touch(0o600)
+    new.write_bytes(b"what a killed import has left")
     while True:
         with suppress(Interrupted):
             replica.call(partial(machine.rebuild if is_rebuild else machine.restore, chunks), repeats=0.05)
@@ -232,7 +234,7 @@ def install(replica: Replica, snapshot: Snapshot, *, is_rebuild: bool) -> None:
         if any(injected.call.startswith("db.state") for injected in replica.injected):
             raise Stopped  # the new file cannot be read
         if all(injected.call != "file.remove" for injected in replica.injected):
-            require(not Path(f"{replica.path}{NEW_SUFFIX}").exists(), "leak", "a failed import leaves a file behind")
+            require(not new.exists(), "leak", "a failed import leaves a file behind")
 
     replica.replaced(snapshot.log_index)
     require(not replica.world.files.has_unsynced_names, "state-durability", "the new database's name is not synced")

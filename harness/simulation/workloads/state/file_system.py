@@ -7,16 +7,14 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
 from harness.simulation.call_sites import CallSites
+from harness.simulation.cluster.database_files import PLENTY_BYTES, simulated_free_space
 from harness.simulation.workloads.state.verdict import require
 from impl.chat.store.snapshots import NEW_SUFFIX
 from impl.storage.disk import RealDisk, RealFile
-
-PLENTY_BYTES = 2**40
 
 
 class FileSystem:
@@ -39,7 +37,7 @@ class FileSystem:
                 (RealFile, "sync", self._on_sync),
             ):
                 patches.enter_context(patch.object(kind, name, self._intercepted(getattr(kind, name), observe)))
-            patches.enter_context(patch("shutil.disk_usage", lambda _: SimpleNamespace(free=self.free_bytes)))
+            patches.enter_context(simulated_free_space(lambda: self.free_bytes))
             patches.enter_context(patch("impl.chat.node.data_directory.full_sync", self._sync_probe))
             yield
 

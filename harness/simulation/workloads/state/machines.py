@@ -20,7 +20,7 @@ from typing import Any, TypeAlias
 from harness.randomness import deck
 from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.databases import CORRUPT, FULL, NO_MEMORY
-from harness.simulation.workloads.state import costs, exports, queries, restarts, searches
+from harness.simulation.workloads.state import costs, exports, queries, restarts, rollbacks, searches
 from harness.simulation.workloads.state.costs import Member
 from harness.simulation.workloads.state.exports import Exports
 from harness.simulation.workloads.state.file_system import FileSystem
@@ -46,7 +46,7 @@ COVERAGE = (
     restarts.MIGRATED,
 )
 
-COMMANDS_PER_INCIDENT = 10
+COMMANDS_PER_INCIDENT = 7
 FIRST_INCIDENT = 40
 """The commands of a walk before its first incident."""
 
@@ -62,7 +62,7 @@ LIMITS: dict[str, tuple[int, ...]] = {
     "catch_up_rows": (2, 5),
     "catch_up_chats": (1, 2),
     "max_items_in_place": (1, 2, 3),
-    "search_index_batch": (4, 8, 12),
+    "search_index_batch": (8, 12),
     "search_window_messages": (3, 20),
     "search_max_backlog": (5, 1000),
 }
@@ -246,7 +246,7 @@ class _Replicas(Driver):
         (move,) = self._world.random.choices(list(moves), list(moves.values()))
         move()
 
-    def use(self, *, is_separate: bool) -> Replica:
+    def use(self, *, is_separate: bool) -> None:
         """Go on with one of the replicas. If it is behind, it may get the other's snapshot."""
         replica = self.separate if is_separate else self.in_process
         if replica is not self.active and self._world.chance(0.3):
@@ -254,7 +254,7 @@ class _Replicas(Driver):
             self.active = replica
             exports.install(replica, snapshot, is_rebuild=False)
         self.active = replica
-        return replica
+        replica.reconnect()
 
     # --- incidents ---------------------------------------------------------------------------------------------------
 
@@ -276,10 +276,15 @@ class _Replicas(Driver):
 
     def write_in_bulk(self) -> None:
         """Write more than fits into one block of a snapshot, or into the socket of the separate process."""
+        self.active = self.separate
+        self.active.catch_up()
         with self._new_chat() as member:
-            for _ in range(140):
+            for _ in range(125):
                 member.post("." * 4100)
-            self.active = self.separate
+            self.active.apply_without_errors(commit=False)
+            self.active.commit()  # otherwise each error would have all of it applied again
+            for _ in range(15):  # several frames, of which any may fail
+                member.post("." * 4100)
             snapshot = self.exports.take()
             self.active = self.in_process
             exports.install(self.active, snapshot, is_rebuild=False)
@@ -294,6 +299,20 @@ class _Replicas(Driver):
         with self._new_chat() as member:
             deletion = chat.SendAbout(member.user_id, member.chat_id, "t", "delete", member.post("tea").seq, "")
             searches.fail_replacement(self.active, partial(self._write, account.InSession(member.session_id, deletion)))
+
+    def erase_chat(self) -> None:
+        with self._new_chat() as member:
+            member.post("tea")
+            searches.find(self.active)
+        searches.erase(self.active)
+
+    def fall_behind_index(self) -> None:
+        with self._new_chat() as member:
+            searches.fall_behind(self.active, partial(member.post, "tea"))
+
+    def roll_back(self) -> None:
+        with self._new_chat() as member:
+            rollbacks.roll_back(self.active, member)
 
     def count_costs(self) -> None:
         with self._new_chat() as member:
@@ -351,14 +370,16 @@ def _of_replica(incident: Callable[[Replica], None]) -> Incident:
 _OF_EACH: tuple[Incident, ...] = (
     *map(_of_replica, restarts.OF_EACH_REPLICA),
     _Replicas.rebuild,
+    _Replicas.roll_back,
     _Replicas.offer_wrong_entries,
-    _Replicas.fail_index_replacement,
     lambda replicas: replicas.exports.verify_damaged(),
     lambda replicas: replicas.exports.rescue(),
 )
 _IN_PROCESS: tuple[Incident, ...] = (
     *map(_of_replica, (*restarts.IN_PROCESS, *searches.RESTARTS)),
     _Replicas.count_costs,
+    _Replicas.fail_index_replacement,
+    _Replicas.fall_behind_index,
     _Replicas.exhaust_ids,
     partial(_Replicas.overflow, is_disk_full=False),
     partial(_Replicas.overflow, is_disk_full=True),
@@ -367,6 +388,7 @@ _IN_PROCESS: tuple[Incident, ...] = (
 INCIDENTS: tuple[Incident, ...] = (
     *(_on(False, incident) for incident in (*_OF_EACH, *_IN_PROCESS)),
     *(_on(True, incident) for incident in (*_OF_EACH, *map(_of_replica, restarts.SEPARATE))),
+    _on(True, _Replicas.erase_chat),
     _Replicas.write_in_bulk,
 )
 

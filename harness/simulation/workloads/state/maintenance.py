@@ -18,33 +18,29 @@ from unittest.mock import patch
 
 import trio
 
-from harness.chat.replay.specified_log import execute
 from harness.randomness import deck
-from harness.simulation.call_sites import Arming, CallSites
-from harness.simulation.cluster.databases import CORRUPT, ERRORS, FAILED_SYNC, FULL, Databases
-from harness.simulation.cluster.state_machine_process import SimulatedProcess
+from harness.simulation.call_sites import Arming
+from harness.simulation.cluster.databases import CORRUPT, ERRORS, FAILED_SYNC, FULL
 from harness.simulation.faults.file_damage import segments_of, snapshots_of
-from harness.simulation.workloads.state.bare_nodes import MAX_DURATION_S, BareNode, eventually
-from harness.simulation.workloads.state.history import History, marker, markers_in, markers_in_index
+from harness.simulation.workloads.state.bare_nodes import MAX_DURATION_S, eventually
+from harness.simulation.workloads.state.chat_voter import TIMEOUT_S, ChatVoter
+from harness.simulation.workloads.state.history import marker, markers_in, markers_in_index
 from harness.simulation.workloads.state.restarts import run_script
 from harness.simulation.workloads.state.verdict import Steps, Violation, require, require_equal, require_refusal
 from harness.simulation.workloads.workload import Workload
 from impl.chat import commands, service
 from impl.chat.node.data_directory import DATABASE
-from impl.chat.node.node import MAX_ENTRY_BYTES, ChatNode
+from impl.chat.node.node import MAX_ENTRY_BYTES
 from impl.chat.search_index import SearchQuery
 from impl.chat.store.snapshots import SET_ASIDE_SUFFIX
 from impl.node import reasons
 from impl.node.alarms import AlarmKind
 from impl.node.disk_io import RETRY_S
-from impl.node.environment import Environment
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.plugin.process import ProcessFailed
-from impl.raft import Core
-from impl.raft.events import Effects
-from impl.runtime.config import ConfigError, NodeConfig
+from impl.runtime.config import ConfigError
 from impl.runtime.limits import Limits
-from model_checks.conformance.chat_lockstep import expect, to_impl, to_spec
+from model_checks.conformance.chat_lockstep import expect
 from model_checks.conformance.chat_rules.plugin import InlineProcess
 from spec import chat
 from spec.chat import account_types as account
@@ -58,7 +54,6 @@ INDEXED_S = 0.3
 """The time in which an applied message is committed and then indexed."""
 
 MINUTE_MS = 60_000
-TIMEOUT_S = 2.0
 
 READ_ERROR = "SQLITE_IOERR_READ"
 WRITE_ERROR = "SQLITE_IOERR_WRITE"
@@ -98,50 +93,24 @@ class _Plugin(InlineProcess):
             self._running.remove(self)
 
 
-class _SoleVoter(BareNode):
+class _SoleVoter(ChatVoter):
     limits = Limits(
         segment_bytes=4096,
         commit_period_s=0.05,
         checkpoint_bytes=100_000,
         search_index_period_s=0.1,
-        search_index_batch=5,
-        search_max_backlog=10,
+        search_index_batch=8,
+        search_max_backlog=4,
         max_query_instructions=200,
         comparison_period_s=3600.0,
         log_time_check_s=0.5,
         startup_check_bytes=0,
     )
 
-    node: ChatNode
-
-    def __init__(self, workload: Workload, steps: Steps, nursery: trio.Nursery, folder: Path) -> None:
+    def __init__(self, workload: Workload, steps: Steps, nursery: trio.Nursery) -> None:
         super().__init__(workload, steps, nursery, 9, [9])
-        self.options = {"tick_ms": 100, "heartbeat_ticks": 1, "election_ticks": 2}
-        self.path = folder / DATABASE
-        self.history = History()
-        self.databases = Databases(CallSites(), self.random)
+        self.options |= {"tick_ms": 250, "election_ticks": 2}
         self._txn_ids = (f"t{number}" for number in count())
-        folder.mkdir()
-
-    def open(self, config: NodeConfig, environment: Environment) -> Callable[[], Awaitable[None]]:
-        def start_process(database: Path) -> SimulatedProcess:
-            self.companion = SimulatedProcess(database, environment)
-            return self.companion
-
-        connect = self.databases.connect
-        environment = replace(
-            environment, database_dir=self.path.parent, connect_database=connect, process=start_process
-        )
-        self.node = ChatNode(config, environment)
-        self.raft = self.node.raft
-        if config.state_machine is None:  # the specification of the chat lacks the commands of a plug-in
-            self.raft.driver.on_step.append(self._record)
-        return partial(self.node.run, self)
-
-    def _record(self, _core: Core, _event: object, effects: Effects) -> None:
-        for entry in effects.apply:
-            if entry.index > self.history.last_index:
-                self.history.append(entry)
 
     async def set_up(self, **limits: Any) -> None:
         self.limits = replace(self.limits, **limits)
@@ -150,31 +119,16 @@ class _SoleVoter(BareNode):
         self.user = (await self.do(account.Register("t", "ann", "hash"))).user_id
         self.chat = (await self.do(chat.CreateChat(self.user, "t", "tea"))).chat_id
 
-    async def stop(self) -> None:
-        await super().stop()
-        roles = [connection.role for connection in self.databases.connections]
-        require_equal("leak", "the connections of a node that has exited", roles, [])
-
     async def start_again(self, *, is_rebuilt: bool) -> None:
         aside = self.path.with_name(DATABASE + SET_ASIDE_SUFFIX)
         aside.unlink(missing_ok=True)
         self.start()
         require_equal("state-recovery", "whether the database is set aside", aside.exists(), is_rebuilt)
+        require_equal("state-recovery", "the alarms of a sole voter at its start", [*self.raft.alarms.details()], [])
         await eventually(self.raft.comparisons.last, TIMEOUT_S, "comparison-pace", "a restarted node checks its state")
         await self.read()
 
     # --- requests ----------------------------------------------------------------------------------------------------
-
-    async def do(self, command: account.Command) -> Any:
-        request = to_impl(command)
-        reply = to_spec(await self.request(partial(self.node.execute, request, timeout_s=TIMEOUT_S)))
-        if commands.is_write(request):
-            require(
-                any(reply in replies for replies in self.history.replies), "write-response", f"no entry has {reply}"
-            )
-        else:
-            expect(f"the response to {command}", execute(self.history.states[-1], 0, command)[1], reply)
-        return reply
 
     def new_send(self) -> chat.Send:
         txn_id = next(self._txn_ids)
@@ -195,11 +149,6 @@ class _SoleVoter(BareNode):
         page = await self.request(partial(service.search, self.node, query, timeout_s=timeout_s))
         hits = tuple(search.Hit(item.chat_id, item.message.message_id, item.message.text) for item in page.items)
         expect("the search results", search.search(self.history.states[-1].chat, self.user, "tea"), hits)
-
-    async def write_many(self, writes: list[Any]) -> list[Any]:
-        requests: list[Any] = [*map(to_impl, writes)]
-        outcomes = await self.request(partial(service.execute_many, self.node, requests, timeout_s=TIMEOUT_S))
-        return [outcome.reason if isinstance(outcome, NotDone) else to_spec(outcome) for outcome in outcomes]
 
     def failing(self, calls: str, error: str, limit: int = 1) -> AbstractContextManager[Arming]:
         self.steps.note(f"{calls} fails with {error}")
@@ -290,16 +239,16 @@ class _SoleVoter(BareNode):
     async def index(self, chat_process: str) -> None:
         """A search sees every acknowledged message, and is refused only while the index is far behind or failing."""
         self.options["chat_process"] = chat_process
-        await self.set_up(
-            disk_check_s=3600.0
-        )  # unlike a real process, a simulated one deletes its -wal file as it dies
+        # Unlike a real process, a simulated one deletes its -wal file as it dies, which a disk check would notice.
+        await self.set_up(disk_check_s=3600.0)
         await self.post()
         await self.find()
-        await self.write_many([self.new_send() for _ in range(self.limits.search_max_backlog + 5)])
+        awaited = self.limits.search_index_batch + self.limits.search_max_backlog  # the most that a search waits for
+        await self.write_many([self.new_send() for _ in range(awaited)])
         await self.find()
         await trio.sleep(INDEXED_S)
 
-        await self.write_many([self.new_send() for _ in range(3 * self.limits.search_max_backlog)])
+        await self.write_many([self.new_send() for _ in range(awaited + 1)])
         await _require_not_done(reasons.INDEXING, self.find)
         require(self.node.statistics().search_backlog, "statistics", "a node that is indexing reports no backlog")
         word = await self.post()
@@ -468,13 +417,12 @@ EPISODES: tuple[Callable[[_SoleVoter], Awaitable[None]], ...] = (
 
 async def run(workload: Workload) -> None:
     steps = Steps(workload)
-    folder = workload.cluster.folder / "sole-voter"
     with steps.judging():
         async with trio.open_nursery() as nursery:
             for episode in islice(deck(workload.random, EPISODES), workload.steps):
                 if trio.current_time() > MAX_DURATION_S:
                     break
-                voter = _SoleVoter(workload, steps, nursery, folder)
+                voter = _SoleVoter(workload, steps, nursery)
                 await episode(voter)
                 await voter.stop()
-                shutil.rmtree(folder)
+                shutil.rmtree(voter.path.parent)

@@ -30,6 +30,7 @@ from impl.chat.recovery import LogExtent, open_or_rebuild
 from impl.chat.search_index import SearchIndex
 from impl.chat.state_machine import ChatStateMachine, EntryReply
 from impl.chat.store.database import Origin, StateUnusable, is_corruption
+from impl.chat.store.snapshots import SET_ASIDE_SUFFIX
 from impl.node.environment import Environment
 from impl.raft.messages import Entry
 from impl.runtime.limits import Limits
@@ -90,6 +91,7 @@ class World:
     steps: Steps
     sites: CallSites
     files: FileSystem
+    is_database_full: bool = False
     now_s: float = 0.0
     reading_s: float = 0.0
     """The time that passes between two readings of the clock."""
@@ -114,7 +116,7 @@ class Replica:
         self.limits = limits
         self.is_separate = is_separate
         self.path = folder / DATABASE
-        self.databases = Databases(world.sites, world.random)
+        self.databases = Databases(world.sites, world.random, lambda: world.is_database_full)
         self.snapshot = Snapshot()
         self.process: SimulatedProcess | None = None
         self.committed_index = 0
@@ -256,6 +258,18 @@ class Replica:
             connect_database=self.databases.connect, timer_s=self.world.timer_s, limits=self.limits
         )
         return SimulatedProcess(self.path, environment, sites=self.world.sites, is_child=is_child, start_pauses=2)
+
+    def reconnect(self) -> None:
+        """Start the separate process again if it has died during a search or an export, which do not restart it."""
+        if self.process is not None and self.process.server.machine is None:
+            self.machine.has_sessions()
+
+    def remove_set_aside(self) -> Path:
+        """Remove the files of the database that was last set aside, and return its path."""
+        aside = Path(f"{self.path}{SET_ASIDE_SUFFIX}")
+        for file in sorted(aside.parent.glob(f"{aside.name}*")):
+            file.unlink()
+        return aside
 
     def replaced(self, index: int) -> None:
         """Note that the snapshot of this entry has replaced the database."""

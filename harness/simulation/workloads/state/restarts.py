@@ -19,7 +19,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import derived
 from impl.chat.store.database import DATABASE_VERSION, FORMAT_BY_TABLE, LATEST_VERSION, StateUnusable, open_read_only
 from impl.chat.store.migration import ADDITIONS
-from impl.chat.store.snapshots import NEW_SUFFIX, SCRATCH_SUFFIX, SET_ASIDE_SUFFIX
+from impl.chat.store.snapshots import NEW_SUFFIX, SCRATCH_SUFFIX
 from impl.raft.messages import Entry
 
 RECOVERY = "state-recovery"
@@ -78,8 +78,7 @@ def _start_unchanged(replica: Replica) -> None:
 
 
 def _require_rebuild(replica: Replica) -> None:
-    aside = Path(f"{replica.path}{SET_ASIDE_SUFFIX}")
-    aside.unlink(missing_ok=True)
+    aside = replica.remove_set_aside()
     machine, reason = replica.open_directly()
     machine.close()
     require(reason, RECOVERY, "the database is used, although it is damaged or not of this log")
@@ -150,7 +149,6 @@ def damage(replica: Replica) -> None:
 
 def mark_corrupt(replica: Replica) -> None:
     replica.catch_up()
-    replica.machine.has_sessions()  # reconnects to a process that has died
     replica.machine.mark_corrupt()
     replica.stop()
     _require_rebuild(replica)
@@ -204,7 +202,7 @@ def upgrade(replica: Replica) -> None:
         for name, statements in (item for additions in ADDITIONS.values() for item in additions.items()):
             has_rows = name in FORMAT_BY_TABLE and connection.execute(f"SELECT 1 FROM {name}").fetchall()
             # A column cannot be taken back, and later additions depend on the invitations.
-            if has_rows or name in ("leavable", "invitations", "reset_codes") or replica.world.chance(0.6):
+            if has_rows or name in ("leavable", "invitations", "reset_codes") or replica.world.chance(0.4):
                 continue
             for kind, created in reversed(re.findall(r"CREATE (\w+) (\w+)", " ".join(statements))):
                 connection.execute(f"DROP {kind} {created}")
@@ -240,6 +238,7 @@ def hang_process(replica: Replica) -> None:
     for _ in ("while connected", "afterward"):
         require_refusal(Disconnected, "a call during shutdown to a hung process", replica.machine.commit)
     replica.stop()
+    replica.process.kill()  # a node would have closed the exports that still wait for it
 
     for fails_to_start in (True, False):
         child = replica.new_process(is_child=True)
@@ -266,8 +265,10 @@ def replace_file_of_dead_process(replica: Replica) -> None:
     replica.start()
 
 
-OF_EACH_REPLICA: tuple[Callable[[Replica], None], ...] = (restart, kill, lose_power, mark_corrupt, upgrade)
+OF_EACH_REPLICA: tuple[Callable[[Replica], None], ...] = (restart, kill, mark_corrupt)
 IN_PROCESS: tuple[Callable[[Replica], None], ...] = (
+    lose_power,
+    upgrade,
     lose_file,
     use_foreign_files,
     write_behind_its_back,

@@ -6,6 +6,7 @@ HTTP requests cost too much to reach the rules' rare branches and limits. Each s
 from __future__ import annotations
 
 import math
+import sqlite3
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
 from contextlib import closing, contextmanager
@@ -19,8 +20,10 @@ from harness.simulation.workloads.state.verdict import SHOWN_STEPS, Steps, requi
 from harness.simulation.workloads.workload import Workload
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import derived
-from impl.chat.store.database import DATABASE_VERSION
+from impl.chat.store.database import DATABASE_VERSION, FORMAT_BY_TABLE, IN_MEMORY, read_pragma
 from impl.chat.store.logical_state import ADDED_TABLES, LOGICAL_TABLES, SAVE_PROGRESS, ProgressRow
+from impl.chat.store.snapshots import decode_header, prepare_state, read_blocks
+from impl.runtime.formats import CHAT_VERSIONS
 from model_checks.conformance.chat_lockstep import request_of
 from model_checks.conformance.chat_rules import boundaries, grants, roles, sequences, steps, texts, timelines
 from model_checks.conformance.chat_rules.branches import BranchCoverage
@@ -122,20 +125,9 @@ class _SamplingDriver(Driver):
             chosen = [command for command in chosen[:MAX_TRIALS] if self._is_worth_trying(command)]
         super().try_each(chosen)
 
-    def _rows(self) -> dict[str, Counter[object]]:
-        connection = self._executor.lockstep.machine.database.conn
-        return {table.name: Counter(connection.execute(f"SELECT * FROM {table.name}")) for table in ADDED_TABLES}
-
-    def transfer_new_tables(self, transferred: set[str]) -> None:
-        """Send the state through a snapshot if it has rows in a table that no snapshot has carried yet."""
-        before = self._rows()
-        used = {name for name, rows in before.items() if rows}
-        if used <= transferred:
-            return
-        transferred |= used
-        self.take(Event.SNAPSHOT)
-        for name, rows in self._rows().items():
-            require_equal("snapshot-content", f"the table {name} after a snapshot", rows, before[name])
+    @property
+    def machine(self) -> ChatStateMachine:
+        return self._executor.lockstep.machine
 
     def _is_worth_trying(self, command: Command) -> bool:
         request = request_of(command)
@@ -144,6 +136,34 @@ class _SamplingDriver(Driver):
         # A command with an effect needs a comparison of the states, which costs as much as twenty commands.
         has_effect = after._replace(chat=after.chat._replace(responses=self.state.chat.responses)) != self.state
         return self._is_sampled((outcome, has_effect), 1 if has_effect else 4, exponent=2)
+
+
+def _added_rows(connection: sqlite3.Connection) -> dict[str, Counter[object]]:
+    return {table.name: Counter(connection.execute(f"SELECT * FROM {table.name}")) for table in ADDED_TABLES}
+
+
+def _check_snapshot(machine: ChatStateMachine, covered: set[str | int]) -> None:
+    """Export and import a state, unless its format and all its tables are ``covered`` by earlier snapshots."""
+    before = _added_rows(machine.database.conn)
+    tables = [name for name, rows in before.items() if rows]
+    needed_format = max((FORMAT_BY_TABLE.get(name, 2) for name in tables), default=1)
+    if covered.issuperset([needed_format, *tables]):
+        return
+    covered.update([needed_format, *tables])
+
+    blocks: list[bytes] = []
+    machine.export_snapshot(blocks.append)
+    imported = prepare_state(IN_MEMORY, blocks, machine.origin).database
+    assert imported is not None
+    with closing(imported):
+        for name, rows in _added_rows(imported).items():
+            require_equal("snapshot-content", f"the table {name} after a snapshot", rows, before[name])
+        versions = (decode_header(next(read_blocks(blocks))).format, read_pragma(imported, "user_version"))
+
+    # A release must refuse rows that it would ignore, and during an upgrade it must accept all other states.
+    needed = CHAT_VERSIONS[needed_format]
+    what = f"the versions of a snapshot and of its database, for a state of format {needed_format}"
+    require_equal("snapshot-content", what, versions, (needed.snapshot, needed.database))
 
 
 def _is_main_variant(scenario: Scenario) -> bool:
@@ -175,7 +195,7 @@ def draw_scenarios(random: Random) -> list[Scenario]:
 
 async def run(workload: Workload) -> None:
     recent = Steps(workload)
-    transferred: set[str] = set()
+    covered: set[str | int] = set()
     with recent.judging(), closing(_SamplingDriver(workload.random)) as driver:
         for scenario in islice(draw_scenarios(workload.random), workload.steps):
             driver.begin_scenario()
@@ -183,7 +203,7 @@ async def run(workload: Workload) -> None:
                 scenario(driver)
                 driver.take(Event.COMMIT)
                 driver.take(Event.COMPARE_STATES)
-                driver.transfer_new_tables(transferred)
+                _check_snapshot(driver.machine, covered)
             finally:
                 for step in driver.trace[-SHOWN_STEPS:]:
                     recent.note(shortened(steps.describe(step)))

@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
-from harness.simulation.workloads.state.file_system import PLENTY_BYTES
+from harness.simulation.cluster.database_files import PLENTY_BYTES
 from harness.simulation.workloads.state.history import markers_in_index, markers_in_state
 from harness.simulation.workloads.state.replica import Interrupted, Replica
 from harness.simulation.workloads.state.restarts import run_script, stop_up_to_date
@@ -161,6 +161,21 @@ def lose_words(replica: Replica) -> None:
         replica.world.now_s += MAX_AGE_S
         is_replaced = any(not _step(replica, None)[1].has_expired(0) for _ in range(MAX_STEPS))
         require(is_replaced, PROGRESS, "an old search index is never replaced")
+    _check_words(replica)
+
+
+def fall_behind(replica: Replica, post: Callable[[], object]) -> None:
+    """Lose the state's last commits, but not the index's. If the log has lost them too, their words must not stay."""
+    stop_up_to_date(replica)
+    earlier = replica.path.read_bytes()
+    replica.start()
+    post()
+    _stop_with_index(replica)
+
+    replica.note("falls behind its search index")
+    replica.path.write_bytes(earlier)
+    replica.start()
+    _work(replica, None, replica.machine.stamp_ms + 1)
     _check_words(replica)
 
 

@@ -1,12 +1,14 @@
 """Each workload names the broken promise once a bug is injected. The seeds of the gate run them without bugs."""
 
+import shutil
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.themes.state import beside_idle_node
-from harness.simulation.workloads.state import comparisons, ids, machines, maintenance, restarts, rules
+from harness.simulation.workloads.state import comparisons, ids, lost_responses, machines, maintenance, restarts, rules
 from model_checks.conformance.chat_rules import sequences
 
 pytestmark = pytest.mark.long
@@ -28,7 +30,23 @@ def upkeep(name, **arguments):
     return "maintenance", maintenance, "EPISODES", [partial(getattr(maintenance._SoleVoter, name), **arguments)]
 
 
+def lost_response(write, change):
+    return "lost-responses", lost_responses, "CASES", [(lost_responses.WRITES[write], lost_responses.CHANGES[change])]
+
+
 BUGS = {
+    "chat.node.node.masks_stored_response": (nothing, lost_response("batch", "logout"), "wrong-outcome"),
+    "chat.node.node._may_repeat": (lambda _: True, lost_response("profile", "profile"), "wrong-retry"),
+    "chat.state_machine.ChatStateMachine._write_open_entries": (
+        lambda machine: machine.cache.flush(),
+        incident(machines._Replicas.roll_back),
+        "specified-state",
+    ),
+    "chat.store.snapshots.update_user_version": (
+        nothing,
+        ("chat-rules", rules, "draw_scenarios", lambda _: [lambda driver: driver.register("ann")]),
+        "snapshot-content",
+    ),
     "chat.store.cache.TableCache.forget_member": (
         nothing,
         ("chat-rules", rules, "draw_scenarios", lambda _: [sequences.stale_caches]),
@@ -72,3 +90,10 @@ def test_an_injected_bug_fails_its_property(name, monkeypatch):
     monkeypatch.setattr(machines, "FIRST_INCIDENT", 10)
     monkeypatch.setattr(f"impl.{name}", replacement)
     assert run_plan(beside_idle_node(1, {workload: 1})).failure.property in violated.split(" or ")
+
+
+def test_indexing_does_not_depend_on_the_free_space_of_the_machine(monkeypatch):
+    workload, *only_step = upkeep("index", chat_process="none")
+    monkeypatch.setattr(*only_step)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=0))
+    assert run_plan(beside_idle_node(1, {workload: 1})).failure is None
