@@ -6,6 +6,7 @@ cluster recovers. Checks observe it throughout, and the first violation ends it.
 
 from __future__ import annotations
 
+import shutil
 import struct
 import tempfile
 import time
@@ -37,6 +38,7 @@ from harness.simulation.checks.storage import check_storage
 from harness.simulation.checks.timestamps import Timestamps
 from harness.simulation.checks.traces import Traces
 from harness.simulation.cluster.clients import ChatClients
+from harness.simulation.cluster.database_files import simulated_free_space
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.nemesis import Nemesis
 from harness.simulation.cluster.outcome import Journal, Outcome
@@ -55,6 +57,9 @@ from model_checks.mutants.node import BUGS
 MEMORY_FILE_SYSTEM = Path("/dev/shm")
 """Where SQLite's files go if it exists, because syncing them there costs nothing."""
 
+MIN_MEMORY_BYTES = 2**30
+"""The free space that it must have. Containers often get 64 MiB, which a few parallel runs could fill."""
+
 MAX_OVERTIME_S = 300.0
 """Simulated time after the plan's end at which a run is given up. Every phase has a shorter limit of its own."""
 
@@ -66,7 +71,11 @@ C = TypeVar("C", bound=SimulatedCluster)
 
 def scratch_folder(parent: Path | None = None) -> tempfile.TemporaryDirectory[str]:
     """Create a temporary folder in ``parent``; by default in memory, if possible."""
-    if parent is None and MEMORY_FILE_SYSTEM.is_dir():
+    if (
+        parent is None
+        and MEMORY_FILE_SYSTEM.is_dir()
+        and shutil.disk_usage(MEMORY_FILE_SYSTEM).free >= MIN_MEMORY_BYTES
+    ):
         parent = MEMORY_FILE_SYSTEM
     return tempfile.TemporaryDirectory(prefix="telegraft-", dir=parent)
 
@@ -202,7 +211,12 @@ class Simulation:
         self.attempts.install()
         # A user's state machine runs in a real child process, so its module may use the real operating system.
         guard = forbid_escapes(exempt=["impl.plugin.process"] if self.plan.state_machine else [])
-        with guard, self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):
+        with (
+            guard,
+            simulated_free_space(),
+            self.journal.cancel_scope,
+            trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S),
+        ):
             async with self.cluster.running():
                 await self.nemesis.set_up()
                 await self.clients.set_up()
@@ -256,7 +270,10 @@ class Simulation:
 
     def _kills_companion(self, process: NodeProcess) -> bool:
         """Decide at random whether a node's state-machine process dies now, and if so, record that in the journal."""
-        if self.plan.mode == "calm" or process.has_ended or self._kills.random() >= COMPANION_KILL_RATE:
+        if self.plan.mode == "calm" or process.has_ended:
+            return False
+        is_first = not self.journal.coverage[KILLED]  # is certain, however short the plan
+        if self._kills.random() >= COMPANION_KILL_RATE and not is_first:
             return False
         self.journal.note("fault", f"the state machine's process on node {process.node_id} is killed", process.node_id)
         self.journal.coverage[KILLED] += 1

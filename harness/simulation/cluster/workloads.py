@@ -9,7 +9,7 @@ from harness.simulation.workloads.operations import kinds as operations
 from harness.simulation.workloads.snapshots.contents import compare_contents
 from harness.simulation.workloads.snapshots.pace import check_pace_plan, pace_snapshots
 from harness.simulation.workloads.snapshots.steps import check_quiet_plan, disturb_snapshots
-from harness.simulation.workloads.state import comparisons, ids, machines, maintenance, rules
+from harness.simulation.workloads.state import comparisons, ids, lost_responses, machines, maintenance, rules
 from harness.simulation.workloads.storage import kinds as storage
 from harness.simulation.workloads.workload import WorkloadKinds
 
@@ -30,6 +30,7 @@ WORKLOADS: WorkloadKinds = {
     "ids": ids.run,
     "state-machines": machines.run,
     "comparisons": comparisons.run,
+    "lost-responses": lost_responses.run,
     "maintenance": maintenance.run,
     # the API
     **API_WORKLOADS,
