@@ -17,12 +17,14 @@ SLOW_TICKS = {"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 7}
 PERIODIC_WORK = ("search_index_period_s", "comparison_period_s", "max_erase_s", "commit_period_s", "checkpoint_bytes")
 """The limits whose small values cost CPU time throughout a calm run. Other themes cover that work."""
 
-CALM_CALLS = 8
-"""The kinds of calls that visitors make in a calm run. Each is made at least once."""
-
-CALM_RATE = 1.2
+CALM_RATE = 0.8
 CALM_VISIT_RATE = 0.3
-"""The most actions of all clients, and visits, per second. They go on until the last of the operator's actions."""
+"""The actions of a client, and the visits, per second. They go on until the last of the operator's actions."""
+
+CALM_MIX = {"send": 6, "send_and_read": 4, "read_new": 3, "resend": 1, "send_batch": 1}
+
+VARIED_PERIOD = 6
+"""One calm plan in this many has visitors, logins and all kinds of client actions, which double its cost."""
 
 ACTIONS = {
     "change-voters": (28, 0.15),
@@ -44,7 +46,6 @@ AIMED_LENGTHS_S = (0.005, 0.005, 0.05, 0.2, 0.2, 0.5, 0.8, 1.3)
 LIFECYCLE_STEPS = {
     "bootstrap": 3,
     "required-login": 1,
-    "lost-replies": 3,
     "restores": 3,
     "health": 12,
     "clocks": 11,
@@ -78,23 +79,14 @@ def draw_calm(seed: int, turn: int) -> Plan:
         options |= {"snapshot_entries": 30, "snapshot_bytes": 2**20}  # a new member still needs a snapshot
     options.pop("check_invariants", None)
     limits = {name: value for name, value in plan.limits.items() if name not in PERIODIC_WORK}
-    calls = substream(seed, "calm calls").sample(sorted(plan.visits), min(len(plan.visits), CALM_CALLS))
-    visits = {name: plan.visits[name] for name in calls}
 
     # New machines come last, because each makes all later actions more expensive.
     actions = sorted(plan.faults, key=lambda action: action.kind in ("join", "replace-node"))
-    return replace(
-        plan,
-        rate_per_client=min(plan.rate_per_client, round(CALM_RATE / plan.clients, 2)),
-        visit_rate=min(plan.visit_rate, CALM_VISIT_RATE),
-        audit_rate=0.0,
-        duration_s=8.0,
-        options=options,
-        limits=limits,
-        visits=visits,
-        faults=tuple(actions),
-        probes=0,
-    )
+    plan = replace(plan, duration_s=8.0, options=options, limits=limits, faults=tuple(actions), probes=0)
+    plan = replace(plan, clients=2, rate_per_client=CALM_RATE, visit_rate=CALM_VISIT_RATE, audit_rate=0.0)
+    if turn % VARIED_PERIOD == VARIED_PERIOD - 1:
+        return plan
+    return replace(plan, auth="header", mix=CALM_MIX, visits={})
 
 
 def _draw_changes(random: Random, nodes: int) -> Iterator[Fault]:

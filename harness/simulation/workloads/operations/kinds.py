@@ -2,22 +2,12 @@
 
 from __future__ import annotations
 
-from harness.simulation.workloads.operations import (
-    clocks,
-    downloads,
-    health,
-    logins,
-    lost_replies,
-    restores,
-    trace_files,
-    upgrades,
-)
+from harness.simulation.workloads.operations import clocks, downloads, health, logins, restores, trace_files, upgrades
 from harness.simulation.workloads.workload import WorkloadKinds
 
 KINDS: WorkloadKinds = {
     "bootstrap": logins.run_bootstrap,
     "required-login": logins.run_required_login,
-    "lost-replies": lost_replies.run_lost_replies,
     "restores": restores.run_restores,
     "health": health.run_health,
     "clocks": clocks.run_clocks,

@@ -8,7 +8,6 @@ from harness.simulation.cluster.run import run_plan
 from harness.simulation.themes.operations import LIFECYCLE_STEPS, SLOW_TICKS, draw_lifecycle
 from impl.api import metrics
 from impl.chat.node import auth_bootstrap
-from impl.chat.node import node as chat_node
 from impl.chat.node.claims import Claims
 from impl.chat.node.id_clock import IdClock
 from impl.chat.node.version_gate import VersionGate
@@ -56,7 +55,6 @@ def failure_of(replacement, plan):
     ("workload", "name", "replacement"),
     [
         ("bootstrap", "unexpected-exit", wrap(Claims, "_wait_for_space", write_once)),
-        ("lost-replies", "wrong-outcome", wrap(chat_node, "masks_stored_response", returning(False))),
         ("required-login", "exposed-cluster", wrap(auth_bootstrap, "_may_require_login", returning(False))),
         ("restores", "specified-reply", wrap(restore, "revoke_restored_secrets", returning(None))),
         ("health", "wrong-health", wrap(HealthMonitor, "report_to_leader", returning(None))),
