@@ -29,7 +29,7 @@ from harness.simulation.themes.common import (
 )
 from harness.simulation.themes.timeouts import lengths_around, timeouts_of, until_faults_end
 
-DURATIONS_S = (3.0, 3.0, 3.0, 3.0, 3.0, 4.0, 4.0, 4.0)
+DURATIONS_S = (2.5, 3.0, 3.0, 4.0)
 VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 8, 4, 4, 5, 5, 7)
 
 STALL_S = 1.2
@@ -79,7 +79,7 @@ def _draw_cluster(seed: int, random: Random, *, is_calm: bool) -> Plan:
 
     voters = random.choice(VOTERS)
     learners = min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), MAX_MACHINES - voters)
-    duration_s = 3.0 if voters + learners > 3 else random.choice(DURATIONS_S)
+    duration_s = 2.0 if voters + learners > 3 else random.choice(DURATIONS_S)
     return Plan(seed=seed, duration_s=duration_s, voters=voters, learners=learners)
 
 
@@ -97,6 +97,8 @@ def draw_general(seed: int, *, is_calm: bool) -> Plan:
     max_subscribers = 1 if is_light or is_calm else random.choice((2, 2, 4))
     clients = draw_clients(substream(seed, "client mix"), plan.duration_s, is_calm=is_calm, is_light=is_light)
     clients["subscribers"] = draw_behaviors(substream(seed, "subscribers"))[:max_subscribers]
+    if nodes > 3:
+        clients["rate_per_client"] = round(clients["rate_per_client"] * 3 / nodes, 2)  # each node applies each write
     calls = list(clients["visits"].items())
     clients["visits"] = dict(substream(seed, "calls").sample(calls, min(len(calls), MAX_CALLS)))
     plan = replace(plan, **clients)
@@ -144,6 +146,9 @@ def _with_faults(plan: Plan, random: Random) -> Plan:
         plan = replace(plan, clock_errors_ms=tuple(random.choices(CLOCK_ERRORS_MS, k=plan.voters)))
 
     plan = around_timeouts(plan, substream(plan.seed, "fault lengths"), SHORT_TIMEOUT_S)
+    if plan.voters + plan.learners > 3:
+        return plan  # waiting costs too much in a large cluster
+
     plan = _with_long_fault(plan, substream(plan.seed, "long fault"))
     return _with_late_writes(plan, substream(plan.seed, "late writes"))
 

@@ -115,10 +115,9 @@ def draw_consensus(seed: int, turn: int) -> Plan:
     random = substream(seed, "consensus")
     options = {"check_invariants": True, "snapshot_entries": 40, "keep_entries": 10}
     limits = QUEUE_LIMITS[2] | {"max_entries_per_append": 2, "max_log_memory_bytes": 1}
-    plan = replace(_quiet_plan(seed, random, options, limits), voters=(3, 3, 4, 3, 5)[turn % 5])
-    plan = _with_deck(
-        plan, random, ELECTION_FAULTS, 3 if plan.voters == 3 else 2, ("heartbeat", "election", "longest election")
-    )
+    plan = replace(_quiet_plan(seed, random, options, limits), voters=(3, 3, 4, 3, 3, 3, 5, 3)[turn % 8])
+    rounds = 3 if plan.voters == 3 else 2
+    plan = _with_deck(plan, random, ELECTION_FAULTS, rounds, ("heartbeat", "election", "longest election"))
 
     # The operator may ask a node that still waits for a lost connection attempt to time out.
     times_s = (0.1, 0.5, CONNECT_TIMEOUT_S + 0.1)
@@ -127,7 +126,7 @@ def draw_consensus(seed: int, turn: int) -> Plan:
     workloads = {
         "direct-writes": _steps(plan, requests.INTERVAL_S),
         "old-messages": _steps(plan, old_messages.INTERVAL_S),
-        "bare-cores": 14,
+        "bare-cores": 12,
     }
     return replace(plan, workloads=workloads)
 

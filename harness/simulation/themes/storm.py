@@ -56,13 +56,15 @@ SMALL_CACHES = {
 def draw_storm(seed: int, turn: int) -> Plan:
     """Return a plan with little load and many faults, after which a bare majority must serve."""
     random = substream(seed, "storm")
+    # Half as many small limits as a general plan has, because each restart pays for them.
+    limits = {name: value for name, value in draw_limits(random, is_calm=False).items() if random.random() < 0.5}
     plan = Plan(
         seed=seed,
         duration_s=STORM_S,
         mode="majority",
         voters=VOTERS,
         options=random.choice(SNAPSHOT_OPTIONS[2:4]) | random.choice(SLOW_TIMING_OPTIONS),
-        limits=draw_limits(random, is_calm=False) | SMALL_CACHES | (SLOW_RETRIES, NO_RETRIES)[turn % 2],
+        limits=limits | SMALL_CACHES | (SLOW_RETRIES, NO_RETRIES)[turn % 2],
         auth="sessions",
         rate_per_client=2.0,
         mix={"send": 6, "send_batch": 2, "send_and_read": 2, "resend": 1},
