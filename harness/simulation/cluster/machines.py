@@ -15,6 +15,7 @@ import shutil
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, MutableMapping
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -39,7 +40,7 @@ from impl.node.environment import Environment
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base
 from impl.runtime.config import NodeConfig
-from impl.runtime.limits import Limits
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.identity import FIRST_INCARNATION, Identity
 from impl.storage.initialization import format_directory
 
@@ -130,6 +131,8 @@ class Machine:
         self.clock_offset_ms = 0
         """The error of the wall clock; see ``set_clock``."""
         self.had_wrong_clock = False
+        self.checks_database = False
+        """Whether its node checks the database at each start, whatever the cluster's limits say."""
         self.trace_bytes = 0
         """The size limit of the node's trace, which is a real file next to SQLite's; 0 for no trace."""
         self._random = substream(cluster.seed, "machine", node_id)
@@ -213,6 +216,10 @@ class Machine:
             process.companion = SimulatedProcess(database, environment, lambda: self.cluster.kills_companion(process))
             return process.companion
 
+        limits = self.cluster.limits
+        if self.checks_database:
+            limits = replace(limits, startup_check_bytes=DEFAULT_LIMITS.startup_check_bytes)
+
         environment = Environment(
             process=start_state_machine_process,
             disk=process.disk,
@@ -233,7 +240,7 @@ class Machine:
             proc_dir=os.devnull,
             password_cost=CHEAPEST_PASSWORD_COST,
             signals=process.signals.receiver,
-            limits=self.cluster.limits,
+            limits=limits,
         )
         return environment
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import sqlite3
 from contextlib import closing
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -23,7 +22,6 @@ from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import POLL_S, wait_out
 from impl.chat.node.data_directory import DATABASE
 from impl.node.state_marker import UNVERIFIED, read_marker
-from impl.runtime.limits import DEFAULT_LIMITS
 from impl.storage.errors import SnapshotDamaged
 from impl.storage.snapshot_file import verify_snapshot
 
@@ -84,8 +82,7 @@ async def damage_stopped_state(injection: Injection) -> None:
     if not _has_intact_snapshot(target):
         return
 
-    # By default, simulated nodes do not check their database at startup.
-    cluster.limits = replace(cluster.limits, startup_check_bytes=DEFAULT_LIMITS.startup_check_bytes)
+    target.checks_database = True
     with injection.supervisor.holding(target):
         target.kill()
         if name := flip_bit(target.database_dir / DATABASE, injection.random):

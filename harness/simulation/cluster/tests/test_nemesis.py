@@ -19,10 +19,7 @@ from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.runtime.scheduler import VirtualClock
 from harness.simulation.themes.general import draw_mixed
-from impl.api.error_mapping import REJECTIONS
 from impl.chat.store.snapshots import StateSnapshot
-from impl.client.failures import Failures
-from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.node import membership
 from impl.node.group_commit import LogWriter
 from impl.node.node import Node
@@ -158,22 +155,25 @@ def test_a_calm_run_fails_if_a_client_operation_does(outcome, tmp_path):
     clock = VirtualClock()
     journal = Journal(clock)
     checks = CalmChecks(SimulatedCluster(clock, tmp_path, 1), journal)
-    checks.check_history(b'{"type":"ok","f":"send","value":{}}\n')
+    checks.check_history(b'{"type":"ok","f":"send","value":{}}\n', ())
     assert journal.failure is None
-    checks.check_history(b'{"type":"%b","f":"send","value":{"error":"timeout","detail":"late"}}\n' % outcome.encode())
+    checks.check_history(
+        b'{"type":"%b","f":"send","value":{"error":"timeout","detail":"late"}}\n' % outcome.encode(), ()
+    )
     assert journal.failure.property == "calm-request-failed"
 
 
-def test_calm_run_allows_an_unknown_outcome_whose_retry_found_the_session_ended(tmp_path):
-    failures = Failures()
-    rejected = Attempt(AttemptOutcome.REPLY, detail=REJECTIONS["session-ended"])
-    failures.add("http://127.0.1.1:8101", rejected, is_cut_short=False)
-    record = {"type": "info", "f": "send", "value": {"error": "unknown", "detail": str(failures)}}
-
+def test_calm_run_allows_an_unknown_outcome_only_if_its_session_has_ended(tmp_path):
+    value = {"error": "unknown", "detail": "closed", "request": {"txn_id": "a"}}
+    history = json.dumps({"type": "info", "f": "send", "value": value}).encode()
     clock = VirtualClock()
     journal = Journal(clock)
-    CalmChecks(SimulatedCluster(clock, tmp_path, 1), journal).check_history(json.dumps(record).encode())
+    checks = CalmChecks(SimulatedCluster(clock, tmp_path, 1), journal)
+
+    checks.check_history(history, revoked_transactions={"a"})
     assert journal.failure is None
+    checks.check_history(history, revoked_transactions={"b"})
+    assert journal.failure.property == "calm-request-failed"
 
 
 @pytest.mark.long
