@@ -719,3 +719,11 @@ async def test_a_backup_outlasts_the_snapshots_that_writes_make_the_node_abandon
             index = chat.leader.status().applied_index
             assert (await download(chat.leader))[0] > index
             assert machine.progress.snapshots_abandoned >= 2
+
+
+@pytest.mark.long
+async def test_backup_that_outlives_the_tasks_of_its_node_is_refused(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 3, **SELDOM) as chat:
+        await chat.cluster.stop(chat.leader_id)
+        with pytest.raises(NotDone, match="could not take a snapshot"):
+            await download(chat.leader)
