@@ -201,7 +201,7 @@ class _DirectoryRound:
         rig.require_released()
         require(self._opened.machine.closed, "the state machine stays open")
         rig.require_refusal("format again", partial(self._format_as, self._owner), errors.AlreadyFormatted)
-        stranger = replace(self._owner, **rig.deal("stranger", ({"node_id": 9}, {"cluster": "other"})))
+        stranger = rig.deal("stranger", (replace(self._owner, node_id=9), replace(self._owner, cluster="other")))
         rig.require_refusal("open as another node", partial(self._open_as, stranger), errors.WrongIdentity)
         open_log = partial(Wal.open, rig.view, DIRECTORY, stranger, format_new=True)
         error = rig.require_refusal("open the log as another node", open_log, errors.WrongIdentity)
