@@ -136,7 +136,8 @@ async def _restart_unanswered(books: Books) -> None:
 
 _STEPS: tuple[Callable[[Books], Awaitable[None]], ...] = (
     *[_announce] * 14,
-    *[partial(_announce, is_valid=False), partial(_announce, has_space=False), _restart_unanswered] * 4,
+    *[partial(_announce, is_valid=False), partial(_announce, has_space=False)] * 4,
+    *[_restart_unanswered] * 4,
 )
 
 SUITES = (Suite(_set_up, _STEPS, Books.check_informed, len(_STEPS)),)

@@ -54,7 +54,7 @@ class Response(NamedTuple):
 
 def parse_responses(data: bytes) -> list[Response]:
     """Return the complete responses at the beginning of the data. Raises ``ValueError`` if they are not HTTP."""
-    responses = []
+    responses: list[Response] = []
     while b"\r\n\r\n" in data:
         head, _, data = data.partition(b"\r\n\r\n")
         status_line, *lines = head.split(b"\r\n")
