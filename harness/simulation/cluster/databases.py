@@ -118,6 +118,7 @@ class _Connection(FaultyConnection):
         super().__init__(databases.is_full, databases.random, address, **options)
         self._databases = databases
         self.role = role
+        sqlite3.Connection.execute(self, "PRAGMA secure_delete = OFF")  # SQLite's default, which some builds change
 
     def may_fail(self, operation: str) -> None:
         if operation in ("commit", "rollback") and (not self.in_transaction or self.role in ("reader", "checkpoint")):

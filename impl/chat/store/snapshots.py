@@ -577,6 +577,7 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
     connection.execute("PRAGMA journal_mode = OFF")
     connection.execute("PRAGMA synchronous = OFF")
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
+    connection.execute("PRAGMA secure_delete = ON")  # or a page that is split keeps copies, which no deletion reaches
     connection.execute(f"PRAGMA cache_size = -{IMPORT_CACHE_KIB}")
 
     connection.execute("BEGIN")

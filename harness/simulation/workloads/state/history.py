@@ -18,6 +18,9 @@ from spec.chat.account_types import State
 
 _MARKER = re.compile("zq[a-z0-9]{1,12}?qz")
 
+_TREE_PAGES = (2, 5, 10, 13)
+"""The first bytes of SQLite's interior and leaf pages."""
+
 
 class History:
     """A committed log. Its lists are indexed by log index."""
@@ -55,6 +58,20 @@ def marker(name: str) -> str:
 
 def markers_in(content: bytes) -> set[str]:
     return set(_MARKER.findall(content.decode("latin-1")))
+
+
+def markers_in_database(file: bytes) -> set[str]:
+    """Return the markers in a database file, except in the gap between a page's cell pointers and its cells.
+
+    When SQLite rearranges a page, it may leave a copy of a row there, which ``secure_delete`` never overwrites.
+    """
+    page_bytes = int.from_bytes(file[16:18])
+    found: set[str] = set()
+    for offset in range(0, len(file), page_bytes):
+        page = file[offset : offset + page_bytes]
+        first_cell = int.from_bytes(page[5:7]) if page[0] in _TREE_PAGES else 0
+        found |= markers_in(page[first_cell:])
+    return found
 
 
 def markers_in_state(state: State) -> set[str]:

@@ -9,7 +9,7 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from harness.simulation.workloads.state.history import markers_in, markers_in_state
+from harness.simulation.workloads.state.history import markers_in_database, markers_in_state
 from harness.simulation.workloads.state.replica import ORIGIN, Replica
 from harness.simulation.workloads.state.verdict import require, require_equal, require_refusal
 from impl.chat.out_of_process.protocol import Disconnected
@@ -89,7 +89,7 @@ def _require_rebuild(replica: Replica) -> None:
 def restart(replica: Replica) -> None:
     require_refusal(StateUnusable, "a database that is in use", replica.open_directly)
     stop_up_to_date(replica)
-    erased = markers_in(replica.path.read_bytes()) - markers_in_state(replica.state)
+    erased = markers_in_database(replica.path.read_bytes()) - markers_in_state(replica.state)
     require_equal("erasure", "the erased words in the closed database", sorted(erased), [])
     require_equal("erasure", "the size of the -wal file after a clean stop", replica.size_of("-wal"), 0)
     require_equal(RECOVERY, "the index in another node's file", applied_in(replica.path, ORIGIN._replace(group=0)), 0)

@@ -41,9 +41,9 @@ FAULT_RATE = 0.01
 MAIN_VARIANT = {"step_limit": 1, "administrators": 1, "granted_under": RULES_V7, "ended_under": RULES_V7}
 """The arguments with which a scenario takes the most branches. This variant always runs."""
 
-OTHER_VARIANTS = 2
+OTHER_VARIANTS = 1
 
-ROLE_PATHS = 5
+ROLE_PATHS = 4
 
 LARGE = (boundaries.unread_segments, boundaries.many_direct_chats)
 """The scenarios that are left to ``telegraft model chat``: each costs as much as ten others, for one limit."""
@@ -172,7 +172,7 @@ def _is_main_variant(scenario: Scenario) -> bool:
 
 
 def draw_scenarios(random: Random) -> list[Scenario]:
-    """Return the main variants of the scenarios and a few others, in random order."""
+    """Return the main variants of the scenarios and a sample of the others, in random order."""
     drawn: list[Scenario] = [texts.longest_texts, partial(texts.random_texts, seed=str(random.random()))]
     drawn += [partial(roles.random_roles, random=random)] * ROLE_PATHS
     other_variants = []

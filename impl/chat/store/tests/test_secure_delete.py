@@ -1,8 +1,11 @@
 """What was deleted is not left in the free room of the database file."""
 
+import sqlite3
+from contextlib import closing
+
 from impl.chat.commands import CreateChat, CreateUser, Send, SendAbout
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.tests.logs import entries_of, stamp
+from impl.chat.tests.logs import entries_of, snapshot_of, stamp
 
 MESSAGES = 300
 
@@ -22,3 +25,24 @@ def test_deleted_texts_are_overwritten(tmp_path):
     machine.close()
     assert b"a secret" not in path.read_bytes()
     assert [file.name for file in tmp_path.iterdir() if file.name.endswith("-wal")] == []
+
+
+def test_texts_from_a_snapshot_are_overwritten_whatever_the_default_of_sqlite(tmp_path):
+    def connect(*arguments, **options):
+        connection = sqlite3.connect(*arguments, **options)
+        connection.execute("PRAGMA secure_delete = OFF")
+        return connection
+
+    ann = stamp(1000)
+    tea = stamp(1001)
+    sends = [Send(ann, tea, f"t{n}", "a secret " * 100) for n in range(6)]
+    kept = [Send(ann, tea, f"k{n}", "tea " * 500) for n in range(4)]  # so that the table stays larger than a page
+    log = entries_of([CreateUser("t", "ann", ann), CreateChat(ann, "t", "tea", tea), *sends, *kept])
+    deletions = [SendAbout(ann, tea, f"d{seq}", "delete", seq, "") for seq, _ in enumerate(sends, 2)]
+
+    path = tmp_path / "chat.db"
+    with closing(ChatStateMachine.open(path, connect=connect)) as machine:
+        machine.restore(snapshot_of(log))
+        assert b"a secret" in path.read_bytes()
+        machine.apply(entries_of(deletions, after=len(log)))
+    assert path.read_bytes().count(b"a secret") == 0
