@@ -7,7 +7,9 @@ from itertools import cycle, islice
 
 import trio
 
-from harness.campaign.raft_core import Campaign, Leases, Membership, PartialConnectivity
+from harness.simulation.core.campaigns.faults import Campaign, PartialConnectivity
+from harness.simulation.core.campaigns.leases import Leases
+from harness.simulation.core.campaigns.membership import Membership
 from harness.simulation.core.contract import ContractCore
 from harness.simulation.core.invariants import Violation
 from harness.simulation.workloads.workload import Workload
@@ -64,8 +66,8 @@ async def run_campaigns(workload: Workload) -> None:
             world = campaign.run()
         except Violation as violation:
             detail = f"among bare cores ({kind.kind}, seed {campaign.seed}): {violation.detail}"
-            actions = "".join(f"{action}\n" for action in campaign.world.journal[-30:])
-            journal.fail(violation.invariant.replace("_", "-"), detail, traceback=actions + campaign.world.describe())
+            trace = "".join(f"{action}\n" for action in campaign.world.journal[-30:])
+            journal.fail(violation.invariant.replace("_", "-"), detail, traceback=trace + campaign.world.describe())
             return
         journal.digest.update(world.states[-1])
         journal.coverage["step of a bare core"] += world.clock
