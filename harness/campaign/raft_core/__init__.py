@@ -1,8 +1,8 @@
-"""Campaigns of bare Raft cores under seeded random faults. The module ``faults`` explains how one works."""
+"""Runs the campaigns of ``harness.simulation.core.campaigns`` by name, alone or in lockstep with the specification."""
 
-from harness.campaign.raft_core.faults import Campaign, PartialConnectivity
-from harness.campaign.raft_core.leases import Leases
-from harness.campaign.raft_core.membership import Membership
+from harness.simulation.core.campaigns.faults import Campaign, PartialConnectivity
+from harness.simulation.core.campaigns.leases import Leases
+from harness.simulation.core.campaigns.membership import Membership
 
 CAMPAIGNS: dict[str, type[Campaign]] = {
     campaign.kind: campaign for campaign in (Campaign, PartialConnectivity, Membership, Leases)

@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 PACKAGES = ("harness", "impl", "model_checks", "spec")
 
 MOVED = {
+    "harness.campaign.raft_core.faults": "harness.simulation.core.campaigns.faults",
+    "harness.campaign.raft_core.leases": "harness.simulation.core.campaigns.leases",
+    "harness.campaign.raft_core.membership": "harness.simulation.core.campaigns.membership",
     "harness.recorder": "harness.run.recorder",
     "harness.simulation.search": "harness.campaign.simulated",
     "harness.systems.adapters.chat": "harness.chat.system",
