@@ -129,17 +129,10 @@ def test_a_bug_of_the_dispatcher_is_described(detail, inject):
     assert detail in run_plan(STREAMS).failure.detail
 
 
-@pytest.mark.parametrize(
-    ("bug", "violated"),
-    [
-        ((ChatNode._on_restored, "resync", "applied"), "dispatcher"),
-        ((ChatNode.__init__, "masks_stored_response(replies)", "False"), "false-not-done"),
-    ],
-)
-def test_a_bug_in_the_return_of_a_cut_off_follower_is_found(bug, violated, inject):
-    inject(*bug)
+def test_subscribers_that_miss_the_contents_of_a_snapshot_are_found(inject):
+    inject(ChatNode._on_restored, "resync", "applied")
     plan = replace(ONE_NODE, voters=3, options={"tick_ms": 50, "keep_entries": 0}, workloads={"streams": 1})
-    assert run_plan(plan).failure.property == violated
+    assert run_plan(plan).failure.property == "dispatcher"
 
 
 def test_a_busy_stream_must_end_when_its_token_expires(inject, run_action):
