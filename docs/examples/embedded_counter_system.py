@@ -12,9 +12,10 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 import trio
-from telegraft.harness.systems import NotDone, Site, System
+from telegraft.harness.systems import Client, NotDone, Request, Site, System, Workload
 
 HOST = "127.0.0.1"
+KEYS = "abcd"
 SERVER = Path(__file__).with_name("embedded_counter_server.py")
 
 
@@ -33,6 +34,25 @@ async def call(stream: trio.SocketStream, request: dict[str, Any]) -> Any:
     return response["ok"]
 
 
+class WatchedSets(Workload):
+    """Adds elements, while one client on each node keeps reading, even if that node is cut off."""
+
+    operations = ("read", "add")
+    model = "set"
+
+    def generate(self, client: Client) -> Request:
+        return self.update_request(client, client.rng.choice(KEYS))
+
+    def watch(self, client: Client) -> Request:
+        return self.read_request(client.rng.choice(KEYS))
+
+    def read_request(self, key: str) -> Request:
+        return Request("read", key)
+
+    def update_request(self, client: Client, key: str) -> Request:
+        return Request("add", key, client.unique())
+
+
 class EmbeddedCounter(System):
     name = "embedded counter"
     models = ("set",)
@@ -45,6 +65,9 @@ class EmbeddedCounter(System):
     def __init__(self, model: str = "", chosen: Mapping[str, str] | None = None) -> None:
         super().__init__(model, chosen)
         self.elements: list[tuple[str, int]] = []  # the key and the value of each bit
+
+    def workload(self) -> Workload:
+        return WatchedSets()
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         settings = {

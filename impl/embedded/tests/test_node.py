@@ -241,7 +241,7 @@ assert not loaded, loaded
         ("", "--faults kill,pause,partition", 15, "valid"),
         (
             "stale-reads",
-            "--faults partition --targets follower --fault-duration 2.5..3 --clients 64 --rate 8",
+            "--faults partition --targets follower --fault-duration 2.5..3",
             4,
             "invalid",
         ),
