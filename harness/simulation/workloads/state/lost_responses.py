@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import trio
 
-from harness.simulation.workloads.api.caller import deck
+from harness.randomness import deck
 from harness.simulation.workloads.state.bare_nodes import direct, eventually
 from harness.simulation.workloads.state.chat_voter import TIMEOUT_S, ChatVoter
 from harness.simulation.workloads.state.verdict import Steps, require, require_equal

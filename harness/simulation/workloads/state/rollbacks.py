@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Callable
 from functools import partial
 from itertools import product
 from typing import Any
@@ -40,7 +41,12 @@ def roll_back(replica: Replica, member: Member) -> None:
         member.post("tea")
         replica.apply_without_errors(commit=False)
 
-    uses = (partial(read, request), partial(read, WithinBudget(request, AMPLE_BUDGET)), post, replica.commit)
+    uses: tuple[Callable[[], None], ...] = (
+        partial(read, request),
+        partial(read, WithinBudget(request, AMPLE_BUDGET)),
+        post,
+        replica.commit,
+    )
     replica.catch_up()
     for undo, use in product((_fail_commit, _roll_back_unnoticed), uses):
         post()
