@@ -245,6 +245,7 @@ def test_simulated_rollback_fails_only_without_a_part_of_the_guard(monkeypatch, 
         monkeypatch.setattr(LogGuard, removed, lambda *_: None)
     faults = (Fault("rollback", 0.1, 0.5, hits_peer=True),)
     options = {"snapshot_entries": 9, "keep_entries": 0}
-    outcome = run_plan(Plan(seed=1, duration_s=1.5, rate_per_client=10, options=options, faults=faults))
+    plan = Plan(seed=1, duration_s=1.5, rate_per_client=10, options=options, faults=faults, loses_history=True)
+    outcome = run_plan(plan)
     assert (outcome.failure and outcome.failure.property) == violated
     assert violated or outcome.coverage["lost history contained"]
