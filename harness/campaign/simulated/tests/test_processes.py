@@ -35,7 +35,7 @@ def assert_cleaned_up(note):
 def test_a_forked_run_equals_a_run_in_this_process():
     [(_, forked)] = run_plans([WARM_UP], 1)
     assert forked.cpu_s > 0
-    assert forked == msgspec.structs.replace(run_plan(WARM_UP), cpu_s=forked.cpu_s)
+    assert forked == msgspec.structs.replace(run_plan(WARM_UP), cpu_s=forked.cpu_s, reached=forked.reached)
 
 
 def test_results_come_in_order_and_plans_are_taken_lazily():

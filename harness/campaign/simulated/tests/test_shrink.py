@@ -80,4 +80,11 @@ def test_every_field_of_a_drawn_plan_can_be_shrunk(seed):
     drawn = replace(draw_plan(seed), mode="faults")
     plan = shrunk(drawn, lambda _: "lost").plan
     kept = {name: min(getattr(drawn, name), getattr(LEAST, name)) for name in COUNTS}
-    assert plan == Plan(seed=seed, duration_s=plan.duration_s, **kept)
+    assert plan == Plan(seed=seed, theme=drawn.theme, duration_s=plan.duration_s, **kept)
+
+
+def test_a_workload_is_cut_to_about_the_step_that_fails():
+    drawn = replace(LARGE, workloads={"ids": 1000, "comparisons": 50})
+    plan = shrunk(drawn, lambda plan: "lost" if plan.workloads.get("ids", 0) >= 30 else "").plan
+    assert list(plan.workloads) == ["ids"]
+    assert 30 <= plan.workloads["ids"] < 40
