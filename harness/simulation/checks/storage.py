@@ -64,12 +64,20 @@ class _NodeStorage:
         recovered = LogState(HardState(core.term, core.voted_for), log.base, log.slice(log.evicted + 1, log.last_index))
         in_memory = stored._replace(entries=stored.between(log.evicted + 1, stored.last.index))
         if recovered != in_memory or any(log.term_at(entry.index) != entry.term for entry in stored.entries):
-            self._fail("log-durability", f"starts with {recovered}, but its disk durably holds {stored}")
+            detail = f"starts with {recovered}, but its disk durably holds {stored}"
+            self._fail_durability(recovered, stored, detail)
         self._raft.driver.on_step.append(self._step)
         intercept(self._raft.log_reader.wal, "read", self._read)
 
     def _fail(self, name: str, detail: str) -> None:
         self._journal.fail(name, f"node {self._process.node_id} {detail}")
+
+    def _fail_durability(self, claimed: LogState, durable: LogState, detail: str) -> None:
+        """Record a false claim, and let the run go on to show its harm. A missing sync counts against the whole log."""
+        is_synced = self._disk.is_durable(self._raft.log_reader.wal.path)
+        name = "vote-durability" if is_synced and claimed.hard_state != durable.hard_state else "log-durability"
+        node_id = self._process.node_id
+        self._journal.fail_internally(name, f"node {node_id} {detail}", node_id)
 
     def _durable_log(self) -> LogState:
         segments = read_segments(self._disk.files(DATA_DIR, durable=True))
@@ -110,7 +118,8 @@ class _NodeStorage:
             self._syncs_to_comparison = SYNCS_PER_COMPARISON
             durable = self._durable_log()
             if durable not in permitted:
-                self._fail("log-durability", f"reports {permitted[0]} as durable, but a power loss leaves {durable}")
+                detail = f"reports {permitted[0]} as durable, but a power loss leaves {durable}"
+                self._fail_durability(permitted[0], durable, detail)
 
         open_files = self._process.disk.open_files
         if len(open_files) > MAX_OPEN_FILES:
