@@ -9,6 +9,7 @@ import pytest
 
 from harness.chat.workloads.subscribers import Behavior
 from harness.simulation.checks import bounds
+from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.small_limits import HARMLESS
@@ -83,6 +84,7 @@ def test_a_peer_queue_that_ignores_its_limit_is_found():
 UNCHECKED = {
     "snapshot_block_bytes": "the snapshot-store workload compares whole files",
     "snapshot_chunk_bytes": "the length of a read from the snapshot file",
+    "backup_piece_bytes": "the length of a read from the snapshot file",
     "min_watched_deadlines": "a threshold for pruning, not a bound",
     "max_group_bytes": "a group is never stored; the limits on unapplied and uncommitted bytes bound what it holds",
     "commit_entries": "a threshold that the last batch may exceed",
@@ -171,10 +173,16 @@ BYTE_CASES = {
 }
 
 
+def without_earlier_checks(original, journal, name, *arguments, **options):
+    """Two of the bugs also violate these properties, which would end the run before a bound is exceeded."""
+    if name not in ("quota", "peer-delivery"):
+        original(journal, name, *arguments, **options)
+
+
 @pytest.mark.parametrize("name", BYTE_CASES)
 def test_an_ignored_limit_is_found(name):
     limits, replacement = BYTE_CASES[name]
     load = {"clients": 4, "rate_per_client": 30.0, "subscribers": (Behavior(transport="events"),) * 4}
-    with injected(Bug("test", "a bug of this test", (replacement,))):
+    with injected(Bug("test", "a bug of this test", (replacement, wrap(Journal, "fail", without_earlier_checks)))):
         failure = run_plan(Plan(seed=1, duration_s=0.5, voters=2, disk_latency_s=0.02, limits=limits, **load)).failure
     assert (failure.property, name in failure.detail) == ("queue-bound", True), failure
