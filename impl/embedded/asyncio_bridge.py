@@ -18,7 +18,7 @@ import outcome
 import structlog
 import trio
 
-from impl.embedded.node import Node, has_stopped
+from impl.embedded.node import Node, has_stopped, timed_out
 from impl.node.service import NodeStatus
 
 T = TypeVar("T")
@@ -36,6 +36,18 @@ def _resolve(future: asyncio.Future[T], value: T) -> None:
         future.get_loop().call_soon_threadsafe(resolve)
 
 
+@asynccontextmanager
+async def _raising_timeout(timeout_s: float | None) -> AsyncIterator[None]:
+    limit = asyncio.timeout(timeout_s)
+    try:
+        async with limit:
+            yield
+    except TimeoutError:
+        if limit.expired():
+            raise timed_out(timeout_s) from None
+        raise
+
+
 class _BridgedNode(Node):
     """Passes calls from asyncio to a node in a trio loop. It is created in that loop."""
 
@@ -51,7 +63,7 @@ class _BridgedNode(Node):
         return self._inner.status()
 
     def _time_limit(self, timeout_s: float | None) -> AbstractAsyncContextManager[object]:
-        return asyncio.timeout(timeout_s)
+        return _raising_timeout(timeout_s)
 
     async def _call(self, call: Callable[[], Awaitable[T]], *, has_effect: bool = False) -> T:
         done: asyncio.Future[outcome.Outcome[T]] = asyncio.get_running_loop().create_future()

@@ -6,6 +6,7 @@ A method checks and serializes its arguments in the caller's task, and does the 
 
 from __future__ import annotations
 
+import inspect
 import math
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -16,6 +17,7 @@ from typing import Any, TypeVar, get_args
 
 import trio
 from msgspec import msgpack
+from msgspec.structs import replace
 
 from impl.embedded import membership
 from impl.embedded.backup import backup_member
@@ -105,7 +107,7 @@ class Node:
             while True:
                 answer = await self._call(partial(self._member.next_answer, query, answer))
                 result = _result_of_query(answer)
-                if predicate(result):
+                if _holds(predicate, result):
                     return result
 
     async def wait_for_status(
@@ -121,7 +123,7 @@ class Node:
         async with self._time_limit(timeout_s):
             while True:
                 status = await self._call(partial(self._member.next_status, status))
-                if predicate(status):
+                if _holds(predicate, status):
                     return status
 
     # --- administration ----------------------------------------------------------------------------------------------
@@ -129,7 +131,10 @@ class Node:
     async def members(self, *, timeout_s: float = 5.0) -> ClusterView:
         """Return the members with their roles and health, as the leader sees them. Raises ``NotDone``."""
         _check_timeout(timeout_s)
-        return await self._call(partial(self._member.raft.cluster, timeout_s=timeout_s))
+        view = await self._call(partial(self._member.raft.cluster, timeout_s=timeout_s))
+        peers = self._member.config.peers  # the log has no addresses of the initial members
+        members = [replace(member, peer=member.peer or peers.get(member.node_id, "")) for member in view.members]
+        return replace(view, members=tuple(members))
 
     async def add_member(self, node_id: int, address: str, *, learner: bool = False, timeout_s: float = 60.0) -> None:
         """Add the node that was opened with ``join=True`` at ``address``. Unless ``learner`` is set, give it a vote
@@ -208,7 +213,20 @@ async def _raising_timeout(timeout_s: float) -> AsyncIterator[None]:
     with trio.move_on_after(timeout_s) as scope:
         yield
     if scope.cancelled_caught:
-        raise TimeoutError(f"The condition did not hold within {timeout_s:g} s")
+        raise timed_out(timeout_s)
+
+
+def timed_out(timeout_s: float | None) -> TimeoutError:
+    return TimeoutError(f"The condition did not hold within {timeout_s} s")
+
+
+def _holds(predicate: Callable[[T], object], value: T) -> bool:
+    result = predicate(value)
+    if inspect.iscoroutine(result):
+        result.close()
+    if inspect.isawaitable(result):  # it would count as true
+        raise TypeError("The predicate must be a synchronous function")
+    return bool(result)
 
 
 def _check_timeout(timeout_s: float) -> None:

@@ -30,7 +30,11 @@ def test_calls_waits_and_errors_reach_the_asyncio_task(tmp_path):
             assert sorted(await waiter) == list("abcde")
             with pytest.raises(Refused):
                 await node.execute("refuse")
-            with pytest.raises(TimeoutError):
+            for wait in (node.wait_for, node.wait_for_status):
+                with pytest.raises(TypeError, match="synchronous"):
+                    await wait(lambda _: asyncio.sleep(0, result=False))
+            assert (await node.members()).members[0].peer == node.status().peer
+            with pytest.raises(TimeoutError, match=r"within 0\.01 s"):
                 await node.wait_for(lambda items: not items, timeout_s=0.01)
             assert (await node.backup(tmp_path / "backup")).index == node.status().applied_index
             assert not node._inner._calls  # the timeout has cancelled the wait in the node's loop too
