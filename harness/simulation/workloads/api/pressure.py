@@ -33,7 +33,7 @@ def _disturbing_user(caller: Caller, user: User, effects: Iterable[Effect]) -> A
         is_lookup = user.token and getattr(command, "session_id", 0) == session_of(user.token)
         if not is_lookup and getattr(command, "actor", 0) != user.user_id:
             return ""
-        effect = next(remaining, "")
+        effect: Effect = next(remaining, "")
         if effect and isinstance(effect, str):
             caller.workload.journal.note("fault", f"a call of {type(command).__name__} on node 1 fails: {effect}", 1)
         return effect
