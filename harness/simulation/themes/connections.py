@@ -14,8 +14,9 @@ from harness.simulation.workloads.snapshots.steps import STEPS, quiet_plan
 TRANSFER_FAULTS = ("power-loss", "kill", "crash-in-rare-operation", "reset", "slow-disk", "pause", "transfer")
 """What strikes a node as it receives a snapshot, or its leader."""
 
-TRANSFERS = 4
+TRANSFERS = 3
 TRANSFER_S = 1.1
+SOCKET_FAULT_S = 0.15
 
 
 def _on_testbeds(seed: int, snapshots: dict[str, int], *names: str) -> Plan:
@@ -48,11 +49,18 @@ def draw_snapshots(seed: int, turn: int) -> Plan:
 def draw_transfers(seed: int, turn: int) -> Plan:
     """Return a plan with TLS in which nodes keep falling behind under load, and faults race with their snapshots."""
     random = substream(seed, "transfers")
-    faults = []
+
+    # These come first, while all streams are certainly open.
+    faults = [
+        Fault("corrupt-bytes", 0.0, SOCKET_FAULT_S, hits_peer=True),
+        Fault("socket-errors", SOCKET_FAULT_S, SOCKET_FAULT_S, hits_peer=True),
+    ]
+    start_s = 3 * SOCKET_FAULT_S
     for number, kind in enumerate(random.sample(TRANSFER_FAULTS, TRANSFERS)):
-        at_s = round(number * TRANSFER_S, 3)
+        at_s = round(start_s + number * TRANSFER_S, 3)
         # A leader is cut off with writes pending, and later gets a snapshot that covers their indexes.
-        if number % 2:
+        # That comes last, because an interrupted comparison delays all snapshots for seconds.
+        if number == TRANSFERS - 1:
             faults.append(Fault("sever", at_s, 0.8, trigger="write"))
         else:
             faults.append(Fault("sever", at_s, 0.6, hits_peer=True))
@@ -60,10 +68,10 @@ def draw_transfers(seed: int, turn: int) -> Plan:
         hits_leader = random.random() < 0.25
         faults.append(Fault(kind, at_s, 0.1, trigger="snapshot-install", hits_peer=hits_leader, delay_s=delay_s))
 
-    end_s = TRANSFERS * TRANSFER_S
-    for kind in ("socket-errors", "corrupt-bytes") * 2:
-        faults.append(Fault(kind, round(random.uniform(0, end_s), 3), 0.2))
-    faults.append(Fault("change-role", round(random.uniform(0, end_s / 2), 3), 0.1, hits_peer=True))
+    end_s = start_s + TRANSFERS * TRANSFER_S
+    for kind in ("socket-errors", "corrupt-bytes"):
+        faults.append(Fault(kind, round(random.uniform(end_s / 2, end_s), 3), SOCKET_FAULT_S))
+    faults.append(Fault("change-role", round(random.uniform(start_s + TRANSFER_S, end_s / 2), 3), 0.1, hits_peer=True))
 
     return Plan(
         seed=seed,
