@@ -1,11 +1,12 @@
 """Embedded replicas compare their states, whether or not their snapshots are canonical."""
 
 import json
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 import trio
 
+from impl.embedded.tests.clusters import retried
 from impl.transport.tests.endpoints import free_port
 from telegraft.embedded import SET_ASIDE_FILE, Refused, open_node
 
@@ -42,17 +43,15 @@ class TotalWithDigest(Total):
 
 @asynccontextmanager
 async def compared(folder, machines):
-    """Run a cluster, and add 5 three times, which makes it take a snapshot."""
+    """Run a cluster, and add 15. With the leader's first entry and the receipt, that makes a snapshot due."""
     peers = {node_id: f"127.0.0.1:{free_port()}" for node_id in (1, 2, 3)}
-    options = {"peers": peers, "bootstrap": True, "snapshot_entries": 4}
+    options = {"peers": peers, "bootstrap": True, "snapshot_entries": 3}
     async with AsyncExitStack() as stack:
         nodes = [
             await stack.enter_async_context(open_node(machine, node_id=n, data_dir=folder / str(n), **options))
             for n, machine in zip(peers, machines, strict=True)
         ]
-        for _ in range(3):
-            with suppress(Refused):
-                await nodes[0].execute(5, timeout_s=PATIENCE_S)
+        await retried(nodes[0].execute, 15, request_id=nodes[0].status().run_id)
         yield nodes
 
 
@@ -66,7 +65,7 @@ async def assert_third_is_rebuilt(folder, machines, set_aside):
     async with compared(folder, machines) as nodes:
         copy = folder / "3" / SET_ASIDE_FILE
         await until(lambda: copy.exists() and not any(node.status().alarms for node in nodes))
-        assert await nodes[2].query(timeout_s=PATIENCE_S) == 15
+        assert await retried(nodes[2].query) == 15
         assert copy.read_bytes() == set_aside
 
 
