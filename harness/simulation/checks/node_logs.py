@@ -113,10 +113,12 @@ class NodeLogs:
 
         message = fields.pop("event")
         has_traceback = fields.pop("exc_info", False)
-        details = "".join(f" {name}={value}" for name, value in fields.items())
+        scratch = f"{self._cluster.folder}/"  # differs from run to run
+        texts = {name: str(value).replace(scratch, "") for name, value in fields.items()}
+        details = "".join(f" {name}={text}" for name, text in texts.items())
         self.lines.append(f"{process.clock.now:10.6f} node {process.node_id} {level:7} {message}{details}\n")
         if level != "info" or self._has_had_leader:  # every cluster starts alike
-            note_log_line(self._journal, process.node_id, message, fields)
+            note_log_line(self._journal, process.node_id, message, texts)
 
         # Alarms are expected if the simulation has set a wrong clock or damaged the node's state.
         if timestamps.explains_alarm(self._cluster, fields.get("alarm")):

@@ -1,34 +1,43 @@
-"""A plan gives the same outcome in any process. Run this module with seeds to print a line for each."""
+"""A plan passes with the same outcome in any process. Run this module with seeds or plans to print a line for each."""
 
 import os
 import subprocess
 import sys
 from contextlib import ExitStack
 from hashlib import blake2b
+from pathlib import Path
 
 import msgspec
 import pytest
 
-from harness.simulation.cluster.draw import draw_plan
+from harness.campaign.simulated.replay import load_plan
+from harness.simulation.cluster.draw import CYCLE, draw_plan
 from harness.simulation.cluster.run import run_plan
 
 pytestmark = pytest.mark.long
 
-SEEDS_PER_TEST = 5
+CORPUS = sorted(Path(__file__).parents[2].glob("tests/corpus/*.json"))
+"""Plans that a guided campaign kept, because they reach code that the seeds of ``telegraft verify`` do not."""
+
+GROUPS = {
+    "corpus 1": [*CORPUS[::2], CYCLE.index("handshakes")],  # OpenSSL's randomness must not reach the outcome
+    "corpus 2": [*CORPUS[1::2], CYCLE.index("embedded")],
+    **{f"themes {first}": pytest.param(range(first, len(CYCLE), 4), marks=pytest.mark.slow) for first in range(4)},
+}
 
 
-def summary(seed):
-    """Return the seed, its digest, and a hash of the rest of its outcome. Every fifth seed uses TLS."""
-    plan = draw_plan(seed)
-    outcome = run_plan(msgspec.structs.replace(plan, tls=plan.tls or seed % 5 == 4))
-    assert outcome.operations, outcome.failure  # a run that ends at once would repeat trivially
+def summary(name):
+    """Return the name of a seed or plan, its digest, and a hash of the rest of its outcome."""
+    outcome = run_plan(draw_plan(int(name)) if name.isdigit() else load_plan(Path(name)))
+    assert outcome.failure is None, (name, outcome.failure)
     rest = blake2b(msgspec.json.encode(msgspec.structs.replace(outcome, cpu_s=0.0)), digest_size=8).hexdigest()
-    return f"{seed} {outcome.digest} {rest} {outcome.failure and outcome.failure.property}"
+    return f"{name} {outcome.digest} {rest}"
 
 
-@pytest.mark.parametrize("first", [0, 5, *(pytest.param(first, marks=pytest.mark.slow) for first in (10, 15))])
-def test_an_outcome_depends_on_neither_the_hash_seed_nor_earlier_runs(first):
-    seeds = [str(seed) for seed in range(first, first + SEEDS_PER_TEST)]
+@pytest.mark.parametrize("group", GROUPS.values(), ids=GROUPS.keys())
+def test_plans_pass_whatever_the_hash_seed_and_earlier_runs_with_the_same_outcome(group):
+    assert CORPUS
+    seeds = [str(name) for name in group]
     with ExitStack() as stack:
         children = [
             stack.enter_context(
@@ -49,4 +58,4 @@ def test_an_outcome_depends_on_neither_the_hash_seed_nor_earlier_runs(first):
 
 if __name__ == "__main__":
     for argument in sys.argv[1:]:
-        print(summary(int(argument)))
+        print(summary(argument))
