@@ -13,6 +13,7 @@ from unittest.mock import patch
 from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.database_files import PLENTY_BYTES, simulated_free_space
 from harness.simulation.workloads.state.verdict import require
+from impl.chat.node import data_directory
 from impl.chat.store.snapshots import NEW_SUFFIX
 from impl.storage.disk import RealDisk, RealFile
 
@@ -38,7 +39,7 @@ class FileSystem:
             ):
                 patches.enter_context(patch.object(kind, name, self._intercepted(getattr(kind, name), observe)))
             patches.enter_context(simulated_free_space(lambda: self.free_bytes))
-            patches.enter_context(patch("impl.chat.node.data_directory.full_sync", self._sync_probe))
+            patches.enter_context(patch.object(data_directory, "full_sync", self._sync_probe))
             yield
 
     def _intercepted(self, method: Callable[..., None], observe: Callable[..., None]) -> Callable[..., None]:

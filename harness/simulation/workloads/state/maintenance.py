@@ -37,6 +37,7 @@ from impl.node import reasons
 from impl.node.alarms import AlarmKind
 from impl.node.disk_io import RETRY_S
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.plugin import process as plugin_process
 from impl.plugin.process import ProcessFailed
 from impl.runtime.config import ConfigError
 from impl.runtime.limits import Limits
@@ -309,7 +310,7 @@ class _SoleVoter(ChatVoter):
         self.options["state_machine"] = program
         self.limits = replace(self.limits, startup_check_bytes=2**20)
         running: list[_Plugin] = []
-        with patch("impl.plugin.process.PluginProcess", partial(_Plugin, running)):
+        with patch.object(plugin_process, "PluginProcess", partial(_Plugin, running)):
             require_refusal(ConfigError, "a plug-in that does not start", self.start)
             await self.stop()
             program.write_text("pass")
