@@ -22,7 +22,8 @@ import trio
 
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, run_deterministically
 
-PRODUCT_PACKAGES = ("impl.", "telegraft.")
+PRODUCT_PACKAGES = ("impl.", "telegraft.embedded")
+"""Not all of ``telegraft``, which in a wheel also contains the simulator."""
 
 COMPREHENSIONS = ("<listcomp>", "<setcomp>", "<dictcomp>")
 """These have frames of their own only before Python 3.12."""
