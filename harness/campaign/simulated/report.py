@@ -11,12 +11,11 @@ from harness.campaign.simulated.campaign import Summary
 from harness.campaign.simulated.counterexample import Counterexample, as_html
 from harness.simulation.code_coverage import CodeCoverage, Gap
 from linearizability.report import sections
+from linearizability.report.formatting import escaped
 from linearizability.report.html_document import (
-    Column,
     block,
     note,
     section,
-    table,
     write_atomically,
 )
 
@@ -38,15 +37,14 @@ def render(summary: Summary) -> str:
 
 
 def _code_coverage(code: CodeCoverage) -> str:
-    """Return the totals, and the code that never ran, with a row for each file."""
-    rows = []
+    """Return the totals, and the code that never ran, with a paragraph for each file."""
+    listing = ""
     for path, gaps in groupby(code.never_reached, key=lambda gap: gap.path):
         by_function = groupby(gaps, key=lambda gap: gap.function)
         places = [f"{function} {', '.join(map(_lines, inside))}" for function, inside in by_function]
-        rows.append([path, "; ".join(places)])
+        listing += f'<p class="reason"><b>{escaped(path)}:</b> {escaped("; ".join(places))}</p>'
 
     legend = note("These functions and lines never ran. An asterisk marks an exception handler.")
-    listing = table([Column("file", "words"), Column("never reached", "words")], rows)
     return f"<details><summary>{code.describe()}</summary>{legend}{listing}</details>"
 
 
