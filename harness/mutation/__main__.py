@@ -88,7 +88,7 @@ async def _test_mutants(options: argparse.Namespace, root: Path, drawn: Sequence
     if options.chat:
         return await check_mutants(root, drawn, options.minutes, options.jobs)
     if options.simulate is not None:
-        return await simulate_mutants(root, drawn, options.minutes, options.jobs, options.seed or 1, options.simulate)
+        return await simulate_mutants(root, drawn, options.minutes, options.jobs, first_seed=1, cpu_s=options.simulate)
     return await run_mutants(root, drawn, options.minutes, options.jobs)
 
 
