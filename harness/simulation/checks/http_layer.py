@@ -18,7 +18,7 @@ from itertools import pairwise, takewhile
 
 import httpx2
 
-from harness.chat.replay.api_model import CHECKED_PASSWORDS, NEW_PASSWORDS, Json, Question, problem
+from harness.chat.replay.api_model import CHECKED_PASSWORDS, NEW_PASSWORDS, WRITES, Json, Question, problem
 from harness.simulation.checks import request_costs as costs
 from harness.simulation.checks.api_contract import parameter_names
 from harness.simulation.checks.quotas import ROUNDING_S, Allowance, QuotaCheck
@@ -131,6 +131,7 @@ class HttpLayerCheck:
                 return
             yield from (("service-call", text) for text in self._call_errors(served))
             yield from (("service-call", text) for text in self._slice_errors(served))
+            yield from (("service-call", text) for text in _step_errors(served))
             if session_id:
                 yield from (("token-cache", text) for text in self._token_errors(served))
 
@@ -342,6 +343,23 @@ class HttpLayerCheck:
         if has_room and from_s < calls[0].time_s < until_s:
             yield "looks up a token that it should have cached"
         self._cached_s[key] = calls[-1].end_s, calls[-1].end_s + limits.token_cache_ttl_s
+
+
+def _step_errors(served: _Served) -> Iterator[str]:
+    """Check the fields that the ledger leaves open, because it knows neither a node's release nor a write's step."""
+    replies = [None, *(reply for call in served.calls for reply in call.outcomes[:1])]
+    for call, previous in zip(served.calls, replies, strict=False):
+        match call.commands[0]:
+            case commands.CreateChat(private=is_private):
+                if is_private != WRITES[served.endpoint](served.question).private:
+                    yield f"creates a chat as {'private' if is_private else 'open'}, against the request"
+            case commands.MakePrivate(chat_id=chat_id) if isinstance(previous, commands.ChatCreated):
+                if chat_id != previous.chat_id or previous.as_of > 1:
+                    yield "makes a chat private that the request has not created as open"
+            case commands.ForgetTexts(after=after):
+                reached = previous.next if isinstance(previous, commands.DoneInPart) else 0
+                if after != reached:
+                    yield f"erases the texts after {after}, although the request has reached {reached}"
 
 
 def _authorization_errors(served: _Served) -> Iterator[str]:

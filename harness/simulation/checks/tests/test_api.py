@@ -16,6 +16,7 @@ from impl.api import costs, cross_site, error_mapping
 from impl.api.auth import password_strength
 from impl.api.auth.sessions import Authenticator, SessionService
 from impl.api.endpoints.accounts import AccountEndpoints
+from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.endpoints.exports import ExportEndpoints
 from impl.api.fast_path import FastPath
 from impl.api.quotas import Quota
@@ -68,6 +69,9 @@ HTTP_BUGS = {
     "http-refusal: other reason": (pressure.fail_at_each_step, error_mapping.problem_of, ": error.reason}", ": 'a'}"),
     "request-cost: free mentions": (pressure.write_too_much, costs.text_cost, " + mentions // 2", ""),
     "service-call: stale token": (routes.use_tokens, SessionService.execute, '== "stale"', "is None"),
+    "service-call: open at first": (routes.read_lists, ChatEndpoints.create_chat, "private=private", ""),
+    "service-call: private twice": (routes.read_lists, ChatEndpoints.create_chat, "as_of == 1", "True"),
+    "service-call: cursor": (routes.change_chat, AccountEndpoints.forget_own_messages, "actor, 0", "actor, 1"),
     "token-cache: no expiry": (pressure.read_too_much, Authenticator.cached, "trio.current_time()", "0"),
     "login-throttle: no reset": (logins.guess_at_account, RateLimiter.reset, ".pop(", ".get("),
     "invalid-request: username in a reset": (
