@@ -126,7 +126,7 @@ def draw_consensus(seed: int, turn: int) -> Plan:
     workloads = {
         "direct-writes": _steps(plan, requests.INTERVAL_S),
         "old-messages": _steps(plan, old_messages.INTERVAL_S),
-        "bare-cores": 12,
+        "bare-cores": 13,
     }
     return replace(plan, workloads=workloads)
 

@@ -83,6 +83,7 @@ class ActionWeights:
     progress: float = 0.0  # complete most writes and deliveries once, and let time pass if there is no leader
     diverge: float = 0.0  # let an isolated leader and its successor append different entries
     overtaking_snapshot: float = 0.0  # let a snapshot reach a follower before the news that its entries are committed
+    purge: float = 0.0  # let a successor's snapshot replace the uncommitted entries of an isolated leader
 
 
 def draw_weights(rng: random.Random) -> ActionWeights:
@@ -243,6 +244,7 @@ class Campaign:
             "progress": self._progress,
             "diverge": self._diverge,
             "overtaking_snapshot": self._overtaking_snapshot,
+            "purge": self._purge,
         }
 
     def _random_live_node(self) -> int | None:
@@ -308,6 +310,28 @@ class Campaign:
         self._propose()
         if self.rng.random() < 0.7:
             world.heal()
+
+    def _purge(self) -> None:
+        """Depose a leader with uncommitted entries, and let it return once its successor has compacted its log."""
+        world = self.world
+        world.heal()
+        world.settle()  # a leader accepts no membership change before it has committed the last
+        leader = world.leader()
+        if not leader:
+            return
+
+        world.isolate(leader)
+        self._extend_log(leader)
+        self._depose()
+        world.settle()
+
+        successor = world.leader()
+        if successor and successor != leader:
+            world.propose(successor, count=self.rng.choice([1, 4]))
+            world.settle()
+            self._compact_log_of(successor)
+            world.drop_all(successor, leader)  # these appends would replace the entries first
+        world.heal()
 
     def _extend_log(self, leader: int) -> None:
         self.world.propose(leader, count=self.rng.choice([1, 3, 6]))
@@ -428,10 +452,11 @@ class Campaign:
             self.world.damage(node)
 
     def _compact(self) -> None:
-        """Make a random running node take a snapshot at an index that it has applied, and compact its log."""
-        node = self._random_live_node()
-        if not node:
-            return
+        if node := self._random_live_node():
+            self._compact_log_of(node)
+
+    def _compact_log_of(self, node: int) -> None:
+        """Make a running node take a snapshot at an index that it has applied, and compact its log."""
         member = self.world.members[node]
         first = max(member.core.log.base.index, 1)
         if member.applied >= first:

@@ -29,6 +29,7 @@ RIVALS = STEADY | {
     "crash": 2,
 }
 CHANGES = STEADY | {"change": 14, "repair_membership": 8, "diverge": 5, "compact": 4}
+PURGES = STEADY | {"purge": 30, "change": 0, "repair_membership": 8, "wipe": 0, "store": 40, "full": 0, "pause": 0}
 LEASES = STEADY | {
     "tick": 6,
     "advance_clock": 16,
@@ -48,6 +49,9 @@ CAMPAIGNS: tuple[tuple[type[Campaign], int, int, dict[str, int]], ...] = (
     (Membership, 4, 600, SNAPSHOTS | CHANGES),
     (Campaign, 5, 500, RIVALS),
     (Membership, 2, 600, CHANGES),
+    (Membership, 3, 300, PURGES),
+    (Membership, 3, 300, PURGES),
+    (Membership, 4, 300, PURGES),
     (Campaign, 4, 700, {}),
     (PartialConnectivity, 3, 150, {}),
 )
