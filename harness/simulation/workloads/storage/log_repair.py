@@ -110,6 +110,14 @@ class _History:
         self.rig.note(f"a log has {self.state}")
         self.rig.disk.put(DIRECTORY / "log.synced", self._marker)
 
+    def position_before_base(self) -> Base:
+        """Return the index and term of the entry before the base. The oldest segment may still continue it."""
+        base = self.state.base
+        for entry, term_before in self.terms_before.items():
+            if (entry.index, entry.term) == (base.index, base.term) and term_before is not None:
+                return Base(base.index - 1, term_before)
+        return Base(base.index - 1, base.term)  # the base was installed, so this log has never held that entry
+
     def snapshot_file(self, base: Base) -> bytes:
         header = [formats.SNAPSHOT_FILE, self.identity.cluster, 0, base]
         return snapshot_files.encode([*header, True] if self.has_accounts else header, _payload(base.index), 100)
@@ -256,7 +264,8 @@ class _Repair:
         if self._is_state_ahead:
             self._applied = Base(state.last.index + 1, state.last.term + 1)
         elif target == "snapshot" and state.base.index > 1 and rig.chance(0.3):
-            self._applied = Base(state.base.index - 1, state.base.term)  # a state that the log does not continue
+            self._applied = history.position_before_base()
+            rig.note(f"its state falls back to {self._applied.index}, before the base")
 
         count = {"log": 1, "both": 1, "log twice": 2}.get(target, 0)
         self._kinds = [self._damage_log() for _ in range(count)]
