@@ -25,6 +25,9 @@ from impl.runtime.checksum import crc32c
 
 CONTENT = "snapshot-content"
 
+WRONG_ROW = "change_runs WHERE chat_id = 0"
+"""Selects the row that is added for a verification to find."""
+
 PREFIX_BYTES = 8
 """A block begins with its length and its checksum. The next byte is its kind."""
 
@@ -198,7 +201,7 @@ class Exports:
         source = replica.machine.open_snapshot(verify=True)
         replica.counts["snapshots"] += 1
         require_refusal(sqlite3.DatabaseError, "a derived row without a message", partial(source.write_to, len))
-        replica.inner.database.conn.executescript("DELETE FROM change_runs WHERE chat_id = 0")
+        replica.inner.database.conn.executescript(f"DELETE FROM {WRONG_ROW}")
 
 
 # --- imports ---------------------------------------------------------------------------------------------------------

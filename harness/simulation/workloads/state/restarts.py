@@ -9,6 +9,7 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
+from harness.simulation.workloads.state.exports import WRONG_ROW
 from harness.simulation.workloads.state.history import markers_in_database, markers_in_state
 from harness.simulation.workloads.state.replica import ORIGIN, Replica
 from harness.simulation.workloads.state.verdict import require, require_equal, require_refusal
@@ -116,6 +117,12 @@ def kill(replica: Replica) -> None:
 
 def lose_power(replica: Replica) -> None:
     replica.crash(loses_power=True)
+
+    # The lost commits may begin with the one that removed the wrong row of ``Exports.verify_damaged``.
+    with open_read_only(replica.path) as connection:
+        has_wrong_row = connection.execute(f"SELECT 1 FROM {WRONG_ROW}").fetchall()
+    if has_wrong_row:
+        _change(replica, f"DELETE FROM {WRONG_ROW}")
     replica.start(with_errors=True)
 
 
