@@ -157,6 +157,7 @@ class _Machine:
         require(node.has_marker, REBUILD, f"{node} is rebuilt before a restart would keep it out of service")
         node.rebuilds += 1
         self.restore(blocks)
+        node.rebuilt_index = self.applied_index
 
     def digest(self) -> str:
         return repr(self.content)
@@ -195,6 +196,8 @@ class ComparedNode(BareNode):
         self.readings: list[Reading] = []
         """Those of the current process in which it read its state."""
         self.rebuilds = 0
+        self.rebuilt_index = 0
+        """The entry whose state the last rebuild has installed."""
 
     @property
     def is_wrong(self) -> bool:

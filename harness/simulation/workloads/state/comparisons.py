@@ -359,8 +359,11 @@ class _Cluster:
         await eventually(lambda: node.rebuilds, SLACK_S, REBUILD, f"{node} is rebuilt")
         await eventually(lambda: DIVERGED not in node.raft.alarms, SLACK_S, REBUILD, f"{node} serves again")
         require_equal(REBUILD, f"the rebuilds of {node}", node.rebuilds, 1)
+
+        # The state may be further by now: a diverged leader hands over, and its successor appends an entry.
         newest = node.raft.snapshotter.newest
-        require_equal(REBUILD, "the snapshot after a rebuild", newest and newest.base.index, node.machine.applied_index)
+        is_kept = newest is not None and newest.base.index >= node.rebuilt_index
+        require(is_kept, REBUILD, f"{node} has no snapshot of entry {node.rebuilt_index}, from which it was rebuilt")
 
     async def restart_before_rebuild(self) -> None:
         node = self.follower
