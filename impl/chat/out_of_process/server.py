@@ -200,7 +200,7 @@ class StateMachineServer:
         self.machine = None
         self._checkpoint = None
         if machine is not None:
-            with suppress(sqlite3.Error):
+            with suppress(sqlite3.Error, MemoryError):
                 machine.database.conn.rollback()  # otherwise ``close`` would commit
             machine.close()
 
