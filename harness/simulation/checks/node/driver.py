@@ -83,7 +83,7 @@ class DriverCheck:
         try:
             await original(replace(handlers, **observed))
         finally:
-            watch.is_stopping = True
+            watch.process.is_stopping = True
             watch.process.nursery = None
 
     def _post(self, original: Original, event: Event) -> None:

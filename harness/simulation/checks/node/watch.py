@@ -88,7 +88,6 @@ class Watch:
         self.process = process
         self.clock = process.clock
         self.journal = journal
-        self.is_stopping = False
         self.inspections: list[Callable[[], None]] = []
         """Called at the end of each instant in which ``touch`` was."""
         self.audits: list[Callable[[], None]] = []
@@ -97,7 +96,7 @@ class Watch:
         self._inspected = 0
 
     def fail(self, name: str, detail: str) -> None:
-        if not self.is_stopping and not self.process.has_ended:
+        if not self.process.is_stopping and not self.process.has_ended:
             self.journal.fail_internally(name, f"{self.name} {detail}", *self.node_ids)
 
     def compare(self, name: str, reported: float, least: float, most: float | None = None) -> None:
@@ -113,7 +112,7 @@ class Watch:
 
     def _run(self, check: Callable[[], None], grace_s: float) -> None:
         process = self.process
-        if process.has_ended or self.is_stopping:
+        if process.has_ended or process.is_stopping:
             return
         if process.is_paused or process.resumed_s + grace_s >= self.clock.now:
             process.when_running(lambda: self.after(self.clock.now, check, grace_s))

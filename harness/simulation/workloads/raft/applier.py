@@ -131,7 +131,7 @@ class _Trial:
             if self._machine.error != errno.EIO:
                 self._watch.fail("unexpected-exit", "stops, although its disk is only full")
         finally:
-            self._watch.is_stopping = True
+            self._watch.process.is_stopping = True
             trial.cancel()
 
     async def _operate(self) -> None:
