@@ -28,7 +28,7 @@ class DirectSocket(Protocol):
         """Return received bytes, or ``b""`` at the end of the stream. Raises ``BlockingIOError`` if there are none."""
         ...
 
-    def write(self, data: bytes, /) -> int:
+    def write(self, data: bytes | bytearray, /) -> int:
         """Send as much as fits and return the number of bytes. Raises ``BlockingIOError`` if nothing fits."""
         ...
 

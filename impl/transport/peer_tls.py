@@ -15,16 +15,16 @@ import re
 import ssl
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias
 
 import trio
 
 from impl.raft.messages import NodeId
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.transport.framing import BadFrame
+from impl.transport.stream import DirectStream
 from impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_peers
 from impl.transport.tls.error_log import ErrorLog
-from impl.transport.tls.streams import SecureStream, ssl_error_of
+from impl.transport.tls.session import Session
 
 PLAINTEXT_FALLBACK_S = 60.0
 """How long a peer is dialed in plaintext after a TLS error, with ``allow_plain``."""
@@ -33,8 +33,6 @@ MAX_LABEL_CHARACTERS = 63
 """The longest part of a DNS name (RFC 1035, section 2.3.4)."""
 
 _LABEL = re.compile(rf"[A-Za-z0-9_-]{{1,{MAX_LABEL_CHARACTERS}}}")
-
-PeerStream: TypeAlias = trio.SocketStream | SecureStream
 
 
 def node_name(cluster: str, node_id: NodeId) -> str:
@@ -68,36 +66,30 @@ class PeerSecurity:
         self._plaintext_until: dict[NodeId, float] = {}
         self._error_log = ErrorLog("TLS with a peer failed")
 
-    def accepted(self, stream: trio.SocketStream) -> SecureStream:
-        """Wrap an accepted stream. The handshake happens on first use."""
+    def accepted(self, stream: trio.SocketStream) -> DirectStream:
+        """Wrap an accepted stream. The handshake happens in the first read."""
         try:
             address = str(stream.socket.getpeername()[0])
         except OSError:
             address = "an unknown address"
         who = f"a node at {address}"
-        return SecureStream(
-            stream,
-            self.certificates.current.accepting,
-            partial(self._on_error, who),
-            on_plaintext=partial(self._on_plaintext, who),
-        )
+        tls = Session(self.certificates.current.accepting, partial(self._on_error, who))
+        refusal = None if self._allow_plain else partial(self._refuse_plaintext, who)
+        return DirectStream(stream, tls, refuse_plaintext=refusal, is_urgent=True)
 
-    async def dial(self, peer: NodeId, host: str, port: int) -> PeerStream:
+    async def dial(self, peer: NodeId, host: str, port: int) -> DirectStream:
         """Connect to a peer. Raises ``OSError`` or ``trio.BrokenResourceError``."""
         if not self._allow_plain:
             return await self._dial_securely(peer, host, port)
         if trio.current_time() >= self._plaintext_until.get(peer, -math.inf):
             with suppress(trio.BrokenResourceError):
                 return await self._dial_securely(peer, host, port)
-        return await trio.open_tcp_stream(host, port)
+        return await dial(peer, host, port, security=None)
 
-    async def _dial_securely(self, peer: NodeId, host: str, port: int) -> SecureStream:
-        stream = SecureStream(
-            await trio.open_tcp_stream(host, port),
-            self.certificates.current.dialing,
-            partial(self._on_dial_error, peer),
-            dialed=node_name(self._cluster, peer),
-        )
+    async def _dial_securely(self, peer: NodeId, host: str, port: int) -> DirectStream:
+        name = node_name(self._cluster, peer)
+        tls = Session(self.certificates.current.dialing, partial(self._on_dial_error, peer), dialed=name)
+        stream = DirectStream(await trio.open_tcp_stream(host, port), tls, is_urgent=True)
         try:
             await stream.handshake()
             self.check(stream, peer)
@@ -106,25 +98,24 @@ class PeerSecurity:
             if isinstance(error, BadFrame):
                 self._error_log.warn(f"node {peer}", str(error))
                 raise trio.BrokenResourceError(str(error)) from error
-            if isinstance(error, trio.BrokenResourceError) and ssl_error_of(error) is None:
+            if isinstance(error, trio.BrokenResourceError) and tls.error is None:
                 reason = "it closed the connection during the handshake: it may not support TLS"
                 self._error_log.warn(f"node {peer}", reason)
             raise
         return stream
 
-    def check(self, stream: PeerStream, claimed: NodeId) -> None:
+    def check(self, stream: DirectStream, claimed: NodeId) -> None:
         """Raise ``BadFrame`` if the stream is encrypted and its certificate is not for node ``claimed``."""
-        if isinstance(stream, SecureStream) and stream.is_encrypted:
+        if stream.tls is not None:
             expected = node_name(self._cluster, claimed)
-            names = stream.names()
+            names = stream.tls.names
             if expected not in names:
                 shown = ", ".join(sorted(names)) or "no name"
                 raise BadFrame(f"its certificate is for {shown}, but it claims to be {expected}")
 
-    async def _on_plaintext(self, who: str, stream: trio.SocketStream) -> None:
-        if not self._allow_plain:
-            self._error_log.warn(who, "it does not use TLS: give it a certificate, or temporarily set peer_allow_plain")
-            raise trio.BrokenResourceError("a peer does not use TLS")
+    def _refuse_plaintext(self, who: str, _data: bytes) -> bytes:
+        self._error_log.warn(who, "it does not use TLS: give it a certificate, or temporarily set peer_allow_plain")
+        return b""
 
     def _on_dial_error(self, peer: NodeId, failure: ssl.SSLError) -> None:
         self._plaintext_until[peer] = trio.current_time() + PLAINTEXT_FALLBACK_S
@@ -137,6 +128,13 @@ class PeerSecurity:
             self._error_log.warn(who, f"it rejected this node's certificate: {describe_ssl_error(failure)}")
         else:
             self._error_log.warn(who, describe_ssl_error(failure))
+
+
+async def dial(peer: NodeId, host: str, port: int, security: PeerSecurity | None) -> DirectStream:
+    """Connect to a peer, with TLS if it is configured. Raises ``OSError`` or ``trio.BrokenResourceError``."""
+    if security is not None:
+        return await security.dial(peer, host, port)
+    return DirectStream(await trio.open_tcp_stream(host, port), is_urgent=True)
 
 
 def peer_security(config: NodeConfig) -> PeerSecurity | None:

@@ -3,7 +3,7 @@
 Each node sends on streams it dialed and receives on streams it accepted, so one direction can fail while the other
 works. An unreachable peer is retried with backoff, or immediately when it dials in: it has probably just started and is
 about to request votes. Host names are resolved on every connect. A lookup cannot be canceled and may hang, so each link
-runs at most one, in its own thread.
+runs at most one, in its own thread. With or without TLS, streams are read ahead of clients when the node is busy.
 
 *Sending.* ``send`` never blocks: it queues the message, or drops it if the queue is full or the link is down. When a
 stream ends or a queue overflows, ``on_loss`` makes Raft return to probing (but see ``OVERFLOW_REPORT_INTERVAL_S``).
@@ -26,7 +26,6 @@ import errno
 import ipaddress
 import math
 import socket
-from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
@@ -41,7 +40,6 @@ import trio
 from impl.raft.messages import NodeId
 from impl.runtime import log_events
 from impl.runtime.accept import accept
-from impl.runtime.direct_socket import DirectSocket, direct_socket
 from impl.runtime.event_loop import Wakeup
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.runtime.node_ids import MAX_NODE_ID
@@ -49,8 +47,8 @@ from impl.runtime.port_conflicts import holder
 from impl.storage.errors import StorageError
 from impl.transport.framing import WIRE_VERSION, BadFrame, FrameReader, Hello, WireMessage, encode
 from impl.transport.links import LINGER_S, Address, Links
-from impl.transport.peer_tls import PeerSecurity, PeerStream
-from impl.transport.tls.streams import CANNOT_SEND
+from impl.transport.peer_tls import PeerSecurity, dial
+from impl.transport.stream import DirectStream
 
 CONNECT_TIMEOUT_S = 1.0
 """Time to connect to each address of a peer."""
@@ -90,15 +88,10 @@ RECONNECT_MIN_S = 0.02
 RECONNECT_MAX_S = 0.5
 """The reconnect backoff limit: short enough that a healed link is back in use well within an election timeout."""
 
-REFUSAL_TIMEOUT_S = 1.0
-"""Time for a refused node to read the reason, and to close its stream."""
-
 OVERFLOW_REPORT_INTERVAL_S = 1.0
 """The shortest time between two reports that a link's queue has overflowed. After a report, the next response makes a
 leader resend its whole window, while the messages that did fit are still answered. If every overflow were reported,
 each of those responses would cause another window. Raft finds an unreported loss when a later append is rejected."""
-
-RECEIVE_BYTES = 64 * 1024
 
 log = structlog.get_logger()
 
@@ -134,6 +127,7 @@ class LinkStatistics(msgspec.Struct, frozen=True):
     dropped_messages: int  # no stream was up, or the queue was full
     queued_bytes: int  # now
     last_frame_bytes: int = 0  # of the newest queued frame; 0 if there is none
+    unsent_bytes: int = 0  # have left the queue, and wait for room in the socket
 
 
 class NetworkStatistics(msgspec.Struct, frozen=True):
@@ -162,7 +156,7 @@ class _Inbound(NamedTuple):
     """A stream accepted from a peer."""
 
     cancel_scope: trio.CancelScope
-    stream: PeerStream
+    stream: DirectStream
 
 
 @dataclass(eq=False)
@@ -182,11 +176,10 @@ class _Link:
 
     def __post_init__(self) -> None:
         self.cancel_scope = trio.CancelScope()
-        self._frames: deque[bytes] = deque()
+        self._frames: list[bytes] = []
         self._queued_bytes = 0
         self._wake = Wakeup()
-        self._idle: DirectSocket | None = None  # the connected socket, while no send is in progress
-        self._up = False
+        self._stream: DirectStream | None = None  # while the link is up
         self._next_overflow_report_s = -math.inf
         self._is_unresolvable = False  # at the last lookup
         self._peer_dialed_in = trio.Event()  # since the last attempt to connect began
@@ -201,7 +194,7 @@ class _Link:
 
     def queue(self, message: WireMessage) -> bool:
         """Queue a message for a later ``push``, without waking the sender task. Return False if it was dropped."""
-        if not self._up:
+        if self._stream is None:
             self._dropped += 1
             return False
         frame = encode(message)
@@ -218,37 +211,31 @@ class _Link:
         return True
 
     def push(self) -> None:
-        """Write queued messages now, as far as possible without blocking, instead of waiting for the sender task to
-        run.
-
-        That task sends the rest and handles stream errors.
-        """
-        if not self._write_nonblocking():
+        """Write the queued messages now, as far as possible without blocking. The sender task sends the rest, and
+        handles errors. Until it has done so, later messages stay in the queue, whose size is limited."""
+        stream = self._stream
+        if stream is None or not self._frames:
+            return
+        if stream.unsent:
             self._wake.notify()
+            return
 
-    def _write_nonblocking(self) -> bool:
-        """Write as much of the queue as the kernel takes, if the stream is idle. Returns whether the queue is empty."""
-        if self._idle is not None and self._frames:
-            data = b"".join(self._frames)
-            try:
-                sent = self._idle.write(data)
-            except OSError:
-                sent = 0
-            self._frames.clear()
-            self._queued_bytes = len(data) - sent
-            if self._queued_bytes:
-                self._frames.append(data[sent:])
-        return not self._frames
+        data = b"".join(self._frames)
+        self._frames.clear()
+        self._queued_bytes = 0
+        if not stream.send_now(data):
+            self._wake.notify()
 
     def statistics(self) -> LinkStatistics:
         return LinkStatistics(
-            connected=self._up,
+            connected=self._stream is not None,
             connections=self._connections,
             sent_messages=self._sent,
             sent_bytes=self._sent_bytes,
             dropped_messages=self._dropped,
             queued_bytes=self._queued_bytes,
             last_frame_bytes=len(self._frames[-1]) if self._frames else 0,
+            unsent_bytes=0 if self._stream is None else len(self._stream.unsent),
         )
 
     async def run(self, random: Random) -> None:
@@ -256,10 +243,10 @@ class _Link:
         try:
             with self.cancel_scope:
                 await self._run(random)
-            if self._up:  # the link was replaced or removed, and its queue is gone with it
+            if self._stream is not None:  # the link was replaced or removed, and its queue is gone with it
                 self._on_loss(self._peer)
         finally:
-            self._up = False
+            self._stream = None
 
     async def _run(self, random: Random) -> None:
         pause_s = RECONNECT_MIN_S
@@ -282,14 +269,12 @@ class _Link:
         """Skip the reconnect backoff, because the peer has just dialed this node."""
         self._peer_dialed_in.set()
 
-    async def _connect(self) -> PeerStream | None:
+    async def _connect(self) -> DirectStream | None:
         """Connect to the first of the peer's addresses that responds, or return None."""
         timeout_s = CONNECT_TIMEOUT_S if self._security is None else SECURE_CONNECT_TIMEOUT_S
         for address in await self._addresses():
             with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(timeout_s):
-                if self._security is not None:
-                    return await self._security.dial(self._peer, address, self._port)
-                return await trio.open_tcp_stream(address, self._port)
+                return await dial(self._peer, address, self._port, self._security)
         return None
 
     async def _addresses(self) -> list[str]:
@@ -309,46 +294,38 @@ class _Link:
         self._is_unresolvable = False
         return addresses
 
-    async def _use(self, stream: PeerStream) -> None:
+    async def _use(self, stream: DirectStream) -> None:
         """Send queued messages on one stream until it breaks."""
         with self._isolated():
             async with stream, trio.open_nursery() as nursery:
                 _enable_keepalive(stream)
-                self._up = True
+                stream.send_now(encode(self._introduce(self._peer)))
+                self._stream = stream
                 self._connections += 1
-                self._frames.append(encode(self._introduce(self._peer)))
-                self._wake.notify()
                 nursery.start_soon(self._read_until_closed, stream, nursery.cancel_scope)
                 try:
                     await self._send_queued(stream)
-                except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
+                except (trio.BrokenResourceError, trio.TooSlowError):
                     nursery.cancel_scope.cancel()
-                finally:
-                    self._idle = None  # before the socket is closed
-        self._up = False
+        self._stream = None
         self._frames.clear()
         self._queued_bytes = 0
         self._on_loss(self._peer)
 
-    async def _send_queued(self, stream: PeerStream) -> None:
-        direct = _direct(stream)
+    async def _send_queued(self, stream: DirectStream) -> None:
         while True:
-            await self._wake.wait()
-            if not self._write_nonblocking():
-                data = b"".join(self._frames)
-                self._frames.clear()
-                self._queued_bytes = 0
-                self._idle = None
+            if stream.unsent:
                 with trio.fail_after(SEND_TIMEOUT_S):
-                    await stream.send_all(data)
-                self._idle = direct
+                    await stream.flush()
+            else:
+                await self._wake.wait()
+            self.push()
 
-    async def _read_until_closed(self, stream: PeerStream, scope: trio.CancelScope) -> None:
+    async def _read_until_closed(self, stream: DirectStream, scope: trio.CancelScope) -> None:
         """Handle any ``Hello`` that arrives on an outbound stream, and cancel ``scope`` when the stream ends."""
-        reader = _Reader(stream)
         frames = FrameReader()
         with suppress(BadFrame):
-            while data := await reader.next():
+            while data := await stream.receive():
                 for message in frames.feed(data):
                     if self._security is not None:
                         self._security.check(stream, message.source)
@@ -356,44 +333,12 @@ class _Link:
         scope.cancel()
 
 
-def _enable_keepalive(stream: PeerStream) -> None:
-    """Enable keepalive and TCP timeouts. Errors are ignored: the socket is closing and its next use will fail."""
+def _enable_keepalive(stream: DirectStream) -> None:
+    """Enable keepalive and TCP timeouts."""
     for level, name, value in KEEPALIVE_OPTIONS:
         option = getattr(socket, name, None)
         if option is not None:
-            with suppress(OSError):
-                stream.setsockopt(level, option, value)
-
-
-def _direct(stream: PeerStream) -> DirectSocket | None:
-    """Return non-blocking access to the socket of a plaintext stream, or None with TLS."""
-    return direct_socket(stream.socket) if isinstance(stream, trio.SocketStream) else None
-
-
-class _Reader:
-    def __init__(self, stream: PeerStream) -> None:
-        self._stream = stream
-        self._direct = _direct(stream)
-        if self._direct is not None:
-            self._direct.is_urgent = True
-
-    async def next(self) -> bytes:
-        """Return the next bytes, or ``b""`` once the stream has ended for any reason.
-
-        Avoids ``receive_some``, which takes an extra scheduler turn and tries to read before data has arrived.
-        """
-        if self._direct is None:
-            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-                return bytes(await self._stream.receive_some(RECEIVE_BYTES))
-            return b""
-        while True:
-            try:
-                await self._direct.wait()
-                return self._direct.read(RECEIVE_BYTES)
-            except BlockingIOError:
-                pass  # spurious wakeup
-            except (OSError, trio.ClosedResourceError):
-                return b""
+            stream.set_option(level, option, value)
 
 
 class TcpNetwork:
@@ -548,8 +493,7 @@ class TcpNetwork:
         The stream ends when it is closed, broken or replaced, or if the ``Hello`` or the rest of a frame is overdue. A
         corrupt, incompatible or misaddressed frame ends it with a warning, and preceding messages may be lost.
         """
-        stream = accepted if self._security is None else self._security.accepted(accepted)
-        reader = _Reader(stream)
+        stream = DirectStream(accepted, is_urgent=True) if self._security is None else self._security.accepted(accepted)
         frames = FrameReader()
         source: NodeId | None = None
         has_deadline = True
@@ -559,7 +503,7 @@ class TcpNetwork:
             with trio.CancelScope(deadline=trio.current_time() + HELLO_TIMEOUT_S) as cancel_scope:
                 inbound = _Inbound(cancel_scope, stream)
                 try:
-                    while data := await reader.next():
+                    while data := await stream.receive():
                         try:
                             messages = frames.feed(data)
                             if not messages and not has_deadline:
@@ -581,7 +525,7 @@ class TcpNetwork:
                             return
                         except NotAdmitted:
                             self._refused += 1
-                            await self._send_refusal(stream, reader, hello.source)
+                            await stream.send_last(encode(self._introduce(hello.source)))
                             return
 
                         if source is not None:
@@ -600,20 +544,11 @@ class TcpNetwork:
                         del self._inbound[source]
                         self._links.forget(source)
 
-    async def _send_refusal(self, stream: PeerStream, reader: _Reader, source: NodeId) -> None:
-        """Send this node's ``Hello`` to a rejected node, and read until that node closes the stream. Unread bytes would
-        make the kernel reset the connection, and the ``Hello`` could be lost."""
-        with trio.move_on_after(REFUSAL_TIMEOUT_S), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-            await stream.send_all(encode(self._introduce(source)))
-            if isinstance(stream, trio.SocketStream):
-                await stream.send_eof()
-            while await reader.next():
-                pass
-
-    async def _send_removal(self, stream: PeerStream, peer: NodeId) -> None:
+    async def _send_removal(self, stream: DirectStream, peer: NodeId) -> None:
         """Tell a former peer that it was removed, by sending it a ``Hello`` with the current configuration index."""
-        with self._isolated(), trio.move_on_after(SEND_TIMEOUT_S), suppress(*CANNOT_SEND):
-            await stream.send_all(encode(self._introduce(peer)))
+        cannot_send = (trio.BrokenResourceError, trio.BusyResourceError)  # busy: an earlier notice is still being sent
+        with self._isolated(), trio.move_on_after(SEND_TIMEOUT_S), suppress(*cannot_send):
+            await stream.send(encode(self._introduce(peer)))
 
     async def _on_reply_hello(self, message: WireMessage | Hello) -> None:
         """Handle the ``Hello`` of a dialed node that rejected or removed this one. Raises ``BadFrame``.

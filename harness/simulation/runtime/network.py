@@ -341,7 +341,7 @@ class Socket(trio.socket.SocketType):
             raise _error(self._errno)
         raise BlockingIOError
 
-    def write(self, data: bytes, /) -> int:
+    def write(self, data: bytes | bytearray, /) -> int:
         """Send as much of ``data`` as the send window allows, and return the number of bytes sent.
 
         Raises ``BlockingIOError`` if the window is full.
@@ -349,17 +349,17 @@ class Socket(trio.socket.SocketType):
         self._inject_error("socket.not-ready")
         return self._put(data)
 
-    def _put(self, data: bytes) -> int:
+    def _put(self, offered: bytes | bytearray) -> int:
         self._inject_error("socket.write")
         if self._is_closed:
             raise _error(errno.EBADF)
         if self._errno or self.did_shutdown_SHUT_WR:
             raise _error(errno.EPIPE)
-        if not data:
+        if not offered:
             return 0
 
         network = self._network
-        data = bytes(data[: network.conditions.window_bytes - self.unread_bytes])
+        data = bytes(offered[: network.conditions.window_bytes - self.unread_bytes])
         if not data:
             raise BlockingIOError
         self.unread_bytes += len(data)

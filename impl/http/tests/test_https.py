@@ -19,7 +19,8 @@ from impl.http.tests.assertions import assert_only_get_has_a_body
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 from impl.http.tests.tls import client_context, encrypted
 from impl.runtime.limits import Limits
-from impl.transport.tls.streams import SecureStream
+from impl.transport.stream import DirectStream
+from impl.transport.tls.session import Session
 from impl.transport.tls.tests.authority import files
 
 LIMITS = Limits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
@@ -200,7 +201,7 @@ async def test_certificate_refused_by_clients_is_logged(tmp_path, autojump_clock
     with capture_logs() as said:
         async with serving(tmp_path) as server:
             for _ in range(3):
-                stranger = SecureStream(server.connect(), client_context(), print, dialed="elsewhere")
+                stranger = DirectStream(server.connect(), Session(client_context(), print, dialed="elsewhere"))
                 with pytest.raises(trio.BrokenResourceError):
                     await stranger.handshake()
                 await stranger.aclose()

@@ -1,8 +1,10 @@
 """TLS between nodes on loopback: authentication, log messages, and migration from plaintext."""
 
+import select
 import socket
 from contextlib import asynccontextmanager
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 import structlog
@@ -10,10 +12,12 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from impl.raft.messages import AppendEntries, Entry
+from impl.runtime import event_loop
 from impl.runtime.limits import DEFAULT_LIMITS
-from impl.transport.peer_tls import PeerSecurity
-from impl.transport.tcp import HELLO_TIMEOUT_S, SEND_TIMEOUT_S
-from impl.transport.tests.endpoints import PATIENCE_S, End, dial, ended, free_port, reply
+from impl.transport.framing import FrameReader, encode
+from impl.transport.peer_tls import PeerSecurity, node_name
+from impl.transport.tcp import HELLO_TIMEOUT_S, SEND_TIMEOUT_S, NotAdmitted
+from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, reply, running
 from impl.transport.tls.tests.authority import CLUSTER, files_of_node
 
 
@@ -26,11 +30,8 @@ async def pair(one, two):
     """Nodes 1 and 2, with their TLS or None."""
     ports = {1: free_port(), 2: free_port()}
     ends = (End(1, ports[1], {2: ports[2]}, security=one), End(2, ports[2], {1: ports[1]}, security=two))
-    async with trio.open_nursery() as nursery:
-        for end in ends:
-            await nursery.start(end.network.run)
+    async with running(*ends):
         yield ends
-        nursery.cancel_scope.cancel()
 
 
 async def talk(one, two):
@@ -59,6 +60,83 @@ async def test_peers_talk_over_tls(tmp_path):
         with trio.fail_after(PATIENCE_S):
             for number in range(500):
                 assert await two.received.receive() == reply(number)
+
+
+async def test_heartbeat_over_tls_is_delivered_ahead_of_waiting_clients(tmp_path, monkeypatch):
+    """A client's work is a jump of the loop's clock. The first client sends the heartbeat."""
+    request_s = 0.003
+    order = []
+    clock = SimpleNamespace(perf_counter=lambda: len(order) * request_s)
+    requests_arrive = trio.Event()
+
+    async def deliver(_message):
+        order.append("heartbeat")
+
+    async def client():
+        await requests_arrive.wait()
+        if not order:
+            one.network.send_together([reply(3)])
+            assert select.select([two.network._inbound[1].stream._inner.socket], [], [], PATIENCE_S)[0]
+        order.append("client")
+
+    async with pair(security(tmp_path, 1), security(tmp_path, 2)) as (one, two), trio.open_nursery() as clients:
+        await talk(one, two)
+        two.network._deliver = deliver
+        for _ in range(100):
+            clients.start_soon(client)
+        await wait_all_tasks_blocked()
+        monkeypatch.setattr(event_loop, "time", clock)
+        event_loop._current_loop()._urgent_at_s = 0.0
+        requests_arrive.set()
+    assert "heartbeat" in order[: int(event_loop.URGENT_INTERVAL_S / request_s) + 2]
+
+
+async def test_round_trips_over_tls_take_no_step_of_trio(tmp_path):
+    round_trips = 50
+    steps = []
+    done = trio.Event()
+
+    class Steps(trio.abc.Instrument):
+        def before_task_step(self, task):
+            steps.append(task.name)
+
+    async def answer(end, message):
+        if message == reply(round_trips, 2, 1):
+            done.set()
+        else:
+            end.network.send_together([next(conversation)])
+
+    conversation = (reply(number, *route) for number in range(1, round_trips + 1) for route in ((1, 2), (2, 1)))
+    async with pair(security(tmp_path, 1), security(tmp_path, 2)) as (one, two):
+        await talk(one, two)
+        await wait_all_tasks_blocked()
+        for end in (one, two):
+            end.network._deliver = partial(answer, end)
+        trio.lowlevel.add_instrument(Steps())
+        one.network.send_together([next(conversation)])
+        with trio.fail_after(PATIENCE_S):
+            await done.wait()
+        assert [name for name in steps if name.startswith("impl.transport.tcp")] == []
+
+
+@pytest.mark.parametrize("is_admitted", [True, False])
+async def test_peer_with_the_tls_stream_of_earlier_releases_is_heard_or_told_of_its_refusal(tmp_path, is_admitted):
+    async def admit(_hello):
+        if not is_admitted:
+            raise NotAdmitted
+
+    two = End(2, port := free_port(), {1: free_port()}, admit=admit, security=security(tmp_path, 2))
+    context = security(tmp_path, 1).certificates.current.dialing
+    async with running(two), await dial(port) as carrier:
+        stream = trio.SSLStream(carrier, context, server_hostname=node_name(CLUSTER, 2), https_compatible=True)
+        await stream.send_all(HELLO + encode(reply(1)))
+        with trio.fail_after(PATIENCE_S):
+            if is_admitted:
+                assert await two.received.receive() == reply(1)
+            else:
+                assert [hello.source for hello in FrameReader().feed(await stream.receive_some())] == [2]
+                assert stream.getpeercert()
+                assert await stream.receive_some() == b""
 
 
 async def test_a_node_of_another_ca_is_refused_and_both_sides_log_the_cause(tmp_path):
@@ -138,7 +216,7 @@ async def test_a_peer_that_stops_reading_is_given_up(tmp_path, mock_clock):
     async with listener, trio.open_nursery() as nursery:
         await nursery.start(one.network.run)
         async with security(tmp_path, 2).accepted(await listener.accept()) as stream:
-            assert await stream.receive_some()
+            assert await stream.receive()
             for _ in range(7):
                 assert one.network.send(large)
             await wait_all_tasks_blocked()

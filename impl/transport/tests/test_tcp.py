@@ -56,7 +56,7 @@ async def test_a_batch_on_an_idle_link_costs_one_write_and_no_turn(
             await two.received.receive()
             await wait_all_tasks_blocked()
             written: list[int] = []
-            direct = one.network._links.all()[2]._idle
+            direct = one.network._links.all()[2]._stream._direct
             write = direct.write
             monkeypatch.setattr(direct, "write", lambda data: written.append(len(data)) or write(data))
             messages = [reply(number) for number in range(20)]
@@ -110,7 +110,7 @@ async def test_a_peer_that_dials_is_dialed_back_at_once(monkeypatch: pytest.Monk
     failed = trio.Event()
     connect = tcp._Link._connect
 
-    async def watched(self: Any) -> trio.SocketStream | None:
+    async def watched(self: Any) -> Any:
         stream = await connect(self)
         if stream is None:
             failed.set()

@@ -1,1 +1,1 @@
-"""TLS for peers and clients: certificates that may change while a node runs, and streams that report TLS errors."""
+"""TLS for peers and clients: certificates that may change while a node runs, and the sessions of connections."""

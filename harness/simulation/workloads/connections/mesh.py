@@ -3,6 +3,7 @@
 - A stream delivers a prefix of the messages that were accepted for it, unchanged, and to their target.
 - A message is refused exactly if its link is down or its queue is full, and then never arrives.
 - Every loss is reported, and nothing else is. Overflows are reported once in an interval.
+- A batch is written at once, in as few TLS records as possible, unless an earlier write is incomplete.
 - The statistics count exactly that.
 - After the faults, each pair has one stream in each direction, which delivers at once, and no other socket is left.
 """
@@ -32,6 +33,10 @@ LONGEST_PAUSE_S = 1.5 * RECONNECT_MAX_S + PROMPT_S
 
 RECOVERY_S = 2.0 + 2 * LONGEST_PAUSE_S
 """A keepalive probe and a repeated SYN, and a pause after each."""
+
+RECORD_BYTES = 2**14
+RECORD_OVERHEAD_BYTES = 22
+"""The header, content type and authentication tag of a TLS 1.3 record."""
 
 QUEUE_OVERFLOW = "peer queue overflowed"
 
@@ -131,6 +136,7 @@ class Mesh:
         expected = sender.transport.statistics().links
         streams = {peer: sender.stream_to(peer) for peer, link in expected.items() if link.connected}
         written = {peer: stream.written_bytes for peer, stream in streams.items()}
+        sent_before = {peer: link.sent_messages for peer, link in expected.items()}
         dropped = [message.target for message in messages if not self._account_for(message, expected, streams)]
 
         self._overflows = []
@@ -147,12 +153,22 @@ class Mesh:
         for peer, link in sender.transport.statistics().links.items():
             wanted = expected[peer]
             if peer not in streams:
-                wanted = msgspec.structs.replace(wanted, queued_bytes=0, last_frame_bytes=0)
-            elif is_batch:  # the transport may have written a part of the queue, and joined the rest
-                left = wanted.queued_bytes - (streams[peer].written_bytes - written[peer])
-                left = link.queued_bytes if self.has_tls else left
-                wanted = msgspec.structs.replace(wanted, queued_bytes=left, last_frame_bytes=link.last_frame_bytes)
+                wanted = msgspec.structs.replace(wanted, queued_bytes=0, last_frame_bytes=0, unsent_bytes=0)
+            elif is_batch and wanted.sent_messages > sent_before[peer] and not wanted.unsent_bytes:
+                taken_bytes = streams[peer].written_bytes - written[peer] + link.unsent_bytes
+                self._check_write(streams[peer], wanted.queued_bytes, taken_bytes)
+                wanted = msgspec.structs.replace(
+                    wanted, queued_bytes=0, last_frame_bytes=0, unsent_bytes=link.unsent_bytes
+                )
             self.bed.expect("peer-statistics", f"the link from {sender.name} to {peer}", link, wanted)
+
+    def _check_write(self, stream: Socket, queued_bytes: int, taken_bytes: int) -> None:
+        """Check how many bytes a stream has written, or keeps to write, for the frames of a queue."""
+        if not taken_bytes and stream not in self.spared:
+            return  # it may be ending, and must then report the loss
+        records = math.ceil(queued_bytes / RECORD_BYTES) if self.has_tls else 0
+        expected_bytes = queued_bytes + records * RECORD_OVERHEAD_BYTES
+        self.bed.expect("peer-statistics", f"the bytes of a batch on {stream.route}", taken_bytes, expected_bytes)
 
     def _account_for(self, message: Forward, links: dict[int, LinkStatistics], streams: dict[int, Socket]) -> bool:
         """Count a message in ``links``, and return whether the transport must accept it."""
@@ -224,7 +240,7 @@ class Mesh:
         probes = []
         for sender, receiver in pairs:
             link = sender.link(receiver.node_id)
-            is_idle = link is not None and link.connected and not link.queued_bytes and not link.last_frame_bytes
+            is_idle = link and link.connected and not (link.queued_bytes or link.last_frame_bytes or link.unsent_bytes)
             bed.require(is_idle, "peer-reconnect", f"the healthy link from {sender.name} to {receiver.name} is {link}")
 
             message = self.message(sender, receiver.node_id, bed.random.choice((0, 0, bed.window_bytes + 50)))
@@ -232,11 +248,8 @@ class Mesh:
             is_batch = bed.random.random() < 0.5
             self.send(sender, [message], is_batch=is_batch)
             probes.append((receiver, message, receiver.transport.statistics().received_bytes[sender.node_id]))
-            if not self.has_tls:
-                bed.require(stream.unread_bytes or not is_batch, "peer-priority", "a batch waits on an idle stream")
-                bed.require(
-                    stream.peer and stream.peer.is_urgent, "peer-priority", "peers are not read ahead of clients"
-                )
+            bed.require(stream.unread_bytes or not is_batch, "peer-priority", "a batch waits on an idle stream")
+            bed.require(stream.peer and stream.peer.is_urgent, "peer-priority", "peers are not read ahead of clients")
 
         await trio.sleep(PROMPT_S)
         for receiver, message, before in probes:

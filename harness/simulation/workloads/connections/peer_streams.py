@@ -25,6 +25,7 @@ from impl.runtime.node_ids import MAX_NODE_ID
 from impl.transport import tcp
 from impl.transport.framing import BadFrame, Forward
 from impl.transport.links import MAX_STRANGERS, Address
+from impl.transport.stream import LINGER_TIMEOUT_S
 
 MEMBER = 2
 STRANGER = 3
@@ -222,7 +223,7 @@ async def _come_unwelcome(node: Visited) -> None:
     is_answered = is_hello_to(MEMBER, wire.received) and wire.has_ended and not wire.is_dropped
     bed.require(is_answered, "peer-refusal", "a refused node does not get a Hello, its end, and the time to read them")
 
-    await trio.sleep(tcp.REFUSAL_TIMEOUT_S)
+    await trio.sleep(LINGER_TIMEOUT_S)
     bed.require(wire.is_dropped, "peer-timeout", "the stream of a refused node stays open")
     node.endpoint.unwelcome.clear()
     node.refusals += 1

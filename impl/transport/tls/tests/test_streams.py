@@ -1,84 +1,230 @@
-"""TLS streams behave like other streams, and both sides learn why a handshake failed."""
+"""TLS on the direct stream: handshakes and their failures, records, partial writes and closure alerts."""
 
+import shutil
+import socket
 import ssl
+import subprocess
+from contextlib import asynccontextmanager, suppress
 from functools import partial
+from random import Random
+from unittest.mock import Mock
 
 import pytest
 import trio
-from trio.testing import check_two_way_stream, memory_stream_pair
+from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
+from impl.transport.stream import SEND_PIECE_BYTES, DirectStream
 from impl.transport.tls.certificates import describe_ssl_error, for_clients, for_peers
-from impl.transport.tls.streams import ALERT_TIMEOUT_S, SecureStream
+from impl.transport.tls.session import RECORD_BYTES, Session
 from impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
+
+PATIENCE_S = 30
+
+MORE_THAN_FITS = Random(1).randbytes(600_000)
 
 
 def name(node_id):
     return f"node-{node_id}.{CLUSTER}.telegraft"
 
 
-def pair(server, client):
-    """Both ends of a stream in memory, dialed to node 1, and what each finds wrong."""
-    near, far = memory_stream_pair()
+def socket_pair():
+    ends = [trio.SocketStream(end) for end in trio.socket.socketpair()]
+    for end in ends:
+        end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 64 * 1024)
+    return ends
+
+
+def pair(server, client, carriers=memory_stream_pair):
+    """Both ends of a stream that is dialed to node 1, and what each finds wrong."""
+    near, far = carriers()
     faults = {"server": [], "client": []}
     return (
-        SecureStream(near, server, lambda fault: faults["server"].append(describe_ssl_error(fault))),
-        SecureStream(far, client, lambda fault: faults["client"].append(describe_ssl_error(fault)), dialed=name(1)),
+        DirectStream(near, Session(server, lambda fault: faults["server"].append(describe_ssl_error(fault)))),
+        DirectStream(far, Session(client, lambda fault: faults["client"].append(describe_ssl_error(fault)), name(1))),
         faults,
     )
 
 
-@pytest.mark.long
-async def test_tls_stream_meets_the_stream_contract(tmp_path):
-    """By trio's own list of what a stream has to do."""
-    contexts = for_peers(files_of_node(tmp_path, 1), name(1))
+@pytest.fixture(scope="module")
+def contexts(tmp_path_factory):
+    """Those with which node 1 accepts and node 2 dials."""
+    folder = tmp_path_factory.mktemp("certificates")
+    return for_peers(files_of_node(folder, 1), name(1)).accepting, for_peers(files_of_node(folder, 2), name(2)).dialing
 
-    async def make():
-        server, client, _ = pair(*contexts)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(client.handshake)
-            nursery.start_soon(server.handshake)
-        return server, client
 
-    await check_two_way_stream(make, None)
+@asynccontextmanager
+async def connected(contexts):
+    """A ``pair`` on sockets. The server reads the first data together with the end of the handshake."""
+    server, client, faults = pair(*contexts, socket_pair)
+
+    async def greet():
+        await client.handshake()
+        await client.send(b"hello")
+
+    with trio.fail_after(PATIENCE_S):
+        async with server, client:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(greet)
+                assert await server.receive() == b"hello"
+            yield server, client, faults
+
+
+async def read_to_end(stream):
+    received = b""
+    while data := await stream.receive():
+        received += data
+    return received
 
 
 async def talk(server, client):
-    """Have the client send a word, and say what the server reads: None if either refuses the other."""
-    heard = []
+    """Have the client send a word, and return what the server reads: None if either refuses the other."""
 
     async def say():
-        try:
-            await client.send_all(b"tea")
-            await client.receive_some()
-        except trio.BrokenResourceError:
+        async with client:
+            with suppress(trio.BrokenResourceError):
+                await client.handshake()
+                await client.send(b"tea")
+                await client.receive()
+
+    with trio.fail_after(PATIENCE_S):
+        async with trio.open_nursery() as nursery, server:
+            nursery.start_soon(say)
+            return await server.receive() or None
+
+
+async def test_each_side_knows_the_names_of_the_other(contexts):
+    async with connected(contexts) as (server, client, _):
+        assert (server.tls.names, client.tls.names) == ({name(2)}, {name(1)})
+
+
+async def test_records_that_arrive_together_take_one_read_and_one_call_of_openssl_each(contexts):
+    pieces = [b"a", bytes(RECORD_BYTES), b"c"]
+    async with connected(contexts) as (server, client, _):
+        for end in (server, client):
+            end.tls._tls = Mock(wraps=end.tls._tls)
+        assert all(map(client.send_now, pieces))
+        assert await server.receive() == b"".join(pieces)
+        assert [call[0] for call in client.tls._tls.mock_calls] == ["write"] * 3
+        assert [call[0] for call in server.tls._tls.mock_calls] == ["read"] * 3
+
+
+async def test_records_that_are_cut_anywhere_leave_no_plaintext_buffered(contexts):
+    text = bytes(range(50))
+    async with connected(contexts) as (server, client, _):
+        for cut in range(1, 2 * len(text) + 44):
+            first = client.tls.encrypt(text)
+            records = first + client.tls.encrypt(text)
+            client._direct.write(records[:cut])
+            assert server.receive_now() == (text if cut >= len(first) else None)
+            client._direct.write(records[cut:])
+            assert server.receive_now() == (text if cut >= len(first) else 2 * text)
+
+
+async def test_data_keeps_its_order_across_partial_writes_and_a_canceled_flush(contexts):
+    async with connected(contexts) as (server, client, _), trio.open_nursery() as nursery:
+        assert not client.send_now(MORE_THAN_FITS)
+        received = await server.receive()
+        assert not client.send_now(b"although there is room now")
+        async with trio.open_nursery() as flushing:
+            flushing.start_soon(client.flush)
+            received += await server.receive()
+            await wait_all_tasks_blocked()
+            flushing.cancel_scope.cancel()
+
+        async def finish():
+            await client.send(b".")
             await client.aclose()
 
-    async def hear():
-        try:
-            heard.append(bytes(await server.receive_some()))
-        except trio.BrokenResourceError:
-            heard.append(None)
-        await server.aclose()
-
-    with trio.fail_after(5):
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(say)
-            nursery.start_soon(hear)
-    return heard[0]
+        nursery.start_soon(finish)
+        assert received + await read_to_end(server) == MORE_THAN_FITS + b"although there is room now."
 
 
-async def test_each_side_knows_the_names_of_the_other(tmp_path):
-    one = for_peers(files_of_node(tmp_path, 1), name(1))
-    two = for_peers(files_of_node(tmp_path, 2), name(2))
-    server, client, _ = pair(one.accepting, two.dialing)
-    assert (server.names(), client.names()) == (set(), set())
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(client.send_all, b"tea")
-        assert await server.receive_some() == b"tea"
-    assert (server.names(), client.names()) == ({name(2)}, {name(1)})
-    await client.aclose()
-    assert await server.receive_some() == b""
-    assert server.names() == set()
+async def test_large_data_for_a_slow_reader_is_encrypted_piece_by_piece(contexts):
+    async with connected(contexts) as (_, client, _), trio.open_nursery() as nursery:
+        nursery.start_soon(client.send, MORE_THAN_FITS)
+        await wait_all_tasks_blocked()
+        assert 0 < len(client.unsent) < 2 * SEND_PIECE_BYTES
+        nursery.cancel_scope.cancel()
+
+
+async def test_waking_the_reader_does_not_break_a_blocked_write(contexts):
+    async with connected(contexts) as (_, client, _), trio.open_nursery() as nursery:
+        nursery.start_soon(client.send, MORE_THAN_FITS)
+        await wait_all_tasks_blocked()
+        client._direct.end_wait()
+        await wait_all_tasks_blocked()
+        assert len(nursery.child_tasks) == 1
+        nursery.cancel_scope.cancel()
+
+
+async def test_closure_alert_behind_data_ends_the_stream_while_its_socket_stays_open(contexts):
+    async with connected(contexts) as (server, client, faults):
+        client.send_now(b"bye")
+        client._send_closure_alert()
+        assert await read_to_end(server) == b"bye"
+    assert faults == {"server": [], "client": []}
+
+
+@pytest.mark.parametrize("is_complete", [True, False])
+async def test_closing_sends_the_alert_only_after_all_data(contexts, is_complete):
+    async with connected(contexts) as (server, client, faults):
+        client.send_now(b"bye" if is_complete else MORE_THAN_FITS)
+        await server.receive()
+        await client.aclose()
+        await read_to_end(server)
+        assert server.tls.has_ended == is_complete
+    assert faults == {"server": [], "client": []}
+
+
+async def test_corrupt_record_ends_the_stream_and_both_sides_learn_why(contexts):
+    async with connected(contexts) as (server, client, faults):
+        record = bytearray(client.tls.encrypt(b"tea"))
+        record[-1] ^= 1
+        client._direct.write(record)
+        for end in (server, client):
+            assert await end.receive() == b""
+        with pytest.raises(trio.BrokenResourceError):
+            await server.send(b"more")
+    assert faults == {"server": ["decryption failed or bad record mac"], "client": ["bad record mac"]}
+
+
+async def test_corrupt_record_ends_the_stream_although_the_alert_cannot_be_sent(contexts):
+    async with connected(contexts) as (server, client, faults), trio.open_nursery() as nursery:
+        nursery.start_soon(server.send, MORE_THAN_FITS)
+        await wait_all_tasks_blocked()
+        client._direct.write(b"no TLS at all")
+        assert await server.receive() == b""
+        assert len(faults["server"]) == 1
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("openssl"), reason="only the openssl command can request a key update")
+async def test_data_flows_both_ways_after_a_key_update(tmp_path):
+    faults = []
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    command = ["openssl", "s_client", "-brief", "-tls1_3", "-connect", f"127.0.0.1:{listener.socket.getsockname()[1]}"]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+
+    async def expect_printed(text):
+        printed = b""
+        while text not in printed:
+            printed += await client.stdout.receive_some()
+
+    tls = Session(for_clients(files(tmp_path, "localhost")), faults.append)
+    with trio.fail_after(PATIENCE_S):
+        async with listener, trio.open_nursery() as nursery:
+            client = await nursery.start(partial(trio.run_process, command, check=False, **pipes))
+            async with DirectStream(await listener.accept(), tls) as server, client.stdio:
+                await client.stdin.send_all(b"before")
+                assert await server.receive() == b"before"
+                await client.stdin.send_all(b"K\n")
+                await expect_printed(b"KEYUPDATE")
+                await client.stdin.send_all(b"after")
+                assert await server.receive() == b"after"
+                await server.send(b"under the new key")
+                await expect_printed(b"under the new key")
+    assert faults == []
 
 
 def loose(files, protocol):
@@ -122,87 +268,42 @@ async def test_both_sides_learn_why_the_certificate_of_a_server_is_refused(tmp_p
     assert faults == {"server": [server], "client": [client]}
 
 
-async def loopback(secure):
-    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
-    port = listener.socket.getsockname()[1]
-    async with listener:
-        dialed = await trio.open_tcp_stream("127.0.0.1", port)
-        return secure(await listener.accept()), dialed
-
-
-async def test_plaintext_is_still_there_to_be_read(tmp_path):
-    asked = []
-
-    async def on_plaintext(stream):
-        asked.append(stream)
-
-    context = for_clients(files(tmp_path, "localhost"))
-    accepted, dialed = await loopback(partial(SecureStream, context=context, on_error=print, on_plaintext=on_plaintext))
-    async with accepted, dialed:
+async def test_plaintext_is_served_unless_it_is_refused(contexts):
+    near, dialed = socket_pair()
+    async with DirectStream(near, Session(contexts[0], print)) as accepted, dialed:
         await dialed.send_all(b"GET")
-        assert await accepted.receive_some() == b"GET"
-        await accepted.send_all(b"200")
+        assert await accepted.receive() == b"GET"
+        await accepted.send(b"200")
         assert await dialed.receive_some() == b"200"
-        assert (accepted.is_encrypted, asked) == (False, [accepted.transport])
+        assert accepted.tls is None
 
 
-async def test_plaintext_can_be_refused(tmp_path):
-    async def on_plaintext(stream):
-        await stream.send_all(b"speak TLS")
-        raise trio.BrokenResourceError
-
-    context = for_clients(files(tmp_path, "localhost"))
-    accepted, dialed = await loopback(partial(SecureStream, context=context, on_error=print, on_plaintext=on_plaintext))
+async def test_refused_plaintext_gets_the_explanation_and_nothing_else(contexts):
+    near, dialed = socket_pair()
+    accepted = DirectStream(near, Session(contexts[0], print), refuse_plaintext=lambda data: data + b" needs TLS")
     async with accepted, dialed:
         await dialed.send_all(b"GET")
-        with pytest.raises(trio.BrokenResourceError):
-            await accepted.receive_some()
-        assert await dialed.receive_some() == b"speak TLS"
+        await dialed.send_eof()
+        assert await accepted.receive() == b""
+        assert not accepted.send_now(b"secret")
+        assert await dialed.receive_some() == b"GET needs TLS"
 
 
-async def test_a_socket_that_closes_before_its_first_byte_has_ended(tmp_path):
-    context = for_clients(files(tmp_path, "localhost"))
-    accepted, dialed = await loopback(partial(SecureStream, context=context, on_error=print))
-    async with accepted:
-        await dialed.aclose()
-        assert await accepted.receive_some() == b""
+async def test_nothing_is_sent_before_the_handshake(contexts):
+    near, dialed = socket_pair()
+    async with dialed:
+        async with DirectStream(near, Session(contexts[0], print)) as accepted:
+            with pytest.raises(trio.BrokenResourceError):
+                await accepted.send(b"secret")
+        assert await dialed.receive_some() == b""
 
 
-async def test_a_fault_that_is_found_while_something_is_being_sent_breaks_the_stream(tmp_path, autojump_clock):
-    contexts = for_peers(files_of_node(tmp_path, 1), name(1))
-    server, client, faults = pair(*contexts)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(client.send_all, b"tea")
-        assert await server.receive_some() == b"tea"
-
-        async def never():
-            await trio.sleep_forever()
-
-        server.transport.send_stream.send_all_hook = never
-        nursery.start_soon(server.send_all, b"an answer")
-        await trio.testing.wait_all_tasks_blocked()
-        await client.transport.send_all(b"no TLS at all")
-        with pytest.raises(trio.BrokenResourceError):
-            await server.receive_some()
-        assert len(faults["server"]) == 1
-        nursery.cancel_scope.cancel()
-
-
-async def test_an_unread_alert_does_not_block(tmp_path, autojump_clock):
-    """The other side sends what is no TLS, and reads nothing."""
-    context = for_clients(files(tmp_path, "localhost"))
-    near, far = memory_stream_pair()
-
-    async def never():
-        await trio.sleep_forever()
-
-    faults = []
-    near.send_stream.send_all_hook = never
-    server = SecureStream(near, context, faults.append)
-    await far.send_all(b"no TLS at all")
-    with trio.fail_after(2 * ALERT_TIMEOUT_S), pytest.raises(trio.BrokenResourceError):
-        await server.receive_some()
-    assert len(faults) == 1
+async def test_a_socket_that_closes_before_its_first_byte_has_ended(contexts):
+    server, client, faults = pair(*contexts, socket_pair)
+    async with server:
+        await client.aclose()
+        assert await server.receive() == b""
+    assert faults == {"server": [], "client": []}
 
 
 @pytest.mark.long

@@ -20,6 +20,8 @@ from harness.simulation.workloads.connections import (
 )
 from harness.simulation.workloads.connections.testbed import play
 from impl.transport import tcp
+from impl.transport.stream import DirectStream
+from impl.transport.tls.session import Session
 
 pytestmark = pytest.mark.long
 
@@ -62,13 +64,33 @@ def test_message_that_is_delivered_twice_fails_the_mesh(monkeypatch):
     assert run_step(monkeypatch, links, links._flood).failure.property == "peer-delivery"
 
 
-def test_direct_write_during_a_blocked_write_fails_the_mesh(monkeypatch):
-    def stay_idle(link, name, value):
-        if name != "_idle" or not getattr(link, name, None):
-            object.__setattr__(link, name, value)
+def test_batch_that_overtakes_a_blocked_write_fails_the_mesh(monkeypatch):
+    push = tcp._Link.push
 
-    monkeypatch.setattr(tcp._Link, "__setattr__", stay_idle, raising=False)
-    assert run_step(monkeypatch, links, links._pipeline).failure.property == "peer-disconnect"
+    def overtake(link):
+        blocked = bytes(link._stream.unsent)
+        link._stream.unsent.clear()
+        push(link)
+        link._stream.unsent += blocked
+
+    monkeypatch.setattr(tcp._Link, "push", overtake)
+    assert run_step(monkeypatch, links, links._pipeline).failure.property == "peer-statistics"
+
+
+def test_tls_stream_that_is_not_urgent_fails_the_mesh(monkeypatch):
+    def ordinary_stream(*arguments, is_urgent, **options):
+        return DirectStream(*arguments, **options)
+
+    monkeypatch.setattr("impl.transport.peer_tls.DirectStream", ordinary_stream)
+    assert run_step(monkeypatch, links, links._flood, suite=1).failure.property == "peer-priority"
+
+
+def test_batch_in_too_many_tls_records_fails_the_mesh(monkeypatch):
+    encrypt = Session.encrypt
+    monkeypatch.setattr(
+        Session, "encrypt", lambda session, data: encrypt(session, data[:8]) + encrypt(session, data[8:])
+    )
+    assert run_step(monkeypatch, links, links._pipeline, suite=1).failure.property == "peer-statistics"
 
 
 def test_stream_with_a_corrupt_length_ends_and_is_replaced(monkeypatch):
