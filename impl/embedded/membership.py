@@ -25,8 +25,8 @@ from impl.raft.messages import NOBODY, Member, NodeId
 from impl.runtime.config import parse_address
 from impl.storage.identity import FIRST_INCARNATION
 from impl.transport.framing import BadFrame, FrameReader, Hello, encode
-from impl.transport.peer_tls import PeerStream
-from impl.transport.tcp import HELLO_TIMEOUT_S, RECEIVE_BYTES
+from impl.transport.peer_tls import dial
+from impl.transport.tcp import HELLO_TIMEOUT_S
 
 RETRY_S = 0.1
 
@@ -184,16 +184,10 @@ async def _greet(member: EmbeddedMember, node_id: NodeId, address: str, deadline
 
 async def _exchange_hellos(member: EmbeddedMember, node_id: NodeId, address: str) -> Hello:
     host, port = parse_address(address)
-    stream: PeerStream
-    if member.security is None:
-        stream = await trio.open_tcp_stream(host, port)
-    else:
-        stream = await member.security.dial(node_id, host, port)
-
-    async with stream:
-        await stream.send_all(encode(replace(member.raft.introduce(node_id), incarnation=NO_INCARNATION)))
+    async with await dial(node_id, host, port, member.security) as stream:
+        await stream.send(encode(replace(member.raft.introduce(node_id), incarnation=NO_INCARNATION)))
         frames = FrameReader()
-        while data := await stream.receive_some(RECEIVE_BYTES):
+        while data := await stream.receive():
             for message in frames.feed(data):
                 if isinstance(message, Hello) and message.source == node_id:
                     return message

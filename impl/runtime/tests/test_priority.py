@@ -98,7 +98,7 @@ async def test_peers_the_alarm_and_the_driver_wait_for_few_clients(how, node, nu
 
 @pytest.mark.parametrize("how", ["readable", "woken", "pipelining"])
 async def test_trio_gets_turns_between_clients(how, node, nursery):
-    """Peer connections with TLS need them."""
+    """Timeouts and blocked writes need them."""
     served = [0]
 
     class Turns(trio.abc.Instrument):
