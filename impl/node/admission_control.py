@@ -4,75 +4,95 @@ A write in the log may still commit, so its timeout leaves the outcome unknown. 
 it can apply promptly (``max_unapplied_entries``). Other writes wait in a FIFO queue, where they can be rejected without
 effect: on arrival if the oldest has waited ``long_wait_s``, or after waiting ``max_wait_s`` themselves. No rate is
 estimated: bursts queue up, and an overloaded leader processes the accepted writes at full speed.
+
+Neighbors in the queue leave it as a *group* that shares one log entry. No write waits for a group to fill.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import islice
+from typing import Any
 
 from impl.raft.events import Token
+from impl.runtime.event_loop import Waiter
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 
-class WriteQueue:
-    """A FIFO queue of the writes that wait for room in the leader's log, keyed by request token. It uses
+class PendingWrite(Waiter[Any]):
+    """One attempt of a write on the leader. Its ``value`` is its outcome: a response or an exception."""
+
+    __slots__ = ("_on_timeout", "arrival_s", "batch_size", "command", "respond", "shared_bytes", "token")
+
+    def __init__(
+        self,
+        token: Token,
+        command: Any,
+        batch_size: int,
+        shared_bytes: int,
+        arrival_s: float,
+        on_timeout: Callable[[PendingWrite], None],
+    ) -> None:
+        # Inlines ``Waiter.__init__`` to save a call.
+        self.task = None
+        self.value = None
+        self.token = token
+        self.command = command  # None once it has left the queue, so that it can be freed
+        self.batch_size = batch_size  # the client writes in a batch, whose response is a tuple; 0 for other commands
+        self.shared_bytes = shared_bytes  # see ``Application.shared_bytes``
+        self.arrival_s = arrival_s
+        self.respond: Callable[[Any], None] | None = None  # receives the outcome if no task waits for it
+        self._on_timeout = on_timeout
+
+    def expire(self) -> None:
+        self._on_timeout(self)
+
+
+class WriteQueue(OrderedDict[Token, PendingWrite]):
+    """A FIFO queue of the writes that wait for room in the leader's log, keyed by request token. It is an
     ``OrderedDict`` because a ``dict`` is slow to find its first item after many removals."""
 
     def __init__(self, limits: Limits = DEFAULT_LIMITS) -> None:
+        super().__init__()
         self._limits = limits
-        self._waiting: OrderedDict[Token, tuple[float, bytes]] = OrderedDict()  # arrival time, payload
 
-    def __len__(self) -> int:
-        return len(self._waiting)
-
-    def add(self, token: Token, payload: bytes, now_s: float) -> None:
-        self._waiting[token] = now_s, payload
-
-    def withdraw(self, token: Token) -> None:
-        """Remove a write if it is still queued."""
-        self._waiting.pop(token, None)
+    def remove(self, writes: Iterable[PendingWrite]) -> None:
+        for write in writes:
+            del self[write.token]
+            write.command = None
 
     def wait_s(self, now_s: float) -> float:
         """Return how long the oldest write has waited."""
-        if not self._waiting:
-            return 0.0
-        since_s, _ = next(iter(self._waiting.values()))
-        return now_s - since_s
+        for oldest in self.values():
+            return now_s - oldest.arrival_s
+        return 0.0
 
-    def is_full(self, now_s: float) -> bool:
-        """Return whether new writes must be rejected because the oldest has waited over ``long_wait_s``."""
-        # Inlines ``wait_s`` to save a call per message.
-        if not self._waiting:
-            return False
-        since_s, _ = next(iter(self._waiting.values()))
-        return now_s - since_s > self._limits.long_wait_s
-
-    def take_expired(self, now_s: float) -> list[Token]:
-        """Remove the writes that have waited longer than ``max_wait_s``, and return their request ids."""
+    def expired(self, now_s: float) -> list[Token]:
+        """Return the tokens of the writes that have waited longer than ``max_wait_s``."""
         expired = []
-        while self.wait_s(now_s) > self._limits.max_wait_s:
-            token, _ = self._waiting.popitem(last=False)
-            expired.append(token)
+        for write in self.values():
+            if now_s - write.arrival_s <= self._limits.max_wait_s:
+                break
+            expired.append(write.token)
         return expired
 
-    def take(self, room: int, room_bytes: int = DEFAULT_LIMITS.max_group_bytes) -> tuple[tuple[Token, bytes], ...]:
-        """Remove the oldest writes from the queue, and return them as (token, payload) pairs.
+    def next_group(self, room: int, room_bytes: int) -> list[PendingWrite]:
+        """Return the oldest write and those behind it that can share its entry, without removing them.
 
-        At most ``room`` writes and ``room_bytes`` bytes are taken. If there is any room, the first write is taken
-        whatever its size, so that a large write cannot block the queue.
+        The group has at most ``room`` writes and ``room_bytes`` bytes, and is no more than the applier's work for one
+        turn. The oldest write is returned whatever its size, so that a large write cannot block the queue.
         """
-        if room_bytes <= 0:
-            return ()
-
-        sizes_bytes = [len(payload) for _, payload in islice(self._waiting.values(), room)]
-        count = count_within_bytes(sizes_bytes, min(room_bytes, self._limits.max_group_bytes))
-
-        taken = [(token, payload) for token, (_, payload) in islice(self._waiting.items(), count)]
-        for token, _ in taken:
-            del self._waiting[token]
-        return tuple(taken)
+        left = self._limits.max_apply_entries
+        left_bytes = min(room_bytes, self._limits.max_apply_bytes)
+        group: list[PendingWrite] = []
+        for write in islice(self.values(), room):
+            left -= write.batch_size or 1
+            left_bytes -= write.shared_bytes
+            if left < 0 or left_bytes < 0 or not write.shared_bytes:
+                return group or [write]
+            group.append(write)
+        return group
 
 
 def count_within_bytes(sizes_bytes: Iterable[int], limit_bytes: int) -> int:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import heapq
 import math
-from typing import Any, Self, TypeVar
+from typing import Protocol, Self, TypeVar
 
 import trio
 
@@ -65,6 +65,9 @@ class Future(Waiter[T | Exception]):
         if self.value is None:
             self.wake(outcome)
 
+    def expire(self) -> None:
+        self.wake(DeadlineExceeded())
+
     async def wait(self) -> T:
         """Wait for the outcome, and return it, or raise it if it is an exception."""
         outcome = await self.outcome()
@@ -73,20 +76,35 @@ class Future(Waiter[T | Exception]):
         return outcome
 
 
+class Expiring(Protocol):
+    """What ``Deadlines`` needs of a future."""
+
+    token: Token
+
+    @property
+    def value(self) -> object:
+        """The outcome; None while there is none."""
+        ...
+
+    def expire(self) -> None:
+        """Give the request the outcome of a timeout."""
+        ...
+
+
 class Deadlines:
     """Times out open futures at their deadlines."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        self._watched: list[tuple[float, Token, Future[Any]]] = []  # a heap; includes completed futures
+        self._watched: list[tuple[float, Token, Expiring]] = []  # a heap; includes completed futures
         self._prune_at = self._limits.min_watched_deadlines
         self._sleep = trio.CancelScope()  # until the first deadline
         self._earliest_deadline = math.inf
 
-    def watch(self, future: Future[Any], deadline: float) -> None:
-        """Make ``future`` fail with ``DeadlineExceeded`` at the deadline, unless it has an outcome by then."""
-        if deadline <= current_time():  # for example, after the process was paused
-            future.put(DeadlineExceeded())
+    def watch(self, future: Expiring, deadline: float, now_s: float) -> None:
+        """Make an open ``future`` expire at the deadline, unless it has an outcome by then."""
+        if deadline <= now_s:  # for example, after the process was paused
+            future.expire()
             return
 
         if len(self._watched) >= self._prune_at:
@@ -107,10 +125,12 @@ class Deadlines:
         """Time out the futures that are due, and return the deadline of the next open one."""
         while self._watched:
             deadline, _, future = self._watched[0]
-            if deadline > now_s and future.is_open:
+            is_open = future.value is None
+            if is_open and deadline > now_s:
                 return deadline
             heapq.heappop(self._watched)
-            future.put(DeadlineExceeded())  # no effect if the future already has an outcome
+            if is_open:
+                future.expire()
         return math.inf
 
     async def run(self) -> None:
@@ -144,7 +164,7 @@ class Futures(dict[Token, Future[T]]):
         future = Future(token, self)
         self[token] = future
         if deadline < math.inf:
-            self._tokens.deadlines.watch(future, deadline)
+            self._tokens.deadlines.watch(future, deadline, current_time())
         return future
 
     def put(self, token: Token, outcome: T | Exception) -> bool:

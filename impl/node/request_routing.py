@@ -1,24 +1,24 @@
 """Routes requests to the leader and retries them across leader changes.
 
 A leader-only request has a ``RequestKind``. The leader executes it directly; other nodes forward it over the peer link
-to the leader's ``serve``, where writes that arrive together share one task. The reply is done, not done, unknown, or
-*overtaken* (the leader stepped down before learning the outcome). It names the sender's run id, so a restarted process
-drops it.
+to the leader, which runs it in a task (``serve``) or, if it is a write, queues it beside its own (``submit``). The
+reply is done, not done, unknown, or *overtaken* (the leader stepped down before learning the outcome). It names the
+sender's run id, so a restarted process drops it.
 
 A request interrupted by a leader change or a lost link is retried until its deadline, if it cannot take effect twice:
 most writes are deduplicated by transaction id, and a membership change names the configuration that it replaces. Any
 other interrupted request ends as unknown.
 
 A request that was rejected or never reached a log is *not done*. One that may be in a log when it times out, or when a
-retry is rejected, is *unknown*. Queries are never unknown. Client writes that share an entry form one request, which
-counts as all of them.
+retry is rejected, is *unknown*. Queries are never unknown. A batch of client writes is one request, which counts as
+all of them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from functools import partial
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, Generic, TypeVar
 
 import msgspec
 import trio
@@ -70,8 +70,8 @@ class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
     encode_response: Callable[[A], bytes]
     decode_response: Callable[[bytes], A]
     has_effect: bool = True
-    execute_batch: Callable[[Sequence[tuple[Q, float]]], Awaitable[list[A | Exception]]] | None = None
-    """Optional batch form of ``execute``: takes (request, deadline) pairs, returns a response or exception each."""
+    submit: Callable[[Q, float, Callable[[A | Exception], None]], object] | None = None
+    """Optional form of ``execute`` that needs no task. It passes the response or the exception to a callback, once."""
     count: Callable[[Q], int] | None = None
     """The number of client requests that one request stands for; None: always one."""
     hides_outcome: Callable[[Q, A], bool] | None = None
@@ -80,7 +80,7 @@ class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
     """See ``Application.may_repeat``."""
 
 
-class _ForwardedRequest(NamedTuple):
+class ForwardedRequest(msgspec.Struct, frozen=True):
     """A request forwarded by another node."""
 
     message: Forward
@@ -126,7 +126,6 @@ class RequestRouter:
         self._kinds = {kind.number: kind for kind in kinds}
         self._futures: Futures[bytes] = Futures(tokens)
         self._asked: dict[Token, NodeId] = {}  # the leader that each open request was sent to
-        self._pending_batches: dict[int, list[_ForwardedRequest]] = {}  # forwarded requests awaiting a task, by kind
         self._counters = RequestRouterStatistics()
         self.open = 0
         """The requests in progress. ``Writes.execute`` counts its own here."""
@@ -286,24 +285,27 @@ class RequestRouter:
         if leader == self._node_id:  # this node was elected in the meantime
             return await kind.execute(request, deadline)
 
+        body = kind.encode(request)
+        timeout_ms = max(int((deadline - current_time()) * 1000), 1)
         self._counters.forwarded += 1
-        with self._futures.open(deadline) as future:
-            self._asked[future.token] = leader
-            timeout_ms = max(int((deadline - current_time()) * 1000), 1)
-            message = self._message(leader, kind.number, future.token, kind.encode(request), timeout_ms)
-            try:
-                if not self._send(message):
-                    problem = f"node {self._node_id} has no connection to the leader, node {leader}"
-                    raise NotDone(reasons.NO_LEADER, problem)
-                return kind.decode_response(await future.wait())
-            except DeadlineExceeded:
-                raise OutcomeUnknown(f"the leader, node {leader}, did not respond in time") from None
-            except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-                raise OutcomeUnknown(
-                    f"the reply of node {leader} cannot be decoded; it may run another release: {error}"
-                ) from error
-            finally:
-                del self._asked[future.token]
+        future = self._futures.open(deadline)
+        self._asked[future.token] = leader
+        try:
+            if not self._send(self._message(leader, kind.number, future.token, body, timeout_ms)):
+                raise NotDone(reasons.NO_LEADER, f"node {self._node_id} has no connection to the leader, node {leader}")
+            outcome = await future.outcome()
+            if isinstance(outcome, Exception):
+                raise outcome
+            return kind.decode_response(outcome)
+        except DeadlineExceeded:
+            raise OutcomeUnknown(f"the leader, node {leader}, did not respond in time") from None
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+            raise OutcomeUnknown(
+                f"the reply of node {leader} cannot be decoded; it may run another release: {error}"
+            ) from error
+        finally:
+            del self._asked[future.token]
+            future.close()
 
     def broadcast(self, kind: int, body: bytes) -> None:
         """Send a one-way message to all other members. A member that does not know its kind rejects it harmlessly."""
@@ -347,11 +349,10 @@ class RequestRouter:
 
     # --- forwarded requests ------------------------------------------------------------------------------------------
 
-    def take(self, message: Forward) -> Sequence[_ForwardedRequest] | None:
-        """Accept a request that another node forwarded, or reply with a rejection.
+    def take(self, message: Forward) -> ForwardedRequest | None:
+        """Accept a request that another node forwarded, or reply with a rejection and return None.
 
-        Return a new batch of requests, which the caller must pass to ``serve``. Return None if there is nothing new to
-        serve, because the request was rejected or has joined a batch that was returned earlier.
+        The caller must pass an accepted request to ``submit`` if its kind has that form, or else to ``serve``.
         """
         try:
             if self._driver.core.role != "leader":
@@ -372,40 +373,32 @@ class RequestRouter:
 
         self.open += size
         deadline = current_time() + message.timeout_ms / 1000
-        forwarded = _ForwardedRequest(message, kind, request, deadline, size)
-        if kind.execute_batch is None:
-            return [forwarded]
+        return ForwardedRequest(message, kind, request, deadline, size)
 
-        # A batch stays open until ``serve`` starts on it, so that requests that arrive together share one task.
-        if message.kind in self._pending_batches:
-            self._pending_batches[message.kind].append(forwarded)
-            return None
-        batch = [forwarded]
-        self._pending_batches[message.kind] = batch
-        return batch
+    def submit(self, forwarded: ForwardedRequest) -> None:
+        """Start a forwarded request without a task. Its reply is sent as soon as it has an outcome."""
+        assert forwarded.kind.submit is not None
+        forwarded.kind.submit(forwarded.request, forwarded.deadline, partial(self._respond, forwarded))
 
-    async def serve(self, requests: Sequence[_ForwardedRequest]) -> None:
-        """Execute forwarded requests of one kind and send the replies."""
-        kind = requests[0].kind
-        self._pending_batches.pop(kind.number, None)  # later requests must start a new batch
+    async def serve(self, forwarded: ForwardedRequest) -> None:
+        """Execute a forwarded request and send the reply."""
         try:
-            if kind.execute_batch is None:
-                outcomes = [await _outcome(kind.execute(requests[0].request, requests[0].deadline))]
-            else:
-                outcomes = await kind.execute_batch([(forwarded.request, forwarded.deadline) for forwarded in requests])
-        finally:
-            self.open -= sum([forwarded.size for forwarded in requests])
+            outcome = await forwarded.kind.execute(forwarded.request, forwarded.deadline)
+        except (NotDone, OutcomeUnknown, LeaderChanged) as error:
+            outcome = error
+        self._respond(forwarded, outcome)
 
-        for forwarded, outcome in zip(requests, outcomes, strict=True):
-            match outcome:
-                case NotDone():
-                    self._reply(forwarded.message, "not-done", reason=outcome.reason, detail=outcome.detail)
-                case OutcomeUnknown():
-                    self._reply(forwarded.message, "unknown", detail=outcome.detail)
-                case LeaderChanged():
-                    self._reply(forwarded.message, "overtaken")
-                case _:
-                    self._reply(forwarded.message, "ok", reply=kind.encode_response(outcome))
+    def _respond(self, forwarded: ForwardedRequest, outcome: object) -> None:
+        """End a forwarded request with its response or its exception."""
+        self.open -= forwarded.size
+        if not isinstance(outcome, Exception):
+            self._reply(forwarded.message, "ok", reply=forwarded.kind.encode_response(outcome))
+        elif isinstance(outcome, NotDone):
+            self._reply(forwarded.message, "not-done", reason=outcome.reason, detail=outcome.detail)
+        elif isinstance(outcome, OutcomeUnknown):
+            self._reply(forwarded.message, "unknown", detail=outcome.detail)
+        else:
+            self._reply(forwarded.message, "overtaken")
 
     def _reply(self, message: Forward, outcome: str, *, reply: bytes = b"", reason: str = "", detail: str = "") -> None:
         """Send the outcome of the forwarded request ``message`` back to the node that forwarded it."""
@@ -428,11 +421,3 @@ class RequestRouter:
     def statistics(self) -> RequestRouterStatistics:
         awaited = self._futures.keys() | self._asked.keys()
         return msgspec.structs.replace(self._counters, open=self.open, awaited_replies=len(awaited))
-
-
-async def _outcome(attempt: Awaitable[A]) -> A | Exception:
-    """Return an attempt's result, or its exception as a value."""
-    try:
-        return await attempt
-    except (NotDone, OutcomeUnknown, LeaderChanged) as error:
-        return error

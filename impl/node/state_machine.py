@@ -105,7 +105,8 @@ class Application:
     """The codecs, options and callbacks that an application gives the node. Callbacks must not block unless noted."""
 
     to_entry: Callable[[Any], bytes]
-    """Return a command's non-empty log payload. Called on the leader; may raise ``NotDone`` to reject the command."""
+    """Return a command's non-empty log payload. Called on the leader, in log order, when the log has room for it. May
+    raise ``NotDone`` to reject the command; any other exception stops the node."""
     encode_command: Callable[[Any], bytes]
     """Serialize a command for forwarding to the leader."""
     decode_command: Callable[[bytes], Any]
@@ -116,6 +117,14 @@ class Application:
     """Given a retried command and its response, return whether that leaves open if an earlier attempt was applied."""
     may_repeat: Callable[[Any], bool] | None = None
     """Return whether a command has no second effect if it is applied again, even after other commands. None: always."""
+
+    shared_bytes: Callable[[Any], int] = lambda command: 0
+    """Return the encoded size of a command that may share a log entry with others, or 0 if it needs its own."""
+    combine: Callable[[Sequence[Any]], Any] = tuple
+    """Return one command that executes several such commands in order. Its response is a tuple with an item for each
+    client write. If this or ``to_entry`` raises ``NotDone``, the commands get an entry each."""
+    count_writes: Callable[[bytes], int] = lambda payload: 1
+    """Return the number of client writes in the payload of any log entry, and at least 1."""
 
     may_block: bool = False
     """The state machine may wait for another process, so it always runs on a worker thread."""

@@ -1,11 +1,16 @@
 """Encodes several writes as one log entry.
 
 Half the cost of a message is that of its entry: the leader's stamp, the log append and the wait for the commit. The
-messages of one request therefore share an entry. The state machine applies them in order, as if each had its own entry,
-and returns a reply for each. Only the entry has a stamp, so the commands receive consecutive ids.
+messages of one request therefore form a batch, and the leader combines concurrent requests into a larger one. The state
+machine applies the writes in order, as if each had its own entry, and returns a reply for each. Only the entry has a
+stamp, so the commands receive consecutive ids.
 
 The entry's schema version does not cover the commands in it. Only commands that every release with batch entries knows
 may share one; newer commands get an entry each.
+
+Requests are combined only if their writes do little work, assign at most one id, depend on no rules version and change
+nobody's access. So memberships and sessions are the same throughout such an entry, which subscriptions rely on: they
+handle all changes of an entry at once.
 """
 
 from __future__ import annotations
@@ -15,13 +20,24 @@ from typing import Final
 
 import msgspec
 
-from impl.chat.commands import Reply, Write, schema_of
+from impl.chat.commands import MoveMarker, Reply, Send, SendAbout, Write, WriteInSession, schema_of
+from impl.runtime.formats import CHAT_VERSIONS
 
 BATCH_SCHEMA: Final = 3
 """The schema version of batch entries."""
 
 _MARK: Final = bytes((BATCH_SCHEMA,))
 """The first byte of a batch entry. No single command has this schema version."""
+
+SHARING_SINCE: Final = CHAT_VERSIONS[5].commands
+"""The schema version of the oldest release that is tested with batches of several users and kinds of writes."""
+
+_SHARED_KINDS: Final = frozenset({"reply", "edit", "react"})
+"""The kinds of ``SendAbout`` that may be combined. A deletion has a step limit and a rules version."""
+
+# The first bytes of msgpack arrays. The shortest form has the length in its low bits.
+_FIXARRAY: Final = 0x90
+_ARRAY_16: Final = 0xDC
 
 
 class BatchEntry(msgspec.Struct, frozen=True, array_like=True):
@@ -38,6 +54,41 @@ def can_batch(commands: Iterable[Write]) -> bool:
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder: msgspec.msgpack.Decoder[BatchEntry] = msgspec.msgpack.Decoder(BatchEntry)
+
+
+def shared_bytes(command: Write | BatchEntry) -> int:
+    """Return the encoded size of a write or batch that may share an entry with other requests, or else 0."""
+    writes = command.commands if type(command) is BatchEntry else (command,)
+    for write in writes:
+        plain = write.command if type(write) is WriteInSession else write
+        if type(plain) is Send or type(plain) is MoveMarker:
+            continue
+        if type(plain) is not SendAbout or plain.kind not in _SHARED_KINDS:
+            return 0
+    return len(_encode(command)) if writes else 0
+
+
+def combine(commands: Iterable[Write | BatchEntry]) -> BatchEntry:
+    """Return one batch of these writes and of the writes in these batches, in order."""
+    writes: list[Write] = []
+    for command in commands:
+        if isinstance(command, BatchEntry):
+            writes += command.commands
+        else:
+            writes.append(command)
+    return BatchEntry(tuple(writes))
+
+
+def count_writes(payload: bytes) -> int:
+    """Return the number of writes in a batch entry without decoding them; 1 for an empty batch or any other entry."""
+    if len(payload) < 3 or payload[0] != BATCH_SCHEMA:
+        return 1
+
+    header = payload[2]  # of the array of commands, after the mark and the header of the struct
+    if header < _ARRAY_16:
+        return max(header - _FIXARRAY, 1)
+    length_bytes = 2 if header == _ARRAY_16 else 4
+    return int.from_bytes(payload[3 : 3 + length_bytes])
 
 
 def encode_batch(batch: BatchEntry) -> bytes:

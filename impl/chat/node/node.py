@@ -125,6 +125,9 @@ class ChatNode:
             decode_response=decode_reply,
             hides_outcome=_hides_outcome,
             may_repeat=_may_repeat,
+            shared_bytes=batch_entry.shared_bytes,
+            combine=self._combine,
+            count_writes=batch_entry.count_writes,
             may_block=machine.plugin is not None,
             is_short=partial(is_short, limits=limits),
             storage_errors=(sqlite3.Error,),
@@ -158,6 +161,7 @@ class ChatNode:
             decode_batch,
             batch_entry.encode_replies,
             batch_entry.decode_replies,
+            submit=lambda batch, deadline, respond: raft.writes.submit(batch, deadline, respond, len(batch.commands)),
             count=lambda batch: len(batch.commands),
             hides_outcome=lambda _, replies: masks_stored_response(replies),
         )
@@ -270,7 +274,7 @@ class ChatNode:
             return [error] * len(commands)
 
     def write_batch(self, batch: BatchEntry, deadline: float) -> Awaitable[tuple[Reply, ...]]:
-        """On the leader, make one attempt to commit several writes as a single log entry, and return their replies."""
+        """On the leader, make one attempt to commit several writes in one log entry, and return their replies."""
         return self.raft.writes.write(batch, deadline, len(batch.commands))
 
     def supports_schema(self, schema: int) -> bool:
@@ -303,6 +307,11 @@ class ChatNode:
             startup_rebuilds=self._startup_rebuilds,
         )
 
+    def _combine(self, commands: Sequence[Write | BatchEntry]) -> BatchEntry:
+        """Return one batch for the writes of several requests. Raises ``NotDone`` if a member's release is too old."""
+        self._versions.check_schema(batch_entry.SHARING_SINCE)
+        return batch_entry.combine(commands)
+
     def _to_entry(self, command: Write | BatchEntry) -> bytes:
         """Encode a command and a new time-based id as a log payload. Raises ``NotDone`` if it cannot be proposed."""
         self._auth.check(command)
@@ -329,7 +338,7 @@ class ChatNode:
         except UnknownSchema:
             problem = f"node {self.config.node_id} is the leader and runs an earlier release without this command"
             raise NotDone(reasons.EARLIER_RELEASE, f"{problem}: upgrade it") from None
-        if not isinstance(command, Write):
+        if not is_write(command):
             raise ValueError("queries are never forwarded")
         return command
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from harness.simulation.checks.node.watch import (
     INSTANT_S,
@@ -21,7 +23,7 @@ from harness.simulation.checks.node.watch import (
     unwrap,
 )
 from impl.node import reasons
-from impl.node.request_routing import LEADER_WAIT_S, RequestKind
+from impl.node.request_routing import LEADER_WAIT_S, ForwardedRequest, RequestKind
 from impl.raft.events import Event, Token, Unreachable
 from impl.raft.messages import NodeId
 from impl.transport.framing import Forward, ForwardReply, WireMessage
@@ -194,9 +196,9 @@ class ForwardingCheck:
 
 @dataclass
 class Served:
-    """The forwarded requests that one task executes."""
+    """What the leader does for one forwarded request."""
 
-    outcomes: list[object] = field(default_factory=list)  # reported by whoever observes their kind
+    outcomes: list[object] = field(default_factory=list)  # reported by whoever observes its kind
     replies: list[ForwardReply] = field(default_factory=list)
 
 
@@ -213,6 +215,7 @@ class ServingCheck:
         self._admitted: dict[int, tuple[Wait, float]] = {}  # with its deadline, by the ``id`` of its message
         intercept(self._router, "take", self._take)
         intercept(self._router, "serve", self._serve)
+        intercept(self._router, "submit", self._submit)
         _intercept_sends(watch, self._on_send)
 
     def _on_send(self, message: WireMessage, is_sent: bool) -> None:
@@ -227,19 +230,19 @@ class ServingCheck:
         watch = self._watch
         open_before = self._router.open
         reply_before = self._last_reply
-        batch = original(message)
+        forwarded = original(message)
         if self._last_reply is not None and self._last_reply is not reply_before:
             self._check_refusal(message, self._last_reply)
-            return batch
+            return forwarded
 
-        # ``_serve`` subtracts the true size, so a wrong one shows in the count of open requests.
+        # ``_end`` subtracts the true size, so a wrong one shows in the count of open requests.
         watch.open_requests += self._router.open - open_before
         if watch.core.role != "leader" or watch.open_requests > watch.raft.limits.max_open_requests:
             watch.fail("missing-refusal", "accepts a forwarded request, although it is overloaded or does not lead")
         wait = Wait(f"a request of node {message.source}")
         self._admitted[id(message)] = (wait, watch.clock.now + message.timeout_ms / 1000)
         watch.require_end(wait, "it has admitted it")
-        return batch
+        return forwarded
 
     def _check_refusal(self, message: Forward, reply: ForwardReply) -> None:
         watch = self._watch
@@ -258,28 +261,48 @@ class ServingCheck:
         if reply.outcome in ("not-done", "unknown") and not reply.detail:
             self._watch.fail("wrong-forward", f"does not tell node {message.source} why its request has failed")
 
-    async def _serve(self, original: Original, requests: Sequence[Any]) -> None:
-        watch = self._watch
-        size = 0
-        for forwarded in requests:
-            wait, deadline = self._admitted.pop(id(forwarded.message), (None, 0.0))
-            if wait is None or abs(forwarded.deadline - deadline) > INSTANT_S:
-                watch.fail("wrong-forward", "executes a forwarded request twice, or with another deadline")
-            else:
-                wait.has_ended = True
-            size += forwarded.kind.count(forwarded.request) if forwarded.kind.count else 1
-
+    async def _serve(self, original: Original, forwarded: ForwardedRequest) -> None:
+        self._begin(forwarded.message, forwarded.deadline)
         served = Served()
-        try:
-            unwrap(await outcome_within(SERVED, served, original(requests)))
-        finally:
-            watch.open_requests -= size
+        unwrap(await outcome_within(SERVED, served, original(forwarded)))
+        self._end(forwarded, served)
 
-        if len(served.replies) != len(requests):
-            watch.fail("wrong-forward", f"sends {len(served.replies)} replies to {len(requests)} forwarded requests")
-        for forwarded, reply in zip(requests, served.replies, strict=False):
-            self._check_address(forwarded.message, reply)
-        for forwarded, reply, outcome in zip(requests, served.replies, served.outcomes, strict=False):
+    def _submit(self, original: Original, forwarded: ForwardedRequest) -> None:
+        """Follow a request that has no task. The check of its kind requires the outcome to come in time."""
+
+        def submit(request: object, deadline: float, respond: Original) -> None:
+            assert forwarded.kind.submit is not None
+            self._begin(forwarded.message, deadline)
+            forwarded.kind.submit(request, deadline, partial(self._respond, respond, forwarded))
+
+        original(replace(forwarded, kind=replace(forwarded.kind, submit=submit)))
+
+    def _respond(self, original: Original, forwarded: ForwardedRequest, outcome: object) -> None:
+        served = Served([outcome])
+        token = SERVED.set(served)
+        try:
+            original(outcome)
+        finally:
+            SERVED.reset(token)
+        self._end(forwarded, served)
+
+    def _begin(self, message: Forward, deadline: float) -> None:
+        wait, true_deadline = self._admitted.pop(id(message), (None, 0.0))
+        if wait is None or abs(deadline - true_deadline) > INSTANT_S:
+            self._watch.fail("wrong-forward", "executes a forwarded request twice, or with another deadline")
+        else:
+            wait.has_ended = True
+
+    def _end(self, forwarded: ForwardedRequest, served: Served) -> None:
+        watch = self._watch
+        watch.open_requests -= forwarded.kind.count(forwarded.request) if forwarded.kind.count else 1
+        if len(served.replies) != 1:
+            watch.fail("wrong-forward", f"sends {len(served.replies)} replies to a forwarded request")
+            return
+
+        (reply,) = served.replies
+        self._check_address(forwarded.message, reply)
+        for outcome in served.outcomes:
             told = _summary_of_reply(reply)
             is_withheld = summary(outcome) == "done" and told in ("unknown", "interrupted")
             if is_withheld and not watch.process.machine.cluster.runs_chat:

@@ -1,84 +1,221 @@
-"""Checks admission control: writes reach the core in order as soon as its log has room, or expire in time."""
+"""Checks admission control: writes reach the core in order as soon as its log has room, or expire in time, and they
+share entries exactly as far as their kinds and the limits allow."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import Any
 
-from harness.simulation.checks.node.watch import INSTANT_S, NodeWatch, Original, intercept
+import msgspec
+
+from harness.simulation.checks.node.watch import INSTANT_S, NodeWatch, Original, Wait, intercept, summary
+from impl.chat.commands import MoveMarker, Send, SendAbout, in_session
+from impl.chat.commands.batch_entry import BatchEntry, decode_batch
+from impl.node import reasons
+from impl.node.admission_control import PendingWrite
 from impl.node.driver import SAMPLE_INTERVAL_S, SAMPLE_LIFETIME_S
+from impl.node.service import NotDone
 from impl.raft import Core
-from impl.raft.events import Effects, Event, Propose, Refused, Token
+from impl.raft.events import Accepted, Effects, Event, Propose, Refused, Token
+
+SHARED_ENTRY = "log entry shared by several requests"
+SHARED_WITH_FORWARD = "log entry shared by a forwarded write"
+SHARED_WITH_BATCH = "log entry shared by a batch and another request"
+COVERAGE = (SHARED_ENTRY, SHARED_WITH_FORWARD, SHARED_WITH_BATCH)
+
+
+@dataclass(eq=False, kw_only=True)
+class Attempt(Wait):
+    """One attempt of a write on the leader."""
+
+    command: Any
+    deadline: float
+    arrival_s: float
+    is_forwarded: bool
+    refusal: str  # the outcome that it must have without being queued, if any
+    token: Token = 0  # once it is queued
+    position: Accepted | None = None
+    is_shared: bool = False
+    fate: str = ""  # the first outcome that became due, other than a timeout
+    reply: object = None
+
+    @property
+    def is_batch(self) -> bool:
+        return isinstance(self.command, BatchEntry)
+
+    @property
+    def writes(self) -> Sequence[Any]:
+        return self.command.commands if self.is_batch else (self.command,)
+
+
+def _may_share(write: Any) -> bool:
+    _, command = in_session(write)
+    if isinstance(command, SendAbout):
+        return command.kind in ("reply", "edit", "react")
+    return isinstance(command, Send | MoveMarker)
 
 
 class WriteQueueCheck:
-    def __init__(self, watch: NodeWatch) -> None:
+    """``decide`` is told the outcome of each write that must be refused, and ``on_logged`` the writes of each entry."""
+
+    def __init__(
+        self,
+        watch: NodeWatch,
+        decide: Callable[[Attempt, str], None],
+        on_logged: Callable[[Accepted, list[Attempt]], None],
+    ) -> None:
         self._watch = watch
         self._driver = watch.raft.driver
         self._limits = watch.raft.limits
+        self._decide = decide
+        self._on_logged = on_logged
         self._latency = _LatencyCheck(watch)
-        self.queued: dict[Token, float] = {}
-        """The time at which each waiting write arrived, oldest first."""
+        self._queued: dict[Token, Attempt] = {}  # oldest first
+        self._encoded: list[tuple[list[Attempt], bytes]] = []  # for the next step of the core
+        self._shared: dict[int, int] = {}  # the requests in each shared entry of this leader, by index
+        self._must_share = True  # until the application refuses a group
 
-        intercept(self._driver, "propose", self._propose)
-        intercept(self._driver.write_queue, "withdraw", self._withdraw)
+        intercept(self._driver, "take_proposals", self._take_proposals)
+        intercept(watch.raft.writes, "encode_entry", self._encode_entry)
         self._driver.on_step.append(self._on_step)
         watch.on_effect["refused"].append(self._check_expired)
+        watch.on_effect["leadership_changed"].append(self._shared.clear)
         watch.inspections.append(self._inspect)
+
+    @property
+    def queued(self) -> dict[Token, Attempt]:
+        """The waiting writes, oldest first. One that times out leaves the queue just before its caller learns that."""
+        now_s = self._watch.clock.now
+        for token in self._queued.keys() - self._driver.write_queue.keys():
+            if self._queued[token].deadline <= now_s:
+                del self._queued[token]
+        return self._queued
 
     def _longest_wait_s(self) -> float:
         now_s = self._watch.clock.now
-        return now_s - next(iter(self.queued.values()), now_s)
+        return now_s - next((attempt.arrival_s for attempt in self.queued.values()), now_s)
 
     def is_overloaded(self) -> bool:
         return self._longest_wait_s() > self._limits.long_wait_s
 
-    def _propose(self, original: Original, token: Token, payload: bytes, now_s: float) -> None:
-        self.queued[token] = self._watch.clock.now
-        self._watch.touch()
-        original(token, payload, now_s)
+    def released(self, index: int) -> None:
+        """Record that the entry at this index was applied, or replaced by a snapshot."""
+        self._shared.pop(index, None)
 
-    def _withdraw(self, original: Original, token: Token) -> None:
-        self.queued.pop(token, None)
-        original(token)
+    def _room(self) -> tuple[int, int]:
+        """Return the requests and the bytes for which the log has room, after the entries that are being proposed."""
+        log = self._watch.core.log
+        applied = self._driver.catch_up.applied_index
+        requests = log.last_index - applied + sum(self._shared.values()) - len(self._shared)
+        requests += sum(len(group) for group, _ in self._encoded)
+
+        unapplied_bytes = log.bytes_between(applied + 1, log.last_index)
+        room_bytes = min(self._limits.max_unapplied_bytes - unapplied_bytes, self._limits.max_group_bytes)
+        room_bytes -= sum(len(payload) for _, payload in self._encoded)
+        return self._limits.max_unapplied_entries - requests, room_bytes
+
+    def _fits_one_entry(self, group: Sequence[Attempt]) -> bool:
+        writes = [write for attempt in group for write in attempt.writes]
+        if not all(map(_may_share, writes)) or len(writes) > self._limits.max_apply_entries:
+            return False
+        room, room_bytes = self._room()
+        size_bytes = sum(len(msgspec.msgpack.encode(attempt.command)) for attempt in group)
+        return len(group) <= room and size_bytes <= min(room_bytes, self._limits.max_apply_bytes)
+
+    def _take_proposals(self, original: Original, room: int, room_bytes: int) -> Any:
+        self._must_share = True
+        if self._watch.core.role != "leader":
+            for attempt in self.queued.values():
+                self._decide(attempt, f"not done ({reasons.NOT_LEADER})")
+            self.queued.clear()
+        return original(room, room_bytes)
+
+    def _encode_entry(self, original: Original, writes: Sequence[PendingWrite]) -> Any:
+        group = [*islice(self.queued.values(), len(writes))]
+        if [write.token for write in writes] != [attempt.token for attempt in group]:
+            self._watch.fail("wrong-admission", "proposes a write twice, out of turn, or after it was withdrawn")
+            return original(writes)
+        self._check_group(group)
+        self._latency.taken([attempt.arrival_s for attempt in group])
+
+        try:
+            payload = original(writes)
+        except NotDone as refusal:
+            if len(group) == 1:
+                self._decide(self._queued.pop(group[0].token), summary(refusal))
+            else:
+                self._must_share = False
+            raise
+
+        if len(group) > 1:
+            self._check_shared(group, payload)
+        for attempt in group:
+            del self._queued[attempt.token]
+        self._encoded.append((group, payload))
+        return payload
+
+    def _check_group(self, group: Sequence[Attempt]) -> None:
+        watch = self._watch
+        if self._longest_wait_s() > self._limits.max_wait_s:
+            watch.fail("missing-refusal", f"proposes a write that has been queued for {self._longest_wait_s():.3f} s")
+        if min(self._room()) <= 0:
+            watch.fail("queue-bound", "proposes a write although its log, or this proposal, is full")
+        if len(group) > 1 and not self._fits_one_entry(group):
+            watch.fail("wrong-sharing", f"puts {len(group)} requests into one entry, against their kinds or a limit")
+
+        larger = [*islice(self.queued.values(), len(group) + 1)]
+        if self._must_share and len(larger) > len(group) and self._fits_one_entry(larger):
+            watch.fail("wrong-sharing", f"ends an entry after {len(group)} requests, although the next could share it")
+
+    def _check_shared(self, group: Sequence[Attempt], payload: bytes) -> None:
+        if [*decode_batch(payload).commands] != [write for attempt in group for write in attempt.writes]:
+            self._watch.fail("wrong-sharing", "encodes other writes in an entry than it has taken, or reorders them")
+
+        journal = self._watch.journal
+        journal.coverage[SHARED_ENTRY] += 1
+        journal.cover_if(SHARED_WITH_FORWARD, any(attempt.is_forwarded for attempt in group))
+        journal.cover_if(SHARED_WITH_BATCH, any(attempt.is_batch for attempt in group))
 
     def _on_step(self, _core: Core, event: Event, effects: Effects) -> None:
         if type(event) is not Propose:
             return
-        watch = self._watch
-        tokens = [token for token, _ in event.proposals]
-        if tokens != list(self.queued)[: len(tokens)]:
-            watch.fail("wrong-admission", "proposes a write twice, out of turn, or after it was withdrawn")
+        encoded = self._encoded
+        self._encoded = []
+        if [*event.proposals] != [(group[0].token, payload) for group, payload in encoded]:
+            self._watch.fail("wrong-admission", "proposes other entries than it has encoded")
             return
-        if self._longest_wait_s() > self._limits.max_wait_s:
-            watch.fail("missing-refusal", f"proposes a write that has been queued for {self._longest_wait_s():.3f} s")
-        if len(tokens) > 1 and sum(len(payload) for _, payload in event.proposals) > self._limits.max_group_bytes:
-            watch.fail("queue-bound", f"proposes more than {self._limits.max_group_bytes} bytes at once")
 
-        arrivals_s = [self.queued.pop(token) for token in tokens]
-        self._latency.proposed(arrivals_s, effects)
+        groups = {group[0].token: group for group, _ in encoded}
+        for accepted in effects.accepted:
+            group = groups[accepted.token]
+            self._on_logged(accepted, group)
+            if len(group) > 1:
+                self._shared[accepted.index] = len(group)
+        for refused in effects.refused:
+            for attempt in groups.get(refused.token, ()):
+                self._decide(attempt, f"not done ({refused.reason})")
+        self._latency.proposed(effects)
 
     def _check_expired(self, refused: Refused) -> None:
-        if refused.token in self.queued:
-            waited_s = self._watch.clock.now - self.queued.pop(refused.token)
-            if waited_s <= self._limits.max_wait_s:
-                self._watch.fail("needless-refusal", f"refuses a write that has been queued for only {waited_s:.3f} s")
+        attempt = self._queued.pop(refused.token, None)
+        if attempt is None:
+            return
+        self._decide(attempt, f"not done ({refused.reason})")
+        waited_s = self._watch.clock.now - attempt.arrival_s
+        if waited_s <= self._limits.max_wait_s:
+            self._watch.fail("needless-refusal", f"refuses a write that has been queued for only {waited_s:.3f} s")
 
     def _inspect(self) -> None:
-        if not self.queued:
+        if not self._queued or not self.queued:
             return
         watch = self._watch
-        log = watch.core.log
-        applied = self._driver.catch_up.applied_index
         watch.compare("queued writes", len(self._driver.write_queue), len(self.queued))
 
-        unapplied = log.slice(applied + 1, log.last_index)
-        is_full = (
-            applied < log.evicted
-            or len(unapplied) >= self._limits.max_unapplied_entries
-            or sum(len(entry.payload) for entry in unapplied) >= self._limits.max_unapplied_bytes
-        )
-        if watch.core.role != "leader" or not is_full:
+        is_replaying = self._driver.catch_up.applied_index < watch.core.log.evicted
+        if watch.core.role != "leader" or not (is_replaying or min(self._room()) <= 0):
             watch.fail("needless-wait", "keeps a write queued, although its log has room or it does not lead")
 
 
@@ -110,8 +247,10 @@ class _LatencyCheck:
                 least_s = now_s - self._begun_s
         self._watch.compare("seconds of write latency", reported_s, least_s - INSTANT_S, most_s + INSTANT_S)
 
-    def proposed(self, arrivals_s: Sequence[float], effects: Effects) -> None:
+    def taken(self, arrivals_s: Sequence[float]) -> None:
         self._arrivals_s += arrivals_s
+
+    def proposed(self, effects: Effects) -> None:
         if (
             effects.accepted
             and self._due_index == math.inf

@@ -1,0 +1,225 @@
+"""Concurrent writes share a log entry, and each keeps its own deadline and outcome."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from functools import partial
+
+import pytest
+import trio
+
+from impl.chat.commands import (
+    EndSession,
+    Join,
+    Leave,
+    LogIn,
+    MarkerMoved,
+    MoveMarker,
+    Posted,
+    Register,
+    Send,
+    SendAbout,
+    WriteInSession,
+    encode_command,
+)
+from impl.chat.commands.batch_entry import BatchEntry, count_writes, encode_batch
+from impl.chat.node.node import MAX_ENTRY_BYTES
+from impl.chat.state_machine import writes_of
+from impl.node.service import NotDone, OutcomeUnknown
+from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import ask
+from impl.runtime.limits import Limits
+
+pytestmark = pytest.mark.long
+
+STEP_S = 0.01
+"""Longer than a message takes between two nodes."""
+
+
+class Burst:
+    """Requests that reach the leader's queue in order, and leave it in one turn."""
+
+    def __init__(self, chat, nursery):
+        self._chat = chat
+        self._nursery = nursery
+        self.outcomes = []  # replies; the reason of a refusal, "unknown", or None after a cancellation
+        self.entry_sizes = []
+
+    async def add(self, request, node=None, timeout_s=3.0):
+        """Start a write or a list of writes, and return the scope that cancels it."""
+        node = node or self._chat.leader
+        method = node.execute_many if isinstance(request, list) else node.execute
+        scope = trio.CancelScope()
+        self._nursery.start_soon(self._run, partial(method, request, timeout_s=timeout_s), scope, len(self.outcomes))
+        self.outcomes.append(None)
+        await trio.sleep(STEP_S)
+        return scope
+
+    async def _run(self, call, scope, position):
+        try:
+            with scope:
+                self.outcomes[position] = await call()
+        except NotDone as error:
+            self.outcomes[position] = error.reason
+        except OutcomeUnknown:
+            self.outcomes[position] = "unknown"
+
+
+@asynccontextmanager
+async def burst_in(chat):
+    driver = chat.leader.raft.driver
+    log = driver.core.log
+    first_index = log.last_index + 1
+    async with trio.open_nursery() as nursery:
+        burst = Burst(chat, nursery)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(driver, "take_proposals", lambda *_: ())
+            yield burst
+    entries = log.slice(first_index, log.last_index)
+    burst.entry_sizes = [len(writes_of(entry).commands) for entry in entries if entry.payload]
+
+
+def send(chat, text):
+    return Send(chat.user, chat.chat, text, text)
+
+
+async def log_in_member(chat):
+    """Return the user id and the session id of a new member."""
+    user = (await ask(chat.leader, Register("r", "bob", "hash"))).user_id
+    await ask(chat.leader, Join(user, chat.chat, "j"))
+    return user, (await ask(chat.leader, LogIn(user, "hash", "digest", "phone"))).session_id
+
+
+async def test_writes_of_all_kinds_users_and_nodes_share_an_entry_and_get_their_own_replies(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        bob, session = await log_in_member(chat)
+        one, other = (chat.cluster.nodes[node_id] for node_id in chat.followers)
+        applied_before = chat.leader.statistics().writes.applied
+        async with burst_in(chat) as burst:
+            await burst.add(send(chat, "tea, @bob?"))
+            await burst.add(WriteInSession(session, SendAbout(bob, chat.chat, "a", "reply", 3, "yes")), one)
+            await burst.add(WriteInSession(session, SendAbout(bob, chat.chat, "b", "react", 3, "+")))
+            await burst.add([send(chat, "milk"), send(chat, "sugar")], other)
+            await burst.add([send(chat, "lemon")])
+            await burst.add(SendAbout(chat.user, chat.chat, "c", "edit", 3, "coffee?"), other)
+            await burst.add(WriteInSession(session, MoveMarker(bob, chat.chat, 4)), one)
+            await burst.add(send(chat, "tea, @bob?"), one)
+            await burst.add(Send(chat.user, chat.chat, "milk", "cream"))
+
+        text, reply, reaction, pair, single, edit, marker, retry, reused = burst.outcomes
+        posted = [text, reply, reaction, *pair, *single, edit]
+        assert burst.entry_sizes == [10]
+        assert posted == [Posted(seq, text.message_id + seq - 3, seq) for seq in range(3, 10)]
+        assert marker == MarkerMoved(4, 9)
+        assert retry == text
+        assert reused.reason == "transaction-reused"
+        assert chat.leader.statistics().writes.applied == applied_before + 10
+
+        await chat.cluster.settled()
+        assert len(set(chat.cluster.digests().values())) == 1
+
+
+async def test_changes_of_access_and_deletions_get_their_own_entries_in_order(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        bob, session = await log_in_member(chat)
+        changes = [
+            SendAbout(chat.user, chat.chat, "d", "delete", 2, ""),
+            Leave(bob, chat.chat, "l"),
+            EndSession(bob, session),
+        ]
+        async with burst_in(chat) as burst:
+            for number, change in enumerate(changes):
+                await burst.add(change)
+                await burst.add(WriteInSession(session, Send(bob, chat.chat, f"{number}", "x")))
+                await burst.add(send(chat, f"{number}"))
+
+        assert burst.entry_sizes == [1, 2] * 3
+        assert [getattr(reply, "reason", "") for reply in burst.outcomes[1::3]] == ["", "not-a-member", "session-ended"]
+
+
+@pytest.mark.parametrize("asked", [0, 1], ids=["leader", "follower"])
+async def test_timeout_or_cancellation_of_a_write_does_not_affect_its_neighbors(asked, tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2) as chat:
+        node = chat.cluster.nodes[[chat.leader_id, *chat.followers][asked]]
+        chat.cluster.machines[chat.followers[0]].disk_delay_s = 0.5
+        async with burst_in(chat) as burst:
+            await burst.add(send(chat, "late in the log"), node, timeout_s=0.3)
+            await burst.add(send(chat, "late in the queue"), node, timeout_s=STEP_S)
+            (await burst.add(send(chat, "cancelled in the queue"))).cancel()
+            (await burst.add(send(chat, "cancelled in the log"))).relative_deadline = 0.3
+            await burst.add(send(chat, "done"), node)
+            assert chat.leader.statistics().writes.waiting == 3
+
+        # A follower's deadline passes before the leader's refusal can reach it.
+        withdrawn = "overloaded" if node is chat.leader else "unknown"
+        assert burst.outcomes[:4] == ["unknown", withdrawn, None, None]
+        assert burst.outcomes[4].seq == 4
+        assert burst.entry_sizes == [3]
+        assert await chat.texts(chat.leader) == ["late in the log", "cancelled in the log", "done"]
+
+
+async def test_refused_oversized_or_unencodable_write_fails_alone(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        async with burst_in(chat) as burst:
+            await burst.add(send(chat, "a"))
+            await burst.add(SendAbout(chat.user, chat.chat, "p", "pin", 1, ""))
+            await burst.add([Send(chat.user, chat.chat, "huge", "." * MAX_ENTRY_BYTES)])
+            await burst.add(send(chat, "b"))
+            for unencodable in (send(chat, "\ud800"), Join(chat.user, chat.chat, "\ud800")):
+                with pytest.raises(UnicodeEncodeError):
+                    await ask(chat.leader, unencodable)
+            await burst.add(send(chat, "c"))
+
+        assert burst.outcomes[1] == "earlier-release"
+        assert burst.outcomes[2][0].reason == "too-large"
+        assert burst.entry_sizes == [1, 2]
+        assert await chat.texts(chat.leader) == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize(("schema", "entry_sizes"), [(2, [1, 1]), (6, [2])])
+async def test_writes_share_an_entry_only_if_all_members_can_apply_it(schema, entry_sizes, tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2) as chat:
+        versions = chat.leader.raft.versions
+        (member,) = versions.members()
+        versions.members = lambda: (member._replace(schema=schema),)
+        async with burst_in(chat) as burst:
+            await burst.add(send(chat, "a"))
+            await burst.add(send(chat, "b"))
+        assert burst.entry_sizes == entry_sizes
+        assert [reply.seq for reply in burst.outcomes] == [2, 3]
+
+
+async def test_limits_on_unapplied_entries_and_on_batches_count_each_shared_write(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=Limits(max_unapplied_entries=5, max_apply_entries=3)) as chat:
+        raft = chat.leader.raft
+        in_log = []
+        batch_sizes = []
+        raft.on_applied.append(lambda *_: in_log.append(raft.writes.statistics().in_log))
+        raft.on_applied.append(lambda entries, _: batch_sizes.append(sum(count_writes(one.payload) for one in entries)))
+        async with burst_in(chat) as burst:
+            for number in range(12):
+                await burst.add(send(chat, f"{number}"))
+        assert burst.entry_sizes[:2] == [3, 2]
+        assert (max(in_log), max(batch_sizes)) == (5, 3)
+        assert [reply.seq for reply in burst.outcomes] == [*range(2, 14)]
+
+
+async def test_each_write_of_a_lost_entry_is_repeated_only_if_that_is_safe(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        async with burst_in(chat) as burst:
+            await burst.add(send(chat, "a"), timeout_s=8.0)
+            await burst.add(MoveMarker(chat.user, chat.chat, 1), timeout_s=8.0)
+            chat.cluster.isolate(chat.leader_id)
+            virtual_clock.call_later(1.5, chat.cluster.heal)
+
+        assert burst.outcomes[0].seq == 2
+        assert burst.outcomes[1] == "unknown"
+        statistics = chat.leader.statistics().writes
+        assert (statistics.overtaken, statistics.shared_entries) == (2, 0)
+
+
+@pytest.mark.parametrize("count", [0, 1, 15, 16, 300, 2**16])
+def test_writes_of_an_entry_are_counted_for_each_size_of_array_header(count):
+    marker = MoveMarker(1, 2, 3)
+    assert count_writes(encode_batch(BatchEntry((marker,) * count))) == max(count, 1)
+    assert count_writes(encode_command(marker)) == count_writes(b"") == 1
