@@ -77,7 +77,7 @@ class EmbeddedMember:
         self._confirmation: Confirmation = Confirmation(self.raft, hashes, needs_quorum=config.check_results)
         self._restart_time()
 
-        self._writes = replace(self.raft.writes.kind, execute=self._write, execute_batch=None)
+        self._writes = replace(self.raft.writes.kind, execute=self._write, submit=None)
         self.raft.requests.register(self._writes)
         self.raft.on_leader_change += [self._restart_time, self._on_change]
         self.raft.clock.on_check.append(self._on_change)

@@ -32,7 +32,6 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import islice
 from typing import Any, Generic, TypeVar, cast
 
 import msgspec
@@ -40,7 +39,6 @@ import structlog
 import trio
 
 from impl.node import reasons
-from impl.node.admission_control import count_within_bytes
 from impl.node.disk_io import RETRY_S, DiskMonitor, RunBlocking
 from impl.node.futures import Future, Futures, Tokens
 from impl.node.service import NotDone
@@ -183,6 +181,8 @@ class Applier(Generic[M]):
 
         # Applying a small batch here saves the writes that wait for it a task switch.
         is_small_and_urgent = not may_delay and len(entries) <= self._limits.max_inline_entries
+        if is_small_and_urgent and len(entries) > 1:
+            is_small_and_urgent = self._batch_length(entries) == len(entries)
         is_first_in_line = not self._entries and not self._counters.waiting_queries
         if is_small_and_urgent and is_first_in_line and self._is_idle and self._can_run_inline(()):
             try:
@@ -349,12 +349,24 @@ class Applier(Generic[M]):
 
     def _next_batch(self) -> list[Entry]:
         """Remove and return the next entries to apply, stopping at the first index at which a job is scheduled."""
-        sizes_bytes = [len(entry.payload) for entry in islice(self._entries, self._limits.max_apply_entries)]
-        count = count_within_bytes(sizes_bytes, self._limits.max_apply_bytes)
+        count = self._batch_length(self._entries)
         for job in self._jobs:
             if job.index and job.index >= self.machine.applied_index:
                 count = min(count, job.index - self.machine.applied_index)
         return [self._entries.popleft() for _ in range(count)]
+
+    def _batch_length(self, entries: Iterable[Entry]) -> int:
+        """Return how many leading entries fit into one batch. The first counts even if it is too large."""
+        left = self._limits.max_apply_entries
+        left_bytes = self._limits.max_apply_bytes
+        length = 0
+        for entry in entries:
+            left -= self._application.count_writes(entry.payload)
+            left_bytes -= len(entry.payload)
+            if length and (left < 0 or left_bytes < 0):
+                break
+            length += 1
+        return length
 
     async def _run_job(self, job: _Job) -> None:
         """Run a job on the worker thread and deliver its result, or release the result if nobody waits any more."""

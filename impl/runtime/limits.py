@@ -53,8 +53,8 @@ class Limits:
     """Minimum size of the heap of deadlines before finished requests are pruned. The threshold grows to twice the live
     entries plus this."""
     max_unapplied_entries: int = 1024
-    """Limit on unapplied entries in the leader's log: about 0.2 s of work, enough to keep disk, network and CPU
-    busy."""
+    """Limit on unapplied entries in the leader's log: about 0.2 s of work, enough to keep disk, network and CPU busy.
+    An entry that several requests share counts once for each."""
     max_unapplied_bytes: int = 512 * 1024
     """Limit on the payload of unapplied entries, which may each hold many messages."""
     long_wait_s: float = 1.0
@@ -73,9 +73,9 @@ class Limits:
     # --- applying entries ---------------------------------------------------------------------------------------------
 
     max_apply_entries: int = 64
-    """Entries per batch: a few milliseconds of work, less than a tick. Other tasks run between batches."""
+    """Writes per batch, and per shared entry: a few milliseconds of work. Other tasks run between batches."""
     max_apply_bytes: int = 32 * 1024
-    """Payload per batch. A batch always has at least one entry."""
+    """Payload per batch, and per shared entry. A batch always has at least one entry."""
     max_inline_entries: int = 4
     """Entries that ``Applier.take`` applies inline to save a task wake-up. Kept small because it blocks the core."""
     max_batch_delay_s: float = 0.05

@@ -32,6 +32,7 @@ from harness.chat.replay.specified_log import CommittedWrite
 from harness.simulation.checks.api_contract import contract_errors
 from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.checks.http_layer import HttpLayerCheck
+from harness.simulation.checks.node.probes import is_probe
 from harness.simulation.cluster.http_transport import INTERCEPTOR, Send, uses_socket
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
@@ -506,7 +507,7 @@ class AttemptChecker:
 
     def _check_was_requested(self, write: CommittedWrite) -> None:
         """Check that a client asked for a committed write, and has not been told that it failed."""
-        if isinstance(write.command, PROPOSED_BY_NODES):
+        if isinstance(write.command, PROPOSED_BY_NODES) or is_probe(write.command):
             return
         askers = self._ledger.askers(write)
         if not any(part.allows(write) for part in askers):

@@ -202,14 +202,16 @@ class Bounds:
             sent = f"node {append.source} sends entry {append.entries[0].index} to node {append.target}"
             self._journal.fail("message-storm", f"{sent} more than {MAX_RESENDS_PER_S} times in a second")
 
-    def _on_applied(self, process: NodeProcess, entries: Sequence[Entry], _: Sequence[Any]) -> None:
+    def _on_applied(self, process: NodeProcess, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
         """Check the size of the batch that a node has just applied, check its queues, and record coverage events."""
         raft = process.node.raft
         coverage = self._journal.coverage
-        max_entries = max(raft.limits.max_apply_entries, raft.limits.max_inline_entries)
-        self._check(process, "entries in one applied batch", len(entries), max_entries)
-        if len(entries) > raft.limits.max_inline_entries:
-            self._check(process, "bytes in one applied batch", _batch_bytes(entries), raft.limits.max_apply_bytes)
+        limits = raft.limits
+        self._check(process, "entries in one applied batch", len(entries), limits.max_apply_entries)
+        self._check(process, "bytes in one applied batch", _batch_bytes(entries), limits.max_apply_bytes)
+        if len(entries) > 1:  # a single entry may exceed the limit
+            writes = sum(len(reply) if type(reply) is tuple else 1 for reply in replies)
+            self._check(process, "writes in one applied batch", writes, limits.max_apply_entries)
         self._sample(process)
 
         if entries[0].index <= raft.driver.core.log.evicted:

@@ -55,8 +55,6 @@ class ScriptedMachine(Machine):
         environment, threads = super()._environment(process), SimulatedThreads(process, lambda: self.disk_delay_s)
 
         def clock_ms():
-            if self.cluster.observe_timestamp is not None:
-                self.cluster.observe_timestamp()
             return environment.clock_ms() + self.clock_ahead_ms + self.suspended_ms
 
         parts = {
@@ -84,8 +82,6 @@ class ScriptedCluster(SimulatedCluster):
         """The pairs of sender and receiver whose messages are lost, while their connection stays up."""
         self.observe_send = None
         """Called with the sender and each message that it writes to a peer connection."""
-        self.observe_timestamp = None
-        """Called when a node reads its wall clock, as it does for a write before proposing it."""
         self._serving = {}  # node id -> its process, once that listens
         self._starting = defaultdict(lambda: trio.open_memory_channel(1))  # process -> the outcome of its start
         self._requests = defaultdict(set)  # process -> the scopes of ``while_up``

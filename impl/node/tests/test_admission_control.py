@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from types import SimpleNamespace
 
 import pytest
 import trio
@@ -11,39 +10,31 @@ import trio
 from impl.chat.commands import Posted, Send
 from impl.chat.service import execute_each, execute_many, overload
 from impl.node import admission_control
-from impl.node.alarms import Alarms
-from impl.node.futures import Tokens
 from impl.node.service import NotDone
-from impl.node.tests.chatting import application, chatting
+from impl.node.tests.chatting import chatting
 from impl.node.tests.inline_workers import InlineRunner
-from impl.node.writes import Writes
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 
-def test_a_group_of_proposals_is_bounded():
-    waiting = admission_control.WriteQueue()
-    for token in range(5):
-        waiting.add(token, b"x" * (DEFAULT_LIMITS.max_group_bytes // 2), 0.0)
-    waiting.withdraw(1)
-    waiting.withdraw(7)
-    assert [token for token, _ in waiting.take(5)] == [0, 2]
-    assert [token for token, _ in waiting.take(1)] == [3]
-    assert waiting.take(0) == ()
-    assert len(waiting) == 1
-
-
-async def test_a_late_write_is_withdrawn_while_others_that_came_with_it_still_wait(autojump_clock):
-    """Otherwise it could reach the log after its time, and its outcome would be unknown."""
-    waiting, tokens = admission_control.WriteQueue(), Tokens()
-    leader = SimpleNamespace(write_queue=waiting, propose=waiting.add, withdraw=waiting.withdraw)
-    writes = Writes(leader, tokens, application(), Alarms(1))
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(tokens.deadlines.run)
-        sends = [(Send(1, 2, f"{deadline}", "x"), trio.current_time() + deadline) for deadline in (1, 9)]
-        nursery.start_soon(writes.write_all, sends)
-        await trio.sleep(2)
-        assert len(waiting) == 1
-        nursery.cancel_scope.cancel()
+@pytest.mark.parametrize(
+    ("writes", "room", "room_bytes", "length"),
+    [
+        pytest.param([(0, 10)] * 3, 9, 999, 3, id="all"),
+        pytest.param([(0, 10)] * 3, 2, 999, 2, id="room"),
+        pytest.param([(0, 10)] * 3, 9, 20, 2, id="room in bytes"),
+        pytest.param([(0, 50)] * 3, 9, 999, 2, id="bytes of an entry"),
+        pytest.param([(0, 10), (3, 10), (0, 10)], 9, 999, 2, id="writes of an entry"),
+        pytest.param([(0, 10), (0, 0), (0, 10)], 9, 999, 1, id="before a write that cannot share"),
+        pytest.param([(0, 0), (0, 10)], 9, 999, 1, id="write that cannot share"),
+        pytest.param([(0, 500), (0, 10)], 9, 999, 1, id="large write"),
+        pytest.param([(5, 10), (0, 10)], 9, 999, 1, id="large batch"),
+    ],
+)
+def test_group_has_the_oldest_writes_up_to_the_first_limit(writes, room, room_bytes, length):
+    queue = admission_control.WriteQueue(Limits(max_apply_entries=4, max_apply_bytes=100))
+    for token, (batch_size, size_bytes) in enumerate(writes):
+        queue[token] = admission_control.PendingWrite(token, "write", batch_size, size_bytes, 0.0, pytest.fail)
+    assert [write.token for write in queue.next_group(room, room_bytes)] == [*range(length)]
 
 
 async def sent_at_once(chat, nodes, batches, size, send=execute_many):

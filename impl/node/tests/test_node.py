@@ -234,10 +234,21 @@ def jump(clock, pause_s):
     clock.now += pause_s
 
 
+def after_queuing(node, action):
+    """Return a replacement for a driver's ``propose`` that calls ``action`` before the write can leave the queue."""
+    propose = node.raft.driver.propose
+
+    def propose_and_act(write):
+        propose(write)
+        action()
+
+    return propose_and_act
+
+
 async def test_a_write_that_was_called_not_done_after_a_pause_stays_so(tmp_path, virtual_clock):
     """The machine pauses between the arrival of a write and its proposal, until its time is up: it is withdrawn."""
     async with chatting(tmp_path) as chat:
-        chat.cluster.observe_timestamp = lambda: jump(virtual_clock, 0.06)
+        chat.leader.raft.driver.propose = after_queuing(chat.leader, lambda: jump(virtual_clock, 0.06))
         not_done = set()
         for number in range(20):
             try:
@@ -247,22 +258,20 @@ async def test_a_write_that_was_called_not_done_after_a_pause_stays_so(tmp_path,
             except OutcomeUnknown:
                 pass
             await trio.sleep(0.05)
-        chat.cluster.observe_timestamp = None
         await chat.cluster.settled()
         assert not_done
         assert not_done.isdisjoint(await chat.texts(await chat.cluster.leader()))
 
 
 async def test_a_write_whose_client_leaves_before_its_proposal_is_withdrawn(tmp_path, virtual_clock):
-    """It leaves while the write is stamped: the proposal is made in the same moment, or never."""
+    """It leaves while the write is queued: the proposal is made in the same moment, or never."""
     async with chatting(tmp_path, 1) as chat:
         leaving = []
-        chat.cluster.observe_timestamp = lambda: leaving[-1].cancel()
+        chat.leader.raft.driver.propose = after_queuing(chat.leader, lambda: leaving[-1].cancel())
         for number in range(20):
             leaving.append(trio.CancelScope())
             with leaving[-1]:
                 await chat.send(chat.leader, f"{number}")
-        chat.cluster.observe_timestamp = None
         await chat.cluster.settled()
         assert len(await chat.texts(chat.leader)) < 20
         assert chat.leader.statistics().writes.waiting == 0

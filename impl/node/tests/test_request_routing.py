@@ -29,6 +29,7 @@ class Place:
 
     def __init__(self, node_id, leader_id=LEADER):
         self.sent, self.done, self.answers = [], [], []
+        self.submitted = []
         self.is_connected = True
         core = SimpleNamespace(leader_id=leader_id, role="leader" if node_id == leader_id else "follower")
         self.driver = SimpleNamespace(core=core, leader_known=trio.Event())
@@ -47,7 +48,13 @@ class Place:
             5, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, has_effect=False
         )
         self.many = RequestKind(
-            6, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, execute_batch=self.execute_batch
+            6,
+            self.carry_out,
+            str.encode,
+            self.decode,
+            str.encode,
+            bytes.decode,
+            submit=lambda *call: self.submitted.append(call),
         )
         kinds = self.alone, self.asking, self.many
         self.requests = RequestRouter(node_id, "run", self.driver, Tokens(), self.send, kinds, GROUP)
@@ -63,14 +70,11 @@ class Place:
         return self.is_connected
 
     async def carry_out(self, request, deadline):
-        (outcome,) = await self.execute_batch([(request, deadline)])
+        self.done.append((trio.current_time(), request, deadline))
+        outcome = self.answers.pop(0) if self.answers else request.upper()
         if isinstance(outcome, Exception):
             raise outcome
         return outcome
-
-    async def execute_batch(self, requests):
-        self.done.append((trio.current_time(), requests))
-        return [self.answers.pop(0) if self.answers else request.upper() for request, _ in requests]
 
 
 @pytest.fixture
@@ -126,7 +130,7 @@ async def test_a_forwarded_request_and_its_response_arrive_unchanged(follower, l
         assert asked == Forward(GROUP, FOLLOWER, LEADER, "run", asked.request, 4, b"what", 250)
         assert follower.requests.statistics().forwarded == 1
         await leader.requests.serve(leader.requests.take(asked))
-        assert leader.done == [(5.0, [("what", 5.25)])]
+        assert leader.done == [(5.0, "what", 5.25)]
         (answer,) = leader.sent
         assert answer == ForwardReply(GROUP, LEADER, FOLLOWER, "run", asked.request, "ok", b"WHAT")
         follower.requests.finish(answer)
@@ -171,17 +175,18 @@ async def test_retries_of_a_refused_request_end_by_its_deadline(follower, leader
     assert trio.current_time() <= 0.09 + 1e-6
 
 
-async def test_requests_of_other_nodes_that_arrive_together_are_executed_together(leader, autojump_clock):
+async def test_submitted_requests_keep_their_deadlines_and_are_answered_one_by_one(leader, autojump_clock):
     def asked(number):
         return Forward(GROUP, FOLLOWER, LEADER, "run", number, 6, b"%d" % number, 1000 * number)
 
-    refused = NotDone("overloaded", "too much")
-    leader.answers = ["one", refused, OutcomeUnknown("late"), LeaderChanged()]
-    together = leader.requests.take(asked(1))
-    assert [leader.requests.take(asked(number)) for number in (2, 3, 4)] == [None] * 3
-    assert leader.requests.statistics().open == 4
-    await leader.requests.serve(together)
-    assert leader.done == [(0.0, [("1", 1.0), ("2", 2.0), ("3", 3.0), ("4", 4.0)])]
+    for number in (1, 2, 3, 4):
+        leader.requests.submit(leader.requests.take(asked(number)))
+    assert [call[:2] for call in leader.submitted] == [("1", 1.0), ("2", 2.0), ("3", 3.0), ("4", 4.0)]
+
+    outcomes = ["one", NotDone("overloaded", "too much"), OutcomeUnknown("late"), LeaderChanged()]
+    for answered, (_, _, respond) in enumerate(leader.submitted):
+        assert (len(leader.sent), leader.requests.statistics().open) == (answered, 4 - answered)
+        respond(outcomes[answered])
     assert leader.sent == [
         ForwardReply(GROUP, LEADER, FOLLOWER, "run", 1, "ok", b"one"),
         ForwardReply(GROUP, LEADER, FOLLOWER, "run", 2, "not-done", reason="overloaded", detail="too much"),
@@ -189,7 +194,6 @@ async def test_requests_of_other_nodes_that_arrive_together_are_executed_togethe
         ForwardReply(GROUP, LEADER, FOLLOWER, "run", 4, "overtaken"),
     ]
     assert leader.requests.statistics().open == 0
-    assert leader.requests.take(asked(5)) is not None, "the next of them begin anew"
 
 
 @pytest.mark.parametrize(

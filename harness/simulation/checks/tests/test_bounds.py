@@ -159,7 +159,7 @@ BYTE_CASES = {
     ),
     "bytes in one applied batch": (
         {"max_apply_bytes": 1, "max_inline_entries": 0},
-        wrap(applier, "count_within_bytes", lambda original, sizes, limit: len(sizes)),
+        wrap(applier.Applier, "_batch_length", lambda original, self, entries: len(entries)),
     ),
     "log in memory": ({"max_log_memory_bytes": 1}, wrap(RaftLog, "trim", lambda *_: None)),
     "buffered bytes": ({"max_buffered_bytes": 1}, wrap(TableCache, "end_batch", never_flushing)),

@@ -27,6 +27,7 @@ pytestmark = pytest.mark.long
 ALONE = Plan(seed=1, duration_s=0.1, voters=1, clients=1, rate_per_client=0.01, options=TIMING)
 WRITES = replace(ALONE, disk_latency_s=0.02, limits={"max_unapplied_entries": 1}, workloads={"direct-forwards": 25})
 FORWARDS = replace(ALONE, voters=2, workloads={"direct-forwards": 25})
+SHARING = replace(ALONE, disk_latency_s=0.02, workloads={"direct-writes": 25})
 APPLIERS = replace(ALONE, workloads={"applier": 5})
 NO_MEMORY = replace(ALONE, voters=2, duration_s=0.3, faults=(Fault("out-of-memory", 0.0),))
 
@@ -38,6 +39,17 @@ def swallowing_errors(original, self, event):
 
 def overtaken_as_refused(original, self, reply):
     original(self, replace(reply, outcome="not-done", reason="not-leader") if reply.outcome == "overtaken" else reply)
+
+
+def timing_out_together(original, self, write):
+    groups = (group for _, group in self._by_index.values() if write in group)
+    for other in next(groups, [write]):
+        original(self, other)
+
+
+def timing_out_only_the_first(original, self, write):
+    if not any(write in group[1:] for _, group in self._by_index.values()):
+        original(self, write)
 
 
 CASES = {
@@ -56,9 +68,19 @@ CASES = {
     ),
     "needless-refusal": (
         WRITES,
-        wrap(WriteQueue, "take_expired", lambda original, self, now_s: original(self, now_s + 1.495)),
+        wrap(WriteQueue, "expired", lambda original, self, now_s: original(self, now_s + 1.495)),
     ),
     "wrong-outcome: write": (WRITES, wrap(Writes, "_late", lambda *_: NotDone("overloaded", "late"))),
+    "wrong-outcome: earliest deadline of an entry": (SHARING, wrap(Writes, "_time_out", timing_out_together)),
+    "needless-wait: one deadline for an entry": (SHARING, wrap(Writes, "_time_out", timing_out_only_the_first)),
+    "wrong-outcome: reply of another write": (
+        SHARING,
+        wrap(Writes, "_answer", lambda original, self, group, reply: original(self, group[::-1], reply)),
+    ),
+    "wrong-sharing": (
+        SHARING,
+        wrap(WriteQueue, "next_group", lambda original, self, room, room_bytes: original(self, 1, room_bytes)),
+    ),
     "wrong-outcome: forwarded": (FORWARDS, wrap(RequestRouter, "finish", overtaken_as_refused)),
     "wrong-forward": (
         FORWARDS,

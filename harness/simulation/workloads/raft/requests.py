@@ -14,12 +14,14 @@ from typing import cast
 
 import trio
 
+from harness.simulation.checks.node.probes import PROBES, SENDS
 from harness.simulation.checks.node.watch import outcome_of
 from harness.simulation.cluster.machines import NodeProcess
 from harness.simulation.runtime.scheduler import wait_out
 from harness.simulation.workloads.raft.scripted import ScriptedRequests
 from harness.simulation.workloads.workload import Workload, WorkloadKinds
-from impl.chat.commands import FindSession, ListMembers, UseSession
+from impl.chat.commands import FindSession, ListMembers, UseSession, Write
+from impl.chat.node.node import ChatNode
 from impl.chat.store.logical_state import NEVER_AN_ID
 from impl.node import reasons
 from impl.node.service import Consistency, NotDone, OutcomeUnknown
@@ -32,6 +34,9 @@ PATIENCE_S = (0.0, 0.002, 0.002, 0.01, 0.1)
 BURSTS = (1, 1, 1, 2, 2, 3, 6)
 QUERIES = (FindSession(NEVER_AN_ID), FindSession(NEVER_AN_ID), ListMembers(1, 1))
 """The last is a long one."""
+
+WRITES = (*PROBES, *SENDS, UseSession(NEVER_AN_ID))
+"""The last needs an entry of its own."""
 
 FLOOD = 18
 FLOOD_PERIOD = 70
@@ -75,7 +80,7 @@ class _Callers:
 
         def ask() -> None:
             if self._is_running:
-                for kind in ("write", "shared-write", "lease", "stale"):
+                for kind in ("write", "batch", "lease", "stale"):
                     process.clock.call_later(0.0, self._start, process, kind, 1)
 
         process.node.raft.alarms.on_change.append(ask)
@@ -104,10 +109,11 @@ class _Callers:
         now_s = trio.current_time()
         deadline = now_s + random.choice(TIMEOUTS_S)
         match kind:
-            case "shared-write" if raft.driver.core.role == "leader":
-                await outcome_of(raft.writes.write(UseSession(NEVER_AN_ID), deadline, count=3))
-            case "write" | "shared-write":
-                await self._write(process, deadline)
+            case "batch" if random.random() < 0.5:  # the other requests of its burst are single writes
+                batch = random.choices(SENDS, k=random.randint(1, 3))
+                await ChatNode.execute_many(process.node, batch, timeout_s=deadline - now_s)  # not an HTTP request
+            case "write" | "batch":
+                await self._write(process, random.choice(WRITES), deadline)
             case "transfer":
                 target = random.choice((0, *raft.driver.core.configuration.voters))
                 await outcome_of(raft.transfer(target, timeout_s=0.5))
@@ -120,7 +126,7 @@ class _Callers:
                 if isinstance(outcome, OutcomeUnknown):
                     self._fail(process, "calls the outcome of a read unknown")
 
-    async def _write(self, process: NodeProcess, deadline: float) -> None:
+    async def _write(self, process: NodeProcess, write: Write, deadline: float) -> None:
         """Write, and check that the node predicts an immediate refusal for overload, as the HTTP layer needs."""
         raft = process.node.raft
         now_s = trio.current_time()
@@ -129,7 +135,7 @@ class _Callers:
         if (raft.overload(1) is not None) != (is_full or is_slow):
             self._fail(process, "is wrong about whether it has room for a write")
 
-        outcome = await outcome_of(raft.execute(UseSession(NEVER_AN_ID), deadline))
+        outcome = await outcome_of(raft.execute(write, deadline))
         if isinstance(outcome, NotDone) and outcome.reason == reasons.BAD_REQUEST:
             self._fail(process, f"refuses a valid write: {outcome.detail}")
 
@@ -145,6 +151,6 @@ KINDS: WorkloadKinds = {
     "direct-writes": partial(_make_requests, {"write": 5, "linearizable": 3, "transfer": 2}),
     "direct-reads": partial(_make_requests, {"linearizable": 6, "lease": 9, "stale": 1, "write": 3, "transfer": 0.7}),
     "direct-forwards": partial(
-        _make_requests, {"write": 6, "shared-write": 4.5, "scripted": 9, "linearizable": 1, "transfer": 0.4}
+        _make_requests, {"write": 6, "batch": 4.5, "scripted": 9, "linearizable": 1, "transfer": 0.4}
     ),
 }
