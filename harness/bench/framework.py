@@ -7,6 +7,7 @@ slowdown of the machine then affects all cases alike.
 from __future__ import annotations
 
 import gc
+import math
 import os
 import resource
 import statistics
@@ -207,8 +208,8 @@ def figure_table(figures: Sequence[Figure]) -> Table:
 
 
 def format_number(value: float | None) -> str:
-    """Format a value with about three significant digits, or a count in full; None as ``?``."""
-    if value is None:
+    """Format a value with about three significant digits, or a count in full; None and NaN as ``?``."""
+    if value is None or math.isnan(value):
         return "?"
     if isinstance(value, int):
         return f"{value:,}"

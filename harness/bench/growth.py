@@ -26,9 +26,10 @@ from typing import Any, NamedTuple
 import msgspec
 import trio
 
-from harness.bench.framework import BenchmarkError, Figure, interleave, run, timed
-from harness.bench.load.cluster import THIS_RELEASE, Counters, discover, fetch, fetch_counters, running
+from harness.bench.framework import BenchmarkError, Figure, interleave, timed
+from harness.bench.load.cluster import THIS_RELEASE, discover, fetch, run_telegraft, running, version_of
 from harness.bench.load.generator import Address
+from harness.bench.processes import cpu_time_s, peak_rss_mb, suspended, total_s, wait_until_idle
 from harness.chat.cluster import Cluster, Node, prepare_direct, prepare_node, url
 from harness.cluster.node import HOST
 from harness.cluster.ports import free_ports
@@ -52,10 +53,10 @@ DELETED_TEXTS = 100
 PAUSE_S = 0.05
 
 TIMEOUT_S = 900.0
-"""How long a request is retried, or the nodes may stay busy."""
+"""How long a request is retried."""
 
-IDLE_S, IDLE_SHARE = 0.5, 0.1
-"""Nodes are idle once they use on average less than this share of a core for this long."""
+IDLE_S = 0.5
+"""How long the nodes must be idle before their background work counts as done."""
 
 LOAD_STEP_S = 0.25
 MAX_BASELINE_S = 15.0
@@ -170,8 +171,8 @@ class Population:
 def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None]) -> None:
     """Run the benchmark in ``folder``, and pass each size and its figures to ``report``. Raises ``BenchmarkError``,
     ``HTTPException`` and ``OSError``."""
-    if plan.baseline and "telegraft" not in run("the baseline", [str(plan.baseline.absolute()), "--version"]).stdout:
-        raise BenchmarkError(f"{plan.baseline} is not a `telegraft` command: pass bin/telegraft of another environment")
+    if plan.baseline:
+        version_of(plan.baseline)
 
     deadline_s = time.monotonic() + plan.minutes * 60
     cluster = prepare_direct(folder, nodes=plan.nodes, name="growth", options={"user_writes_per_s": 0})
@@ -208,7 +209,7 @@ def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None
             ]
 
             read = partial(call, method="GET", path=f"/v1/chats/{chat}/messages?limit=1", user=reader)
-            figures += _copy_figures(plan, size, leader, folder, read)
+            figures += _copy_figures(plan, size, nodes, leader, folder, read)
             delete_s, _ = timed(partial(call, leader.http, "DELETE", "/v1/users/me/messages", leaver))
             figures.append(Figure(f"deleting a user's {DELETED_TEXTS} texts", delete_s * 1000, "ms", target=100))
             figures.append(Figure("peak RSS", max(map(_peak_rss_mb, nodes)), "MB", "below", 300))
@@ -255,14 +256,16 @@ def _comparison_figures(population: Population, leader: Node, baseline_s: float)
     ]
 
 
-def _copy_figures(plan: Plan, size: int, leader: Node, folder: Path, read: Callable[[Address], object]) -> list[Figure]:
+def _copy_figures(
+    plan: Plan, size: int, nodes: Sequence[Node], leader: Node, folder: Path, read: Callable[[Address], object]
+) -> list[Figure]:
     """Measure a new node, a backup and a restore. The node comes first, so that the backup's snapshot is no help."""
     figures = []
     if size <= plan.copy_limit:
         seconds, rss_mb = _add_node(THIS_RELEASE, leader, folder, read)
         figures += [Figure("new node", seconds, "s"), Figure("peak RSS of the new node", rss_mb, "MB", "below", 300)]
     backup = folder / "backup"
-    seconds = _command(THIS_RELEASE, "backup", backup, "--cluster", url(leader.http, None))
+    seconds = run_telegraft(THIS_RELEASE, "backup", backup, "--cluster", url(leader.http, None))
     figures.append(Figure("backup", seconds, "s", detail=f"a file of {backup.stat().st_size / 1e6:,.1f} MB"))
     if size <= plan.copy_limit:
         with _restored(THIS_RELEASE, backup, read) as (_, seconds):
@@ -273,7 +276,8 @@ def _copy_figures(plan: Plan, size: int, leader: Node, folder: Path, read: Calla
             with _restored(program, backup, read) as (node, restore_s):
                 return restore_s, _add_node(program, node, folder, read)[0]
 
-        samples = interleave((THIS_RELEASE, (str(plan.baseline.absolute()),)), both, plan.rounds)
+        with suspended(nodes):
+            samples = interleave((THIS_RELEASE, (str(plan.baseline.absolute()),)), both, plan.rounds)
         for position, name in enumerate(("restore and first start", "new node of a restored cluster")):
             ours, theirs = (statistics.median(one[position] for one in taken) for taken in samples.values())
             detail = f"{theirs:.1f} s / {ours:.1f} s"
@@ -291,12 +295,12 @@ def _add_node(
     cluster = ("--cluster", url(leader.http, None))
     with tempfile.TemporaryDirectory(dir=folder) as home:
         node = prepare_node(Path(home), node_id, http, peer, {"cluster": load_config(leader.config_path).cluster})
-        _command(program, "init", "--join", "--config", node.config_path)
+        run_telegraft(program, "init", "--join", "--config", node.config_path)
         with running(Cluster({node_id: node}), program):
-            seconds = _command(program, "member", "add", url(http, None), "--learner", *cluster)
+            seconds = run_telegraft(program, "member", "add", url(http, None), "--learner", *cluster)
             seconds += timed(partial(read, http))[0]
             rss_mb = _peak_rss_mb(node)
-            _command(program, "member", "remove", node_id, *cluster)
+            run_telegraft(program, "member", "remove", node_id, *cluster)
     return seconds, rss_mb
 
 
@@ -306,42 +310,20 @@ def _restored(program: Sequence[str], backup: Path, read: Callable[[Address], ob
     with tempfile.TemporaryDirectory(dir=backup.parent) as home:
         cluster = prepare_direct(Path(home), nodes=1, name="restored")
         start_s = time.perf_counter()
-        _command(program, "restore", backup, "--config", cluster.nodes[1].config_path)
+        run_telegraft(program, "restore", backup, "--config", cluster.nodes[1].config_path)
         with running(cluster, program) as (node,):
             read(node.http)
             yield node, time.perf_counter() - start_s
 
 
-def _command(program: Sequence[str], *arguments: object) -> float:
-    """Run a ``telegraft`` command without the variables that would override its configuration. Return its seconds."""
-    unset = [f"-u{name}" for name in os.environ if name.startswith("TELEGRAFT_")]
-    return run(f"telegraft {arguments[0]}", ["env", *unset, *program, *map(str, arguments)]).seconds
-
-
 def _cpu_s_once_idle(nodes: Sequence[Node]) -> float:
     """Wait until the nodes have finished their background work, and return the CPU time that they have used, or NaN if
     the system does not report it."""
-    before_s = math.nan
-    deadline_s = time.monotonic() + TIMEOUT_S
-    while time.monotonic() < deadline_s:
-        found = [fetch_counters(node.http) for node in nodes]
-        if any(one.cpu_s is None and one != Counters() for one in found):
-            return math.nan
-        used_s = sum(math.nan if one.cpu_s is None else one.cpu_s for one in found)  # a busy node may not respond
-        if 0 <= used_s - before_s < IDLE_S * IDLE_SHARE * len(nodes):
-            return used_s
-        before_s = used_s
-        time.sleep(IDLE_S)
-    raise BenchmarkError(f"the nodes are still busy, or do not respond, {TIMEOUT_S:g} s after the last request")
+    return total_s(wait_until_idle(lambda: [*map(cpu_time_s, nodes)], IDLE_S))
 
 
 def _peak_rss_mb(node: Node) -> float:
-    """Return a node's peak RSS, or NaN if the system does not report it."""
-    assert node.process is not None
-    with suppress(OSError):
-        if match := re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text()):
-            return int(match[1]) * 1024 / 1e6
-    return math.nan
+    return peak_rss_mb(node) or math.nan
 
 
 def _disk_bytes(folder: Path) -> int:

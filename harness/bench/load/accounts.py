@@ -10,8 +10,10 @@ import http.client
 import json
 import ssl
 import threading
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
 from itertools import count, cycle
 from random import SystemRandom
 from time import perf_counter
@@ -24,9 +26,11 @@ from harness.bench.load.generator import Address
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
 from harness.run.recorded_calls import Caller
 from harness.run.recorder import Value
+from impl.chat.commands import Posted
 from impl.chat.secrets import new_secret
 from impl.cli.options import token
 from impl.client.client import Client
+from impl.http.limits import BATCH_MAX_MESSAGES
 
 CONCURRENCY = 16
 """Setup calls in flight at a time."""
@@ -50,20 +54,32 @@ class Account(NamedTuple):
     password: str
 
 
+@dataclass
+class Sessions:
+    """The users who are logged in at one cluster."""
+
+    are_required: bool = False
+    tokens: dict[int, str] = field(default_factory=dict)  # by user id
+    shared: list[int] = field(default_factory=list)  # the users that any workload may use
+
+
 class Setup:
     """Creates the users, chats and messages that a workload needs. Its methods raise ``BenchmarkError``. It must be
     given at least ``CONCURRENCY`` callers."""
 
-    def __init__(self, callers: Sequence[Caller], run: str, client: Client, accounts: Mapping[int, str]) -> None:
-        """``client`` registers users and logs them in. ``accounts`` has the token of each shared account by user id."""
+    def __init__(self, callers: Sequence[Caller], run: str, client: Client, sessions: Sessions) -> None:
+        """``client`` registers users and logs them in. New logins are added to ``sessions``."""
         self._idle_callers = list(callers)
         self._client = client
         self._registrar = client.in_session(token())  # an administrator's, if registration is closed
         self._run = run
         self._counter = 0
-        self.tokens = dict(accounts)
+        self._sessions = sessions
+        self.usernames: dict[int, str] = {}
+        """The name of each user that this object has logged in."""
+        self.tokens = sessions.tokens
         """The token of each user that has a session."""
-        self._accounts = cycle(self.tokens.copy()) if accounts else None
+        self._accounts = cycle(sessions.shared.copy()) if sessions.are_required else None
 
     async def user(self) -> int:
         """Create a user and return the id. If the cluster requires login, return the next existing account's id."""
@@ -71,11 +87,17 @@ class Setup:
             return next(self._accounts)
         return int((await self._call("create_user", username=f"load-{self._run}{self._counter}"))["user_id"])
 
-    async def logged_in_user(self) -> int:
-        """Create and log in a user, and return the id. If login is required, return the next existing account's id."""
-        if self._accounts is not None:
-            return next(self._accounts)
+    async def shared_accounts(self, number: int) -> list[int]:
+        """Return the ids of this many users who are logged in, and whom other workloads may use too."""
+        shared = self._sessions.shared
+        while len(shared) < number:  # one at a time, so that none starves under the rate limit for logins
+            shared.append(await self.new_account())
+        return shared[:number]
+
+    async def new_account(self) -> int:
+        """Register and log in a user, and return the id."""
         user, account = await self.register()
+        self.usernames[user] = account.username
         try:
             self.tokens[user] = (await self._client.log_in(*account, label="load")).token
         except CLIENT_ERRORS as error:
@@ -98,8 +120,26 @@ class Setup:
     async def join(self, user: int, chat: int) -> None:
         await self._call("join", actor=str(user), chat=str(chat))
 
-    async def send(self, user: int, chat: int, text: str) -> None:
-        await self._call("send", actor=str(user), chat=str(chat), text=text)
+    async def chat_of(self, users: Sequence[int]) -> int:
+        """Create a chat with these members, and return its id."""
+        chat = await self.chat(users[0])
+        await run_concurrently([partial(self.join, user, chat) for user in users[1:]])
+        return chat
+
+    async def send(self, user: int, chat: int, text: str) -> int:
+        """Send a message, and return its sequence number."""
+        return int((await self._call("send", actor=str(user), chat=str(chat), text=text))["seq"])
+
+    async def fill(self, chat: int, users: Sequence[int], texts: Sequence[str]) -> list[int]:
+        """Send the texts in batches, for which the users take turns. Return their sequence numbers, ascending."""
+        seqs = []
+        for user, first in zip(cycle(users), range(0, len(texts), BATCH_MAX_MESSAGES)):
+            batch = [(chat, text) for text in texts[first : first + BATCH_MAX_MESSAGES]]
+            for outcome in await self._client.in_session(self.tokens[user], user).send_many(batch):
+                if not isinstance(outcome, Posted):
+                    raise BenchmarkError(f"cannot send the messages for the load: {outcome}")
+                seqs.append(outcome.seq)
+        return sorted(seqs)
 
     async def _call(self, f: str, **request: str) -> Value:
         self._counter += 1

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import ssl
 import tempfile
+import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,21 +14,25 @@ from urllib.parse import urlsplit
 
 import httpx2
 import msgspec
+import tomli_w
 import trio
 
-from harness.bench.framework import BenchmarkError, python
+from harness.bench.framework import BenchmarkError, InputError, python, run
 from harness.bench.load.generator import Address
 from harness.bench.load.http1 import tls_context
 from harness.chat.cluster import Cluster, Node, prepare_direct
 from harness.cluster.fault_interface import NodeFailed
+from impl.cli.certificates import Authority
 from impl.cli.dev_cluster import node_command
-from impl.client.connections import client_tls_context, open_http
+from impl.client.connections import CA_VARIABLE, client_tls_context, open_http
 from impl.client.operator import NodeApi
 from impl.node.service import NodeStatus
 
 RESPONSE_TIMEOUT_S = 5.0
 
 THIS_RELEASE = tuple(python("-m", "impl"))
+
+CLUSTER_NAME = "load"
 
 
 class Endpoints(NamedTuple):
@@ -56,6 +62,7 @@ class Counters(msgspec.Struct, frozen=True):
     syncs: float | None = None
     commits: float | None = None
     leader_changes: float | None = None
+    peak_rss_mb: float | None = None  # known only if the benchmark has started the node
 
 
 _NAMES = {
@@ -176,26 +183,90 @@ def tmpfs_warning(directory: Path | None, mounts: Path = MOUNTS) -> str:
 
 
 @contextmanager
-def temporary_cluster(
-    count: int, directory: Path | None, *, trust_proxy: bool = False, options: Mapping[str, Any] | None = None
-) -> Iterator[list[str]]:
-    """Run a new cluster on loopback, with its data in ``directory``, until the block ends. Yields the nodes' URLs.
+def temporary_authority(nodes: int) -> Iterator[Authority]:
+    """Create a CA with certificates for this many nodes. This process and its children trust it in the block."""
+    previous = os.environ.get(CA_VARIABLE)
+    with tempfile.TemporaryDirectory(prefix="telegraft-certs-") as folder:
+        authority = Authority(Path(folder), CLUSTER_NAME)
+        for node_id in range(1, nodes + 1):
+            authority.certify(node_id, [])
+        os.environ[CA_VARIABLE] = str(authority.file)
+        try:
+            yield authority
+        finally:
+            del os.environ[CA_VARIABLE]
+            if previous is not None:
+                os.environ[CA_VARIABLE] = previous
 
-    With ``trust_proxy``, the nodes trust ``X-Forwarded-For`` from this machine, and require login. ``options``
-    are further node options.
-    """
-    with tempfile.TemporaryDirectory(prefix="telegraft-load-", dir=directory) as folder:
-        options = {**(options or {}), **({"proxies": ["127.0.0.1"]} if trust_proxy else {})}
-        cluster = prepare_direct(Path(folder), nodes=count, name="load", options=options)
-        with running(cluster):
-            yield list(cluster.client_urls().values())
+
+class Deployment(NamedTuple):
+    """How to run a temporary cluster."""
+
+    nodes: int
+    directory: Path | None  # in which its folder is created
+    program: Sequence[str] = THIS_RELEASE
+    authority: Authority | None = None  # set for TLS with clients and between the nodes
+    options: Mapping[str, Any] = {}  # of every node
+
+
+@contextmanager
+def deployed(deployment: Deployment) -> Iterator[Cluster]:
+    """Run a new cluster on loopback until the block ends, and then delete it. Raises ``BenchmarkError``."""
+    with tempfile.TemporaryDirectory(prefix="telegraft-load-", dir=deployment.directory) as folder:
+        options = dict(deployment.options)
+        cluster = prepare_direct(Path(folder), nodes=deployment.nodes, name=CLUSTER_NAME, options=options)
+        if deployment.authority is not None:
+            _configure_tls(cluster, deployment.authority)
+        for node in cluster.nodes.values():
+            run_telegraft(deployment.program, "init", "--config", node.config_path)
+        with running(cluster, deployment.program):
+            yield cluster
+
+
+@contextmanager
+def temporary_cluster(
+    count: int, directory: Path | None, *, options: Mapping[str, Any] | None = None
+) -> Iterator[list[str]]:
+    """Run a new cluster of this release without TLS until the block ends. Yields the nodes' URLs."""
+    with deployed(Deployment(count, directory, options=options or {})) as cluster:
+        yield list(cluster.client_urls().values())
+
+
+def _configure_tls(cluster: Cluster, authority: Authority) -> None:
+    cluster.tls = client_tls_context()
+    for node_id, node in cluster.nodes.items():
+        config = tomllib.loads(node.config_path.read_text())
+        config["peer_urls"] = {str(peer): url for peer, url in cluster.client_urls().items()}
+        config["peer_ca"] = str(authority.file)
+        config["peer_certificate"] = str(authority.file_of(node_id))
+        config["http_certificate"] = str(authority.file_of(node_id))
+        node.config_path.write_text(tomli_w.dumps(config))
+
+
+def run_telegraft(program: Sequence[str], *arguments: object) -> float:
+    """Run a ``telegraft`` command without the variables that would override its configuration. Return its seconds."""
+    unset = [f"-u{name}" for name in os.environ if name.startswith("TELEGRAFT_")]
+    return run(f"telegraft {arguments[0]}", ["env", *unset, *program, *map(str, arguments)]).seconds
+
+
+def version_of(program: Path) -> str:
+    """Return the version of another installation's ``telegraft`` command. Raises ``BenchmarkError``."""
+    name, _, version = run(str(program), [str(program.absolute()), "--version"]).stdout.partition(" ")
+    if name != "telegraft":
+        raise InputError(f"{program} is not a `telegraft` command: pass bin/telegraft of another environment")
+    return version.strip()
+
+
+def set_program(node: Node, program: Sequence[str]) -> None:
+    """Make the node run this ``telegraft`` command from its next start on."""
+    node.command = [*program, *node_command(node.config_path)[len(THIS_RELEASE) :]]
 
 
 @contextmanager
 def running(cluster: Cluster, program: Sequence[str] = THIS_RELEASE) -> Iterator[list[Node]]:
     """Run the nodes with this ``telegraft`` command until the block ends, and yield them. Raises ``BenchmarkError``."""
     for node in cluster.nodes.values():
-        node.command = [*program, *node_command(node.config_path)[len(THIS_RELEASE) :]]
+        set_program(node, program)
     try:
         trio.run(cluster.start)
         yield [*cluster.nodes.values()]

@@ -1,4 +1,4 @@
-"""The client side of the load generator's protocols: HTTP/1.1, WebSocket and gRPC.
+"""The client side of the load generator's protocols: HTTP/1.1, server-sent events, WebSocket and gRPC.
 
 A codec frames requests that are already encoded, and matches responses to them. It performs no I/O, and implements only
 what a load needs, so that each protocol costs the generator about the same.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import struct
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from harness.bench.load.http1 import message_length
@@ -48,6 +49,51 @@ class Codec:
 
 def _error_kind(status: int) -> str:
     return ERRORS.get(status) or f"refused ({status})"
+
+
+_MESSAGE_EVENT = re.compile(rb'\ndata: {"chat_id":"([0-9]+)","seq":([0-9]+)')
+
+
+class EventStreamCodec(Codec):
+    """A subscriber's event stream, which must deliver each new entry of its chats once and in order."""
+
+    def __init__(self, request: bytes, chats: Iterable[int], lengths: Mapping[int, int]) -> None:
+        """``lengths`` has the last acknowledged sequence number of each chat. The caller keeps it up to date."""
+        super().__init__()
+        self.unsent = request
+        self.is_open = False
+        self.deliveries = 0
+        self.unexpected = 0  # deliveries that were repeated, late, or of another chat
+        self._lengths = lengths
+        self._positions = {chat: lengths[chat] for chat in chats}
+        self._skipped: list[tuple[int, int]] = []
+
+    def receive(self, data: bytes) -> list[tuple[Any, bytes]]:
+        # A node's chunks hold whole events, so their framing can be ignored.
+        events, _, self._received = (self._received + data).rpartition(b"\n\n")
+        self.is_open = self.is_open or b"event: position" in events
+        for chat, seq in _MESSAGE_EVENT.findall(events):
+            self._deliver(int(chat), int(seq))
+        return []
+
+    def _deliver(self, chat: int, seq: int) -> None:
+        position = self._positions.get(chat, seq)
+        if seq <= position:
+            self.unexpected += 1
+            return
+        if seq > position + 1:
+            self._skipped += [(chat, skipped) for skipped in range(position + 1, seq)]
+        self._positions[chat] = seq
+        self.deliveries += 1
+
+    def awaited(self) -> list[tuple[int, int]]:
+        """Return the chat and sequence number of each acknowledged entry that may still arrive."""
+        positions = self._positions.items()
+        return [(chat, seq) for chat, last in positions for seq in range(last + 1, self._lengths[chat] + 1)]
+
+    def missing(self) -> list[tuple[int, int]]:
+        """Return the same for each entry that has not arrived in its turn."""
+        return self._skipped + self.awaited()
 
 
 class WebSocketCodec(Codec):
@@ -120,8 +166,9 @@ class GrpcCodec(Codec):
     unary call has a response message only if it succeeds, so the response to a failed call is returned as empty.
     """
 
-    def __init__(self, host: str, method: str) -> None:
+    def __init__(self, host: str, method: str, *, use_tls: bool = False) -> None:
         super().__init__()
+        self._method_and_scheme = b"\x83\x87" if use_tls else b"\x83\x86"  # POST, and https or http
         self.unsent = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + _frame(_SETTINGS, 0, 0, b"")
         fields = {":path": method, ":authority": host, "content-type": "application/grpc", "te": "trailers"}
         self._headers = b"".join(
@@ -138,7 +185,7 @@ class GrpcCodec(Codec):
         if self._window_bytes < _WINDOW_BYTES // 2:
             self._window_bytes += _WINDOW_BYTES
             self.unsent += _frame(_WINDOW_UPDATE, 0, 0, _WINDOW_BYTES.to_bytes(4))
-        head = _frame(_HEADERS, _END_HEADERS, stream, b"\x83\x86" + self._headers)  # POST, http
+        head = _frame(_HEADERS, _END_HEADERS, stream, self._method_and_scheme + self._headers)
         body = _frame(_DATA, _END_STREAM, stream, len(request).to_bytes(5) + request)
         self.unsent += self._acknowledgments + head + body
         self._acknowledgments = b""

@@ -58,7 +58,12 @@ class FanOutGenerator:
         self.stats = Stats()
 
     def run(
-        self, seconds: float, *, warm_up_s: float = 0.0, on_tick: Callable[[Stats], None] = lambda stats: None
+        self,
+        seconds: float,
+        *,
+        warm_up_s: float = 0.0,
+        on_start: Callable[[], None] = lambda: None,
+        on_tick: Callable[[Stats], None] = lambda stats: None,
     ) -> Stats:
         """Send messages for ``seconds`` after the warm-up, calling ``on_tick`` after each."""
         stats = self.stats
@@ -66,6 +71,8 @@ class FanOutGenerator:
             for client in range(self.clients):
                 stream = self._stream(self.workload.subscribe(client))
                 self._selector.register(stream, selectors.EVENT_READ, SubstringCounter(MESSAGE))
+            on_start()
+            began_cpu_s = process_time()
             warm_until_s = perf_counter() + warm_up_s
             while perf_counter() < warm_until_s:
                 self._send_and_wait()
@@ -79,6 +86,7 @@ class FanOutGenerator:
             stats.seconds = perf_counter() - began_s
             stats.waited = (run_queue_wait_s() - began_waiting_s) / stats.seconds
             stats.busy = (process_time() - began_working_s) / stats.seconds
+            stats.cpu_s = process_time() - began_cpu_s
         except OSError as error:
             stats.errors[f"ended early: {error}"] += 1
         finally:

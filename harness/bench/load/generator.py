@@ -8,9 +8,10 @@ In a *closed loop*, a client sends its next request as soon as it has a response
 a fixed rate, and latency counts from the time a request was due, which avoids coordinated omission. Requests that
 cannot start within ``LATE_S`` are counted but not sent.
 
-Responses count from the end of the warm-up to the end of the run. Requests still in flight then are drained, and count
-only as errors if they get no response. The loop also measures its own utilization, its lag and its run-queue wait;
-``Stats.warning`` reports when these distort the results.
+Successes count from the end of the warm-up to the end of the run, and errors at any time. Requests still in flight are
+then drained, and so are the workload's event streams: a write that a subscriber does not get is an error, not a
+success. The loop also measures its own CPU time, its lag and its run-queue wait; ``Stats.warning`` reports when these
+distort the results.
 """
 
 from __future__ import annotations
@@ -22,10 +23,11 @@ import ssl
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from time import perf_counter
+from time import perf_counter, thread_time
 from typing import Any, ClassVar, NamedTuple, TypeAlias
 
-from harness.bench.load.codecs import Codec
+from harness.bench.framework import BenchmarkError
+from harness.bench.load.codecs import Codec, EventStreamCodec
 from harness.bench.load.http1 import connect_tls, retry_after_s
 from harness.run.machine_load import cpu_times_of
 
@@ -45,7 +47,8 @@ DRAIN_S = 10.0
 """How long to wait for requests in flight after a run. Unanswered ones count as errors, so that a node that starves
 some clients does not look fast."""
 
-RECEIVE_BYTES = 1 << 18
+RECEIVE_BYTES = 1 << 16
+"""Each read allocates this much. For a larger buffer, malloc may need system calls."""
 
 MAX_BUSY = 0.8
 """Above this utilization, the generator limits the throughput."""
@@ -125,6 +128,13 @@ class Workload:
         """Return the protocol state for a new connection to a node; by default for HTTP/1.1."""
         return Codec()
 
+    def new_streams(self) -> list[tuple[int, EventStreamCodec]]:
+        """Return the event streams to keep open during a run, each after its node."""
+        return []
+
+    def note_outcome(self, command: Any, response: bytes | None) -> None:
+        """Take the response to a request that has a ``command``, or None if it did not succeed."""
+
     def next_request(self, client: int) -> RawRequest:
         raise NotImplementedError
 
@@ -157,10 +167,13 @@ class Stats:
     busy: float = 0.0  # fraction of time in which the generator was not waiting
     lag_us: float = 0.0  # mean time that a response waited to be read
     waited: float = 0.0  # fraction of time spent waiting for a CPU
+    cpu_s: float = 0.0  # of the generator, for all ``responses``
+    deliveries: int = 0  # on the workload's event streams
+    undelivered: int = 0  # acknowledged writes that some subscriber did not get
 
     @property
     def per_s(self) -> float:
-        return self.times.count / self.seconds if self.seconds else 0.0
+        return max(self.times.count - self.undelivered, 0) / self.seconds if self.seconds else 0.0
 
     @property
     def warning(self) -> str:
@@ -218,6 +231,7 @@ class Generator:
         self._workload = workload
         shared: dict[int, _Connection] = {}
         self._clients = [_Client(number, shared if workload.shares_connections else {}) for number in range(clients)]
+        self._streams: list[EventStreamCodec] = []
         self._interval_s = 1 / rate if rate else 0.0
         self._timeout_s = timeout_s
         self._on_exchange = on_exchange
@@ -231,13 +245,29 @@ class Generator:
         self.stats = Stats()
 
     def run(
-        self, seconds: float, *, warm_up_s: float = 0.0, on_tick: Callable[[Stats], None] = lambda stats: None
+        self,
+        seconds: float,
+        *,
+        warm_up_s: float = 0.0,
+        on_start: Callable[[], None] = lambda: None,
+        on_tick: Callable[[Stats], None] = lambda stats: None,
     ) -> Stats:
-        """Run the load for ``seconds`` after the warm-up, periodically passing the statistics to ``on_tick``."""
-        began_s = self._due_s = perf_counter()
+        """Run the load for ``seconds`` after the warm-up, periodically passing the statistics to ``on_tick``.
+
+        ``on_start`` is called before the first request is sent, after the TLS handshakes of a closed loop.
+        """
         try:
+            self._subscribe()
+            now_s = self._due_s = perf_counter()
             for client in self._clients:
-                self._next(client, began_s)
+                self._next(client, now_s)
+            on_start()
+            began_cpu_s = thread_time()
+            began_s = perf_counter()
+            self._due_s = began_s + self._interval_s
+            for client in self._clients:
+                client.began_s = began_s
+
             self._loop_until(began_s + warm_up_s, on_tick)
             self._busy_s = self._lag_s = 0.0
             self._reads = 0
@@ -246,17 +276,45 @@ class Generator:
             self._measured_from_s = perf_counter()
             self._loop_until(self._measured_from_s + seconds, on_tick)
             self._finish(perf_counter(), run_queue_wait_s() - waited_s)
-            self._loop_until(perf_counter() + DRAIN_S, on_tick)
-            self._measuring = True  # so that the unanswered requests count
-            for client in self._clients:
-                if client.in_use is not None:
-                    self._abandon(client.in_use, perf_counter(), "no answer")
+
+            self._drain()
+            self.stats.cpu_s = thread_time() - began_cpu_s
         finally:
-            for client in self._clients:
-                for connection in client.connections.values():
-                    connection.socket.close()
+            for key in self._selector.get_map().values():
+                key.data.socket.close()
             self._selector.close()
         return self.stats
+
+    def _subscribe(self) -> None:
+        """Open the workload's event streams, and wait for their first events. Raises ``BenchmarkError``."""
+        for node, stream in self._workload.new_streams():
+            self._streams.append(stream)
+            self._open({}, node, stream)
+
+        def are_open() -> bool:
+            return all(stream.is_open for stream in self._streams)
+
+        self._loop_until(perf_counter() + self._timeout_s, is_done=are_open)
+        if not are_open():
+            raise BenchmarkError(f"a node did not open an event stream within {self._timeout_s:g} s")
+
+    def _drain(self) -> None:
+        """Wait for the outstanding responses and deliveries, and count those that do not come as errors."""
+
+        def is_drained() -> bool:
+            is_waiting = any(client.in_use for client in self._clients)
+            return not is_waiting and not any(stream.awaited() for stream in self._streams)
+
+        self._loop_until(perf_counter() + DRAIN_S, is_done=is_drained)
+        for client in self._clients:
+            if client.in_use is not None:
+                self._abandon(client.in_use, perf_counter(), "no answer")
+
+        missing = [entry for stream in self._streams for entry in stream.missing()]
+        unexpected = sum(stream.unexpected for stream in self._streams)
+        self.stats.errors += Counter({"missing delivery": len(missing), "unexpected delivery": unexpected})
+        self.stats.undelivered = len(set(missing))
+        self.stats.deliveries = sum(stream.deliveries for stream in self._streams)
 
     def _finish(self, now_s: float, waited_s: float) -> None:
         stats = self.stats
@@ -269,21 +327,24 @@ class Generator:
 
     # --- the loop ------------------------------------------------------------------------------------------------
 
-    def _loop_until(self, end_s: float, on_tick: Callable[[Stats], None]) -> None:
-        """Send requests and read responses until ``end_s`` or, once the run is over, until none is in flight."""
+    def _loop_until(
+        self,
+        end_s: float,
+        on_tick: Callable[[Stats], None] = lambda stats: None,
+        is_done: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """Send requests and read responses until ``end_s``, or until ``is_done`` returns True."""
         select = self._selector.select
         stats = self.stats
         woke_s = perf_counter()
         tick_s = woke_s + TICK_S
-        while woke_s < end_s:
+        while woke_s < end_s and not is_done():
             if woke_s >= tick_s:
                 tick_s = woke_s + TICK_S
                 self._tick(woke_s)
                 if self._measuring:
                     stats.over_time.append((woke_s - self._measured_from_s, stats.times.count))
                     on_tick(stats)
-                if self._draining and not any(client.in_use for client in self._clients):
-                    return
 
             if self._interval_s and not self._draining:
                 self._start_due(woke_s)
@@ -340,11 +401,12 @@ class Generator:
         stats = self.stats
         is_success = self._workload.is_success(response)
         stats.responses += 1
-        if self._measuring:
-            if is_success:
-                stats.times.record(int((now_s - client.began_s) * 1e6))
-            else:
-                stats.errors[codec.error_kind(response)] += 1
+        if not is_success:
+            stats.errors[codec.error_kind(response)] += 1
+        elif self._measuring:
+            stats.times.record(int((now_s - client.began_s) * 1e6))
+        if client.command is not None:
+            self._workload.note_outcome(client.command, response if is_success else None)
         if self._on_exchange is not None:
             self._on_exchange(Exchange(client.number, client.command, client.began_s, now_s, response))
         if is_success:
@@ -377,7 +439,10 @@ class Generator:
     def _start(self, client: _Client, began_s: float) -> None:
         node, data, client.command = self._workload.next_request(client.number)
         client.began_s = began_s
-        client.in_use = connection = client.connections.get(node) or self._open(client, node)
+        connection = client.connections.get(node)
+        if connection is None:
+            connection = self._open(client.connections, node, self._workload.new_codec(node))
+        client.in_use = connection
         connection.has_sent = False
         connection.codec.send(data, client)
         if not connection.holds_requests:
@@ -403,7 +468,7 @@ class Generator:
 
     # --- connections ---------------------------------------------------------------------------------------------
 
-    def _open(self, client: _Client, node: int) -> _Connection:
+    def _open(self, pool: dict[int, _Connection], node: int, codec: Codec) -> _Connection:
         family, address = self._addresses[node]
         if self._tls is None:
             sock = socket.socket(family, socket.SOCK_STREAM)
@@ -411,8 +476,7 @@ class Generator:
             sock = connect_tls(self._tls, self._hosts[node], family, address)
         sock.setblocking(False)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        codec = self._workload.new_codec(node)
-        connection = client.connections[node] = _Connection(client.connections, node, sock, codec)
+        connection = pool[node] = _Connection(pool, node, sock, codec)
         if self._tls is None:
             with contextlib.suppress(OSError):  # in progress; a failure shows on the first send
                 sock.connect(address)
@@ -429,8 +493,9 @@ class Generator:
         self._close(connection)
         for client in connection.codec.waiting.values():
             client.in_use = None
-            if self._measuring:
-                self.stats.errors[error_kind] += 1
+            self.stats.errors[error_kind] += 1
+            if client.command is not None:
+                self._workload.note_outcome(client.command, None)
             if self._on_exchange is not None:
                 exchange = Exchange(client.number, client.command, client.began_s, now_s, b"", connection.has_sent)
                 self._on_exchange(exchange)

@@ -73,28 +73,27 @@ HANDSHAKE_S = 5.0
 
 
 class NonBlockingTlsSocket(ssl.SSLSocket):
-    """A TLS socket that raises a plain socket's errors and buffers no data that a selector would miss."""
+    """A TLS socket that raises a plain socket's errors. A read must have room for a record of 16 KiB, because a
+    selector would not report the rest."""
 
     def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
         try:
-            data = super().recv(buflen, flags)
-            while self.pending():
-                data += super().recv(buflen, flags)
+            return self.read(buflen)
         except ssl.SSLWantReadError as error:
             raise BlockingIOError from error
-        return data
 
     def send(self, data: Any, flags: int = 0) -> int:
         try:
-            return super().send(data, flags)
+            return self.write(data)
         except ssl.SSLWantWriteError as error:
             raise BlockingIOError from error
 
 
-def tls_context() -> ssl.SSLContext:
-    """Return the generator's TLS context. Raises ``CertificateUnusable``."""
+def tls_context(protocol: str = "http/1.1") -> ssl.SSLContext:
+    """Return the generator's TLS context for an ALPN protocol. Raises ``CertificateUnusable``."""
     context = client_tls_context()
     context.sslsocket_class = NonBlockingTlsSocket
+    context.set_alpn_protocols([protocol])
     return context
 
 
@@ -103,6 +102,7 @@ def connect_tls(tls: ssl.SSLContext, host: str, family: socket.AddressFamily, ad
     sock = socket.socket(family, socket.SOCK_STREAM)
     try:
         sock.settimeout(HANDSHAKE_S)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         sock.connect(address)
         return tls.wrap_socket(sock, server_hostname=host)
     except OSError:

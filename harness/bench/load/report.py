@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from harness.bench.framework import TEXT_COLUMNS, Table, format_number
-from harness.bench.load.results import Load, LoadRun, Report, Row
+from harness.bench.framework import TEXT_COLUMNS, Table, figure_table, format_number
+from harness.bench.load import targets
+from harness.bench.load.results import LoadRun, Report, Row, load_label, workload_label
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped, plural
 from linearizability.report.html_document import Column, document, note, section, stylesheet
@@ -15,27 +16,29 @@ from linearizability.report.line_plot import Axis, Line, figure, linear_axis, lo
 PERCENTILES = ((0.0, "0"), (0.5, "50%"), (0.9, "90%"), (0.99, "99%"), (0.999, "99.9%"), (0.9999, "99.99%"))
 """The ticks of the latency plot's x axis."""
 
-MAX_SLOWDOWN, ALLOWED_P99_MS = 3, 100.0
-"""The target beside a noisy neighbor: a p99 within this factor of the quiet one, or within this time."""
-
 
 def results_table(report: Report) -> Table:
     """Return the medians of each load, with the verdict, warnings and derived costs as notes."""
     latencies = ("p50 ms", "p90", "p99", "p99.9")
-    cpu_times = ("leader µs", "follower µs")
+    cpu_times = ("leader µs", "follower µs", "generator µs", "left ms")
     headings = ("workload", "clients", "per second", *latencies, *cpu_times, "errors")
-    rows = []
-    for row in report.rows:
-        times = row.p50_ms, row.p90_ms, row.p99_ms, row.p999_ms, row.leader_cpu_us, row.follower_cpu_us
-        errors = row.errors | ({"not sent in time": row.late} if row.late else {})
-        listed = ", ".join(f"{count:,} {kind}" for kind, count in errors.items())
-        rows.append([workload_label(row), str(row.clients), f"{row.per_s:,.0f}", *map(format_number, times), listed])
+    rows = [_cells(row, workload_label(row)) for row in report.rows]
+    for system, own in report.others.items():
+        rows += [_cells(row, f"{workload_label(row)} ({system})") for row in own]
+
     notes = [f"{load_label(row)}: {row.doubt}." for row in report.rows if row.doubt]
     notes += token_costs(report.rows) + login_costs(report.rows)
-    notes += [disturbance(row, row.quiet_p99_ms) for row in report.rows if row.quiet_p99_ms is not None]
     if report.check is not None:
         notes.insert(0, f"The history of a short load is {report.check.verdict}: {report.check.reason}.")
     return Table(headings, rows, notes)
+
+
+def _cells(row: Row, label: str) -> list[str]:
+    latencies = row.p50_ms, row.p90_ms, row.p99_ms, row.p999_ms
+    cpu_times = row.leader_cpu_us, row.follower_cpu_us, row.generator_cpu_us, row.leftover_ms
+    errors = row.errors | ({"not sent in time": row.late} if row.late else {})
+    listed = ", ".join(f"{count:,} {kind}" for kind, count in errors.items())
+    return [label, str(row.clients), f"{row.per_s:,.0f}", *map(format_number, latencies + cpu_times), listed]
 
 
 def token_costs(rows: Sequence[Row]) -> list[str]:
@@ -62,18 +65,6 @@ def login_costs(rows: Sequence[Row]) -> list[str]:
     ]
 
 
-def disturbance(row: Row, quiet_p99_ms: float) -> str:
-    """Describe the effect of the noisy neighbor on the other user, and whether it is within the target."""
-    target_ms = max(MAX_SLOWDOWN * quiet_p99_ms, ALLOWED_P99_MS)
-    errors = sum(row.errors.values()) + row.late
-    is_met = row.p99_ms <= target_ms and not errors and not row.leader_changes
-    return (
-        f"{load_label(row)}: the other user's p99 is {format_number(row.p99_ms)} ms, and {format_number(quiet_p99_ms)} "
-        f"ms when quiet, with {plural(errors, 'error')} and {plural(round(row.leader_changes), 'leader change')}. The "
-        f"target is at most {format_number(target_ms)} ms, with neither: {'met' if is_met else 'NOT MET'}."
-    )
-
-
 def comparison_table(before: Report, after: Report) -> Table:
     """Return the loads that both reports contain, side by side."""
     earlier = {(row.workload, row.clients, row.rate): row for row in before.rows}
@@ -91,16 +82,6 @@ def comparison_table(before: Report, after: Report) -> Table:
     return Table(("workload", "clients", *headings), rows, warnings[:1])
 
 
-def workload_label(load: Row | Load) -> str:
-    """Return a label such as ``send`` or ``send at 100/s``."""
-    return f"{load.workload} at {load.rate:g}/s" if load.rate else load.workload
-
-
-def load_label(load: Row | Load) -> str:
-    """Return a label such as ``send, 16 clients``."""
-    return f"{workload_label(load)}, {plural(load.clients, 'client')}"
-
-
 def render(report: Report) -> str:
     """Return the HTML page: the medians of all runs, and plots and node usage of each load's median run."""
     median_runs = []
@@ -108,6 +89,8 @@ def render(report: Report) -> str:
         runs = sorted((run for run in report.runs if run.step == load), key=lambda run: run.per_s)
         median_runs.append(runs[len(runs) // 2])
     main = section("results", "Results", _html(results_table(report)))
+    if figures := targets.figures(report.systems):
+        main += section("targets", "Targets", _html(figure_table(figures)))
     for heading in dict.fromkeys(workload_label(run.step) for run in median_runs):
         plots = _plots([run for run in median_runs if workload_label(run.step) == heading and run.per_s])
         main += section("load-" + heading.partition(" ")[0], heading, f'<div class="figures">{plots}</div>')
@@ -120,8 +103,9 @@ def render(report: Report) -> str:
 
 def _html(table: Table) -> str:
     columns = [Column(heading, "" if heading in TEXT_COLUMNS else "n") for heading in table.headings]
-    notes = "".join(f'<p class="warning">{escaped(text)}</p>' for text in table.notes)
-    return html_document.table(columns, [list(map(str, row)) for row in table.rows]) + notes
+    notes = "".join(f'<p class="warning">{escaped(text)}</p>' for text in table.notes if text)
+    rows = [[str(cell).replace("\n ", ";") for cell in row] for row in table.rows]  # a figure has two lines
+    return html_document.table(columns, rows) + notes
 
 
 def _nodes_table(runs: Sequence[LoadRun]) -> Table:

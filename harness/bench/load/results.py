@@ -5,8 +5,9 @@ None stands for a counter that a node did not report.
 
 from __future__ import annotations
 
+import os
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
@@ -18,9 +19,16 @@ from harness.bench.framework import InputError
 from harness.bench.load.cluster import Counters
 from harness.bench.load.generator import Stats
 from harness.run.checker_process import HistoryCheck
+from linearizability.report.formatting import plural
 
 FORMAT = 1
 
+MAIN_SYSTEM = "telegraft"
+WITHOUT_TLS = "without TLS"
+"""The names of the cluster that a report is about, and of an equal one without TLS."""
+
+BASELINE = "baseline"
+"""The name of a cluster of another installation, before its version."""
 
 SAVED_QUANTILES = (0.0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9995, 0.9999, 1.0)
 """The latency quantiles that are saved for each run."""
@@ -41,7 +49,7 @@ class Load(msgspec.Struct, frozen=True):
 
 
 class NodeUsage(msgspec.Struct, frozen=True):
-    """The resources that one node used from the first request of a run to the last."""
+    """The resources that one node used from the first request of a run until it was idle again."""
 
     node_id: int
     leads: bool
@@ -49,6 +57,7 @@ class NodeUsage(msgspec.Struct, frozen=True):
     cpu_share: float | None = None  # of one core
     memory_mb: float | None = None
     syncs_per_commit: float | None = None
+    peak_rss_mb: float | None = None  # since the node started
 
 
 class LoadRun(msgspec.Struct, frozen=True):
@@ -62,7 +71,7 @@ class LoadRun(msgspec.Struct, frozen=True):
     p99_ms: float
     p999_ms: float
     max_ms: float
-    errors: dict[str, int]  # by kind, from the end of the warm-up on
+    errors: dict[str, int]  # by kind, including the warm-up
     late: int  # requests not sent because all clients were waiting
     leader_changes: float | None
     generator_busy: float  # fraction of time
@@ -74,6 +83,10 @@ class LoadRun(msgspec.Struct, frozen=True):
     over_time: list[tuple[float, float]]  # (seconds, throughput since the previous sample)
     log_ins_ms: list[float] = []  # durations of the background logins
     quiet_p99_ms: float | None = None  # of the same load without the noisy neighbor
+    generator_cpu_us: float | None = None  # per response
+    leftover_ms: float | None = None  # CPU time of all nodes after the last response, until they were idle
+    net_per_s: float | None = None  # as if the run had lasted until that work was done
+    deliveries: int = 0  # to the subscribers of ``team``
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -96,6 +109,15 @@ class Row(msgspec.Struct, frozen=True):
     log_in_ms: float | None = None  # median duration of the background logins
     quiet_p99_ms: float | None = None  # median p99 without the noisy neighbor
     leader_changes: float = 0
+    cluster_cpu_us: float | None = None  # of all nodes
+    generator_cpu_us: float | None = None
+    leftover_ms: float | None = None
+    net_per_s: float | None = None
+    peak_rss_mb: float | None = None  # the highest of any node
+
+    @property
+    def load(self) -> Load:
+        return Load(self.workload, self.clients, self.rate)
 
 
 def summarize_run(
@@ -104,11 +126,15 @@ def summarize_run(
     per_request: int,
     elapsed_s: float,
     nodes: Sequence[tuple[int, bool, Counters, Counters]],
+    *,
     logins_s: Sequence[float] = (),
     quiet: Stats | None = None,
+    leftover_s: float | None = None,
 ) -> LoadRun:
     """Summarize a run. ``nodes`` has each node's id, whether it leads, and its counters before and after the run."""
     times = stats.times
+    cores = min(len(nodes), os.cpu_count() or 1)  # for the leftover work, which each node does on one thread
+    overtime_s = leftover_s / cores if leftover_s else 0.0
     changes = [_increase(before.leader_changes, after.leader_changes) for _, _, before, after in nodes]
     return LoadRun(
         step=load,
@@ -131,6 +157,10 @@ def summarize_run(
         over_time=_throughput(stats.over_time, per_request),
         log_ins_ms=[round(taken_s * 1000, 1) for taken_s in logins_s],
         quiet_p99_ms=None if quiet is None else _ms(quiet.times.percentile(0.99)),
+        generator_cpu_us=round(stats.cpu_s / stats.responses * 1e6, 1) if stats.responses else None,
+        leftover_ms=None if leftover_s is None else round(leftover_s * 1000, 1),
+        net_per_s=round(stats.per_s * per_request * elapsed_s / (elapsed_s + overtime_s), 1),
+        deliveries=stats.deliveries,
     )
 
 
@@ -147,6 +177,7 @@ def _node_usage(
         cpu_share=None if cpu_s is None else round(cpu_s / elapsed_s, 3),
         memory_mb=None if after.memory_bytes is None else round(after.memory_bytes / 1e6, 1),
         syncs_per_commit=round(syncs / commits, 3) if syncs is not None and commits else None,
+        peak_rss_mb=after.peak_rss_mb,
     )
 
 
@@ -175,6 +206,12 @@ def summarize_loads(runs: Sequence[LoadRun]) -> list[Row]:
     for run in runs:
         by_load.setdefault(run.step, []).append(run)
     return [_row(load, repetitions) for load, repetitions in by_load.items()]
+
+
+def summarize_systems(runs: Sequence[tuple[str, LoadRun]]) -> dict[str, list[Row]]:
+    """Return the rows of each system by its name. ``runs`` has each run after the name of its system."""
+    systems = dict.fromkeys(name for name, _ in runs)
+    return {system: summarize_loads([run for name, run in runs if name == system]) for system in systems}
 
 
 def _median_if_known(values: Iterable[float | None]) -> float | None:
@@ -206,7 +243,27 @@ def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
         log_in_ms=_median_if_known(log_ins_ms),
         quiet_p99_ms=_median_if_known(run.quiet_p99_ms for run in runs),
         leader_changes=sum(run.leader_changes or 0 for run in runs),
+        cluster_cpu_us=_median_if_known(map(_cluster_cpu_us, runs)),
+        generator_cpu_us=_median_if_known(run.generator_cpu_us for run in runs),
+        leftover_ms=_median_if_known(run.leftover_ms for run in runs),
+        net_per_s=_median_if_known(run.net_per_s for run in runs),
+        peak_rss_mb=max((node.peak_rss_mb for node in nodes if node.peak_rss_mb), default=None),
     )
+
+
+def _cluster_cpu_us(run: LoadRun) -> float | None:
+    known = [node.cpu_us for node in run.nodes if node.cpu_us is not None]
+    return sum(known) if len(known) == len(run.nodes) else None
+
+
+def workload_label(load: Row | Load) -> str:
+    """Return a label such as ``send`` or ``send at 100/s``."""
+    return f"{load.workload} at {load.rate:g}/s" if load.rate else load.workload
+
+
+def load_label(load: Row | Load) -> str:
+    """Return a label such as ``send, 16 clients``."""
+    return f"{workload_label(load)}, {plural(load.clients, 'client')}"
 
 
 class Report(msgspec.Struct, frozen=True):
@@ -218,11 +275,31 @@ class Report(msgspec.Struct, frozen=True):
     rows: list[Row]
     runs: list[LoadRun]
     check: HistoryCheck | None = None  # of the history that ``--check`` recorded
+    others: dict[str, list[Row]] = {}  # of the clusters that took turns with this one, by name
+
+    @property
+    def systems(self) -> dict[str, list[Row]]:
+        return {MAIN_SYSTEM: self.rows, **self.others}
 
 
-def make_report(cluster: Sequence[str], runs: Sequence[LoadRun], check: HistoryCheck | None = None) -> Report:
+def make_report(
+    cluster: Sequence[str],
+    runs: Sequence[LoadRun],
+    check: HistoryCheck | None = None,
+    others: Mapping[str, list[Row]] | None = None,
+) -> Report:
     """Return a report of these runs, with the current time."""
-    return Report(FORMAT, datetime.now(UTC), list(cluster), summarize_loads(runs), list(runs), check)
+    rows = summarize_loads(runs)
+    return Report(FORMAT, datetime.now(UTC), list(cluster), rows, list(runs), check, dict(others or {}))
+
+
+def report_of_turns(
+    cluster: Sequence[str], turns: Sequence[tuple[str, LoadRun]], check: HistoryCheck | None = None
+) -> Report:
+    """Return a report of the runs of several systems, each of which follows the name of its system."""
+    others = summarize_systems(turns)
+    del others[MAIN_SYSTEM]
+    return make_report(cluster, [run for name, run in turns if name == MAIN_SYSTEM], check, others)
 
 
 def read_report(file: Path) -> Report:

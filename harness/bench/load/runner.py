@@ -2,43 +2,47 @@
 
 Each round runs every load on every system in turn, so a temporary slowdown of the machine affects all of them. Node
 counters are read between loads, so that reading them does not disturb a measurement.
+
+Clusters that the benchmark has started are suspended during the turns of the others. A turn begins and ends with idle
+nodes, and the work that a load leaves behind, such as indexing, is charged to that load.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import product
 from pathlib import Path
-from time import perf_counter, perf_counter_ns
-from typing import NamedTuple, TypeAlias
+from time import perf_counter_ns
+from typing import TypeAlias
 
 import trio
 
 from harness.bench.load import noisy_neighbor
 from harness.bench.load.accounts import (
-    ACCOUNTS,
     CALL_TIMEOUT_S,
     CONCURRENCY,
+    Sessions,
     Setup,
     background_logins,
     run_concurrently,
 )
-from harness.bench.load.cluster import Endpoints, discover, fetch_counters
+from harness.bench.load.cluster import Endpoints, discover
 from harness.bench.load.fan_out import FanOutGenerator
-from harness.bench.load.generator import Exchange, Generator, Stats, Workload
+from harness.bench.load.generator import Exchange, Generator, Stats
 from harness.bench.load.http1 import message_body
 from harness.bench.load.results import Load, LoadRun, summarize_run
+from harness.bench.load.systems import Meter, System
 from harness.bench.load.workloads import (
-    WORKLOADS,
     FanOut,
     NoisyNeighbor,
     RandomReadsAndSends,
     SendDuringLogins,
     new_run_id,
 )
+from harness.bench.processes import suspended
 from harness.chat.oracle.history_records import REQUESTS, reply_record
 from harness.chat.workloads.client_calls import ServiceCaller, failed
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
@@ -54,37 +58,6 @@ Progress: TypeAlias = Callable[[str, Load, Stats], None]
 """Called during a run, with the system, the load, and the measurements so far."""
 
 
-class System(NamedTuple):
-    """A cluster to benchmark. ``endpoints`` returns its nodes and current leader, and ``workloads`` has the workloads
-    that it supports, by name."""
-
-    name: str
-    endpoints: Callable[[], Endpoints]
-    workloads: Mapping[str, Workload]
-
-
-def telegraft_system(urls: Sequence[str], loads: Sequence[Load]) -> System:
-    """Discover a Telegraft cluster, and create the users and chats that the loads need. Raises ``BenchmarkError``."""
-    endpoints = trio.run(discover, urls)
-    workloads = trio.run(_prepare_workloads, endpoints, loads)
-    return System("telegraft", lambda: trio.run(discover, list(endpoints.urls.values())), workloads)
-
-
-async def _prepare_workloads(endpoints: Endpoints, loads: Sequence[Load]) -> Mapping[str, Workload]:
-    workloads: dict[str, Workload] = {}
-    async with Client(endpoints.urls, timeout_s=CALL_TIMEOUT_S, attempt_timeout_s=CALL_TIMEOUT_S) as client:
-        lanes = [ServiceCaller(client, {})] * CONCURRENCY
-        shared = Setup(lanes, new_run_id(), client, {})
-        if endpoints.needs_sessions:
-            await run_concurrently([shared.logged_in_user] * ACCOUNTS)
-        for name in dict.fromkeys(load.workload for load in loads):
-            run = new_run_id()
-            workload = workloads[name] = WORKLOADS[name](endpoints, run)
-            clients = max(load.clients for load in loads if load.workload == name)
-            await workload.prepare(Setup(lanes, run, client, shared.tokens), clients)
-    return workloads
-
-
 def run_loads(
     systems: Sequence[System],
     loads: Sequence[Load],
@@ -95,20 +68,27 @@ def run_loads(
     progress: Progress = lambda system, load, stats: None,
 ) -> Iterator[tuple[str, LoadRun]]:
     """Yield each run as it finishes, with its system's name. Raises ``BenchmarkError``."""
-    for _, load, system in product(range(rounds), loads, systems):
-        if load.workload in system.workloads:
+    nodes = [node for system in systems for node in system.nodes]
+    with suspended(nodes):
+        for _, load, system in product(range(rounds), loads, systems):
+            if load.workload not in system.workloads:
+                continue
+            for node in nodes:
+                if node in system.nodes:
+                    node.resume()
+                else:
+                    node.pause()
             yield system.name, run_load(system, load, seconds, warm_up_s, progress)
 
 
 def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progress: Progress) -> LoadRun:
     """Run one load once on one system."""
+    system.before_run(load, warm_up_s + seconds)
     endpoints = system.endpoints()
     workload = system.workloads[load.workload]
     workload.leader = endpoints.leader
     open_file_limit(load.clients * len(endpoints.ids) + RESERVED_FILES)
-    use_tls = endpoints.tls is not None
-    before = [fetch_counters(address, use_tls=use_tls) for address in endpoints.addresses]
-    began_s = perf_counter()
+    meter = Meter(system, endpoints)
 
     quiet = None
     background: AbstractContextManager[list[float] | None] = nullcontext()
@@ -129,13 +109,12 @@ def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progr
         background = background_logins(endpoints.addresses[endpoints.leader], workload.account, endpoints.tls)
 
     with background as logins_s:
-        stats = generator.run(seconds, warm_up_s=warm_up_s, on_tick=lambda stats: progress(system.name, load, stats))
-    elapsed_s = perf_counter() - began_s
-
-    after = [fetch_counters(address, use_tls=use_tls) for address in endpoints.addresses]
-    leads = [number == endpoints.leader for number in range(len(endpoints.ids))]
-    nodes = list(zip(endpoints.ids, leads, before, after, strict=True))
-    return summarize_run(load, stats, per_request, elapsed_s, nodes, logins_s=logins_s or (), quiet=quiet)
+        on_tick = partial(progress, system.name, load)
+        stats = generator.run(seconds, warm_up_s=warm_up_s, on_start=meter.start, on_tick=on_tick)
+    elapsed_s, leftover_s, nodes = meter.stop()
+    return summarize_run(
+        load, stats, per_request, elapsed_s, nodes, logins_s=logins_s or (), quiet=quiet, leftover_s=leftover_s
+    )
 
 
 # --- the checked load (--check) -----------------------------------------------------------------------------------
@@ -176,7 +155,9 @@ def run_checked_load(urls: Sequence[str], history: Path, seconds: float = CHECKE
         workload = RandomReadsAndSends(endpoints, run := new_run_id())
         trio.run(_set_up, endpoints, recorder, workload, run)
         exchanges: list[Exchange] = []
-        Generator(endpoints.addresses, workload, CHECKED_CLIENTS, on_exchange=exchanges.append).run(seconds)
+        Generator(endpoints.addresses, workload, CHECKED_CLIENTS, on_exchange=exchanges.append, tls=endpoints.tls).run(
+            seconds
+        )
         record_exchanges(exchanges, recorder, clocks)
         trio.run(_read_everything, endpoints, recorder, workload)
         recorder.end()
@@ -219,7 +200,7 @@ def completion_of(exchange: Exchange) -> Completion:
 
 async def _set_up(endpoints: Endpoints, recorder: Recorder, workload: RandomReadsAndSends, run: str) -> None:
     async with Client(endpoints.urls) as client:
-        await workload.prepare(Setup(_recorded_callers(client, recorder), run, client, {}), CHECKED_CLIENTS)
+        await workload.prepare(Setup(_recorded_callers(client, recorder), run, client, Sessions()), CHECKED_CLIENTS)
 
 
 async def _read_everything(endpoints: Endpoints, recorder: Recorder, workload: RandomReadsAndSends) -> None:

@@ -7,8 +7,10 @@ others, responds before its memory-mapped journal is synced, and has no lineariz
 
 from __future__ import annotations
 
+import math
 import os
 import secrets
+import ssl
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -20,13 +22,19 @@ from pathlib import Path
 import msgspec
 import trio
 
-from harness.bench.framework import BenchmarkError, InputError, Table, format_number, python
-from harness.bench.load.cluster import Endpoints, fetch, temporary_cluster
+from harness.bench.framework import BenchmarkError, InputError, python
+from harness.bench.load.cluster import (
+    Deployment,
+    Endpoints,
+    fetch,
+    temporary_authority,
+)
 from harness.bench.load.codecs import Codec, GrpcCodec
 from harness.bench.load.generator import Address, RawRequest, Workload
-from harness.bench.load.http1 import encode_http
-from harness.bench.load.results import Load, LoadRun, Row, summarize_loads
-from harness.bench.load.runner import System, telegraft_system
+from harness.bench.load.http1 import encode_http, tls_context
+from harness.bench.load.results import MAIN_SYSTEM, Load, LoadRun, Row, summarize_systems
+from harness.bench.load.systems import System, baseline_system, temporary_system
+from harness.bench.load.targets import throughput_ratio
 from harness.bench.load.workloads import PAGE, TEXT
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.node import HOST, SupervisedNode
@@ -34,16 +42,9 @@ from harness.cluster.ports import free_ports
 from harness.systems.adapters import executables
 from harness.systems.adapters.etcd import Etcd
 from harness.systems.system import Site
+from impl.cli.certificates import Authority
 
 NODES = 3
-
-TARGETS = {
-    Load("send", 1): 1.0,
-    **{Load("send", clients): 1.5 for clients in (16, 64, 256)},
-    Load("send-one-connection", 64): 2.0,
-    Load("read", 64): 2.0,
-}
-"""The least that Telegraft's throughput should be, divided by etcd's."""
 
 OPTIONS = {"user_writes_per_s": 1_000_000}
 """etcd has no rate limit, so Telegraft's is raised until one user cannot reach it. It is still computed."""
@@ -63,12 +64,19 @@ POLL_S = 0.1
 
 
 @contextmanager
-def _supervise(nodes: Sequence[SupervisedNode], endpoints: Callable[[], Endpoints]) -> Iterator[Endpoints]:
-    """Run the nodes until the block ends, and yield their endpoints once they have a leader."""
+def _supervise(
+    name: str,
+    nodes: Sequence[SupervisedNode],
+    endpoints: Callable[[], Endpoints],
+    workloads: Mapping[str, Callable[[Endpoints], Workload]],
+) -> Iterator[System]:
+    """Run the nodes until the block ends, and yield them as a system once they have a leader."""
     try:
         for node in nodes:
             trio.run(node.start)
-        yield _wait_for_leader(nodes, endpoints)
+        current = partial(_wait_for_leader, nodes, endpoints)
+        first = current()
+        yield System(name, current, {load: workload(first) for load, workload in workloads.items()}, nodes)
     except NodeFailed as error:
         raise BenchmarkError(str(error)) from error
     finally:
@@ -95,8 +103,11 @@ def find_etcd() -> str:
     raise InputError(ETCD_HINT)
 
 
-def running_etcd(program: str, directory: Path) -> AbstractContextManager[Endpoints]:
-    """Run an etcd cluster with its data in ``directory`` until the block ends. Raises ``BenchmarkError``."""
+def running_etcd(program: str, directory: Path, authority: Authority | None = None) -> AbstractContextManager[System]:
+    """Run an etcd cluster with its data in ``directory`` until the block ends. Raises ``BenchmarkError``.
+
+    With ``authority``, it uses TLS as Telegraft does: with clients, and with mutual authentication between the nodes.
+    """
     sites: dict[int, Site] = {}
     ports = iter(free_ports(2 * NODES))
     for node in range(1, NODES + 1):
@@ -105,11 +116,18 @@ def running_etcd(program: str, directory: Path) -> AbstractContextManager[Endpoi
 
     def commands(site: Site) -> list[list[str]]:
         ((_, *options),) = Etcd().commands(site)
+        if authority is not None:
+            options = [option.replace("http://", "https://") for option in options]
+            for name in ("cert-file", "key-file", "peer-cert-file", "peer-key-file"):
+                options.append(f"--{name}={authority.file_of(site.node)}")
+            options += [f"--peer-trusted-ca-file={authority.file}", "--peer-client-cert-auth=true"]
         unset = [f"-u{name}" for name in os.environ if name.startswith("ETCD_")]  # meant for another etcd
         return [["env", *unset, program, *options, f"--initial-cluster-token={directory.name}", "--log-level=error"]]
 
     nodes = [SupervisedNode(site.node, site.log, partial(commands, site)) for site in sites.values()]
-    return _supervise(nodes, lambda: etcd_endpoints([(HOST, site.bind["client"]) for site in sites.values()]))
+    addresses = [(HOST, site.bind["client"]) for site in sites.values()]
+    tls = None if authority is None else tls_context("h2")
+    return _supervise("etcd", nodes, partial(etcd_endpoints, addresses, tls), ETCD_WORKLOADS)
 
 
 class _Header(msgspec.Struct):
@@ -121,15 +139,17 @@ class _Status(msgspec.Struct):
     leader: str = "0"
 
 
-def etcd_endpoints(addresses: Sequence[Address]) -> Endpoints:
+def etcd_endpoints(addresses: Sequence[Address], tls: ssl.SSLContext | None = None) -> Endpoints:
     """Return the nodes and their current leader. Raise ``BenchmarkError`` if a node is down or none leads."""
     try:
-        responses = [fetch(address, "POST", "/v3/maintenance/status", b"{}") for address in addresses]
+        responses = [
+            fetch(address, "POST", "/v3/maintenance/status", b"{}", use_tls=tls is not None) for address in addresses
+        ]
         states = [msgspec.json.decode(response, type=_Status) for response in responses]
         leader = [state.header.member_id for state in states].index(states[0].leader)
     except (msgspec.MsgspecError, ValueError) as error:
         raise BenchmarkError(f"etcd is not ready: {error}") from error
-    return Endpoints(tuple(range(1, len(addresses) + 1)), tuple(addresses), leader)
+    return Endpoints(tuple(range(1, len(addresses) + 1)), tuple(addresses), leader, tls)
 
 
 def _field(number: int, value: bytes) -> bytes:
@@ -145,11 +165,12 @@ class EtcdPut(Workload):
     def __init__(self, endpoints: Endpoints) -> None:
         self._hosts = endpoints.hosts
         self._run = secrets.token_hex(4).encode()
+        self._use_tls = endpoints.tls is not None
         self._puts = 0
         self._value = _field(2, TEXT.encode())
 
     def new_codec(self, node: int) -> Codec:
-        return GrpcCodec(self._hosts[node], self.method)
+        return GrpcCodec(self._hosts[node], self.method, use_tls=self._use_tls)
 
     def put(self, node: int) -> RawRequest:
         """Return a request that stores a value under a new key."""
@@ -184,9 +205,10 @@ class EtcdRange(EtcdPut):
     def __init__(self, endpoints: Endpoints) -> None:
         super().__init__(endpoints)
         self._range = _field(1, self._run + b"/") + _field(2, self._run + b"0") + b"\x18%c" % PAGE  # "0" follows "/"
+        leader = endpoints.addresses[endpoints.leader]
         for number in range(PAGE):
             put = {"key": b"%b/%012d" % (self._run, number), "value": TEXT.encode()}  # bytes are encoded as base64
-            fetch(endpoints.addresses[endpoints.leader], "POST", "/v3/kv/put", msgspec.json.encode(put))
+            fetch(leader, "POST", "/v3/kv/put", msgspec.json.encode(put), use_tls=self._use_tls)
 
     def next_request(self, client: int) -> RawRequest:
         return RawRequest(self.leader, self._range)
@@ -209,7 +231,7 @@ def has_pysyncobj() -> bool:
     return find_spec("pysyncobj") is not None
 
 
-def running_pysyncobj(directory: Path) -> AbstractContextManager[Endpoints]:
+def running_pysyncobj(directory: Path) -> AbstractContextManager[System]:
     """Run a PySyncObj cluster with its journals in ``directory`` until the block ends. Raises ``BenchmarkError``."""
     ports = free_ports(2 * NODES)
     addresses = [(HOST, port) for port in ports[:NODES]]
@@ -222,7 +244,7 @@ def running_pysyncobj(directory: Path) -> AbstractContextManager[Endpoints]:
         return [python("-m", "harness.bench.load.pysyncobj_node", str(ports[node - 1]), journal, own, *others)]
 
     nodes = [SupervisedNode(n, directory / f"pysyncobj-{n}.log", partial(commands, n)) for n in range(1, NODES + 1)]
-    return _supervise(nodes, lambda: pysyncobj_endpoints(addresses))
+    return _supervise("pysyncobj", nodes, partial(pysyncobj_endpoints, addresses), {"send": PySyncObjPut})
 
 
 def pysyncobj_endpoints(addresses: Sequence[Address]) -> Endpoints:
@@ -251,73 +273,79 @@ class SystemResult(msgspec.Struct, frozen=True):
     p50_ms: float
     p99_ms: float
     errors: int
+    net_per_s: float | None
+    cluster_cpu_us: float | None
+    generator_cpu_us: float | None
+    leftover_ms: float | None
+    peak_rss_mb: float | None
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """The results of one load on all systems. ``ratio`` is Telegraft's throughput divided by etcd's."""
+    """The results of one load on all systems. ``ratio`` is Telegraft's net throughput divided by etcd's."""
 
     workload: str
     clients: int
     ours: SystemResult
     etcd: SystemResult
-    ratio: float | None
+    ratio: float | None  # None after errors or a leader change
     pysyncobj: SystemResult | None  # if it is installed and supports the workload
     doubt: str
     bound: float | None = None  # the target for ``ratio``, if the load has one
+    system: str = MAIN_SYSTEM  # the installation of Telegraft that ``ours`` is about
 
 
 @contextmanager
-def running_systems(program: str, loads: Sequence[Load], directory: Path | None) -> Iterator[list[System]]:
-    """Run a cluster of each system, prepared for the loads, until the block ends. ``program`` is etcd's path."""
+def running_systems(
+    etcd: str, loads: Sequence[Load], directory: Path | None, *, use_tls: bool, baseline: Path | None
+) -> Iterator[list[System]]:
+    """Run a cluster of each system, prepared for the loads, until the block ends. ``etcd`` is that program's path."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="telegraft-peers-", dir=directory)))
-        ours = telegraft_system(stack.enter_context(temporary_cluster(NODES, folder, options=OPTIONS)), loads)
-        endpoints = stack.enter_context(running_etcd(program, folder))
-        names = {load.workload for load in loads}
-        workloads = {name: ETCD_WORKLOADS[name](endpoints) for name in names}
-        systems = [ours, System("etcd", lambda: etcd_endpoints(endpoints.addresses), workloads)]
-        if has_pysyncobj() and "send" in names:
-            third = stack.enter_context(running_pysyncobj(folder))
-            workloads = {"send": PySyncObjPut(third)}
-            systems.append(System("pysyncobj", lambda: pysyncobj_endpoints(third.addresses), workloads))
+        authority = stack.enter_context(temporary_authority(NODES)) if use_tls else None
+        deployment = Deployment(NODES, folder, authority=authority, options=OPTIONS)
+        systems = [stack.enter_context(temporary_system(MAIN_SYSTEM, deployment, loads))]
+        systems.append(stack.enter_context(running_etcd(etcd, folder, authority)))
+        if baseline is not None:
+            systems.append(stack.enter_context(baseline_system(baseline, deployment, loads)))
+        if has_pysyncobj() and not use_tls and any(load.workload == "send" for load in loads):
+            systems.append(stack.enter_context(running_pysyncobj(folder)))
         yield systems
 
 
 def compare(runs: Sequence[tuple[str, LoadRun]]) -> list[Comparison]:
-    """Return one row per load, with each system's medians."""
-    ours, theirs, others = (
-        summarize_loads([run for name, run in runs if name == system]) for system in ("telegraft", "etcd", "pysyncobj")
-    )
-    third = {(row.workload, row.clients): _result(row) for row in others}
-    return [
-        Comparison(
-            workload=our.workload,
-            clients=our.clients,
-            ours=_result(our),
-            etcd=_result(their),
-            ratio=round(our.per_s / their.per_s, 2) if their.per_s else None,
-            pysyncobj=third.get((our.workload, our.clients)),
-            doubt=our.doubt or their.doubt,
-            bound=TARGETS.get(Load(our.workload, our.clients)),
-        )
-        for our, their in zip(ours, theirs, strict=True)
-    ]
+    """Return one row per load and installation of Telegraft, with each system's medians."""
+    systems = summarize_systems(runs)
+    etcd = systems.pop("etcd")
+    pysyncobj = {row.load: _result(row) for row in systems.pop("pysyncobj", ())}
+    comparisons = []
+    for system, rows in systems.items():
+        for ours, theirs in zip(rows, etcd, strict=True):
+            figure = throughput_ratio(ours, theirs, "etcd")
+            has_failed = math.isnan(figure.value)
+            comparison = Comparison(
+                workload=ours.workload,
+                clients=ours.clients,
+                ours=_result(ours),
+                etcd=_result(theirs),
+                ratio=None if has_failed else round(figure.value, 2),
+                pysyncobj=pysyncobj.get(ours.load),
+                doubt=figure.detail if has_failed else ours.doubt or theirs.doubt,
+                bound=figure.target,
+                system=system,
+            )
+            comparisons.append(comparison)
+    return comparisons
 
 
 def _result(row: Row) -> SystemResult:
-    return SystemResult(row.per_s, row.p50_ms, row.p99_ms, sum(row.errors.values()))
-
-
-def peers_table(rows: Sequence[Comparison]) -> Table:
-    headings = ("workload", "clients", "ours/s", "p50 ms", "p99", "etcd/s", "p50 ms", "p99", "ratio", "target")
-    lines = []
-    for row in rows:
-        sides = {"ours": row.ours, "etcd": row.etcd}
-        cells = [row.workload, str(row.clients)]
-        for side in sides.values():
-            cells += [f"{side.per_s:,.0f}", format_number(side.p50_ms), format_number(side.p99_ms)]
-        errors = ", ".join(f"{side.errors:,} ({name})" for name, side in sides.items() if side.errors)
-        cells += [format_number(row.ratio), f"{row.bound:.1f}" if row.bound else ""]
-        lines.append([*cells, f"{row.pysyncobj.per_s:,.0f}" if row.pysyncobj else "", errors])
-    warnings = [f"{row.workload}, {row.clients} clients: {row.doubt}." for row in rows if row.doubt]
-    return Table((*headings, "PySyncObj/s", "errors"), lines, warnings)
+    return SystemResult(
+        per_s=row.per_s,
+        p50_ms=row.p50_ms,
+        p99_ms=row.p99_ms,
+        errors=sum(row.errors.values()),
+        net_per_s=row.net_per_s,
+        cluster_cpu_us=row.cluster_cpu_us,
+        generator_cpu_us=row.generator_cpu_us,
+        leftover_ms=row.leftover_ms,
+        peak_rss_mb=row.peak_rss_mb,
+    )

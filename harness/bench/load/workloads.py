@@ -1,15 +1,15 @@
-"""The chat workloads of ``telegraft bench load``. To add one, write its class and register it in ``WORKLOADS``."""
+"""The chat workloads of ``telegraft bench load``. To add one, write its class and list it in ``registry``."""
 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import cache, partial
 from itertools import cycle
 from random import Random
 from typing import ClassVar
 
-from harness.bench.load.accounts import Account, Setup, run_concurrently
+from harness.bench.load.accounts import ACCOUNTS, Account, Setup, run_concurrently
 from harness.bench.load.cluster import Endpoints
 from harness.bench.load.codecs import Codec, WebSocketCodec
 from harness.bench.load.generator import RawRequest, Workload
@@ -30,9 +30,6 @@ PAGE = 10
 
 USERS = 20
 """Writes rotate among this many users, to stay under the rate limit ``user_writes_per_s``."""
-
-USERS_IN_SESSION = 5
-"""Fewer users if they log in, because a node allows a burst of only 50 logins per address."""
 
 CHATS = 500
 CHATS_PER_USER = 5
@@ -120,14 +117,20 @@ class RequestTemplates:
 class ChatWorkload(Workload):
     """A workload on the chat service."""
 
+    needs_tls: ClassVar[bool] = False  # whether a temporary cluster for it must use TLS
+
     def __init__(self, endpoints: Endpoints, run: str) -> None:
         self.leader = endpoints.leader
+        self._endpoints = endpoints
         self._nodes = len(endpoints.ids)
         self._requests = RequestTemplates(endpoints.hosts, run)
 
     async def prepare(self, setup: Setup, clients: int) -> None:
         """Create the users and chats for this many clients."""
         raise NotImplementedError
+
+    async def before_run(self, setup: Setup, clients: int, seconds: float) -> None:
+        """Provide what one run uses up."""
 
     def _follower(self, client: int) -> int:
         """Return the client's node among those that do not lead, learners included; the leader if there are none."""
@@ -140,8 +143,7 @@ class _OneChat(ChatWorkload):
     async def prepare(self, setup: Setup, clients: int) -> None:
         users = await self._new_users(setup)
         self._requests.tokens = setup.tokens
-        self._chat = await setup.chat(users[0])
-        await run_concurrently([partial(setup.join, user, self._chat) for user in users[1:]])
+        self._chat = await setup.chat_of(users)
         self._users = cycle(users)
         for _ in range(PAGE):
             await setup.send(users[0], self._chat, TEXT)
@@ -163,7 +165,7 @@ class SendWithToken(SendToLeader):
     """A workload in which logged-in users send messages, which shows the cost of token authentication."""
 
     async def _new_users(self, setup: Setup) -> list[int]:
-        return await run_concurrently([setup.logged_in_user] * USERS_IN_SESSION)
+        return await setup.shared_accounts(ACCOUNTS)
 
 
 class SendDuringLogins(SendToLeader):
@@ -335,26 +337,3 @@ class NoisyNeighbor(ChatWorkload):
         if self._count % 2:
             return self._requests.send(self.leader, self._user, self._chat, TEXT)
         return self._requests.read(self.leader, self._user, self._chat, PAGE)
-
-
-WITH_LOGINS = "send-beside-log-ins"
-
-WORKLOADS: Mapping[str, Callable[[Endpoints, str], ChatWorkload]] = {
-    "send": SendToLeader,
-    "send-token": SendWithToken,
-    WITH_LOGINS: SendDuringLogins,
-    "send-anywhere": SendAnywhere,
-    "send-follower": SendThroughFollower,
-    "send-one-connection": SendOnWebSocket,
-    "read": Read,
-    "read-follower": ReadAtFollower,
-    "mixed": Mixed,
-    "batch": Batch,
-    "large": SendLarge,
-    "listen": FanOut,
-    "listen-follower": FollowerFanOut,
-    "listen-to-many": BatchFanOut,
-    "many-chats": ManyChats,
-    "noisy-neighbor": NoisyNeighbor,
-    "original": RandomReadsAndSends,
-}

@@ -9,7 +9,6 @@ import pytest
 
 from harness.bench import growth
 from harness.bench.framework import BenchmarkError
-from harness.bench.load.cluster import Counters
 
 
 @pytest.mark.parametrize(
@@ -39,20 +38,8 @@ def test_a_fill_sends_distinct_messages_up_to_the_size_or_the_deadline(monkeypat
     assert 1001 < population.sent == len(sent) <= 1001 + growth.CONNECTIONS * growth.BATCH
 
 
-def test_a_node_that_does_not_respond_is_not_idle(monkeypatch):
-    samples = iter([None, None, 5.0, None, 7.0, 7.0])
-    monkeypatch.setattr(growth, "fetch_counters", lambda _: Counters(cpu_s=next(samples, None)))
-    monkeypatch.setattr(growth, "IDLE_S", 0.001)
-    nodes = [SimpleNamespace(http=None)]
-    assert growth._cpu_s_once_idle(nodes) == 7.0
-    monkeypatch.setattr(growth, "TIMEOUT_S", 0.01)
-    with pytest.raises(BenchmarkError, match="do not respond"):
-        growth._cpu_s_once_idle(nodes)
-
-
-def test_unavailable_measurement_is_not_reported_as_zero(monkeypatch):
-    monkeypatch.setattr(growth, "fetch_counters", lambda _: Counters(commits=1))
-    node = SimpleNamespace(http=None, process=SimpleNamespace(pid=0))
+def test_unavailable_measurement_is_not_reported_as_zero():
+    node = SimpleNamespace(processes=[SimpleNamespace(pid=1 << 23)])  # above any process id
     assert math.isnan(growth._cpu_s_once_idle([node]))
     assert math.isnan(growth._peak_rss_mb(node))
 

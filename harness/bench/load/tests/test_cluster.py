@@ -22,12 +22,13 @@ from harness.bench.load.cluster import (
 )
 from harness.bench.load.generator import Stats
 from harness.bench.load.noisy_neighbor import Noise
+from harness.bench.load.registry import WORKLOADS
 from harness.bench.load.results import Load, NodeUsage, summarize_loads, summarize_run
 from harness.bench.load.runner import (
     run_checked_load,
     run_loads,
-    telegraft_system,
 )
+from harness.bench.load.systems import telegraft_system
 from harness.bench.tests.small_server import answer, served
 from harness.run.checker_process import check_history
 from impl.chat import commands
@@ -115,6 +116,9 @@ def test_an_invalid_url_is_refused(url):
         (["--workload", "send,sned"], "unknown workload 'sned'; expected one of send, "),
         (["--clients", "1,,2"], "such as 1,16,64"),
         (["--clients", "0"], "such as 1,16,64"),
+        (["--workload", "send:many"], "such as 1,16,64"),
+        (["--workload", "team", "--tls-cost"], "always use TLS"),
+        (["--cluster", "http://127.0.0.1:1", "--tls"], "start their own clusters"),
         (["--directory", "/nowhere"], "is not a folder"),
     ],
 )
@@ -146,7 +150,7 @@ def test_a_checked_load_whose_nodes_fail_is_unknown(monkeypatch):
     def fail(*arguments, **options):
         raise OSError("node 1 has exited")
 
-    monkeypatch.setattr("harness.bench.load.cluster.temporary_cluster", fail)
+    monkeypatch.setattr("harness.bench.load.cluster.deployed", fail)
     result = runner.invoke(bench_app, ["load", "--check"])
     assert (result.exit_code, "node 1 has exited" in result.output) == (3, True)
 
@@ -177,10 +181,11 @@ def answers(address, asks, codec):
 def test_every_workload_succeeds_on_a_real_node(tmp_path, monkeypatch):
     monkeypatch.setattr(workloads, "CHATS", 3)
     monkeypatch.setattr(workloads, "PAGE", 2)
+    monkeypatch.setattr(workloads, "ACCOUNTS", 2)
     monkeypatch.setattr(workloads, "PAGE_MAX_ITEMS", 5)
     monkeypatch.setattr(workloads.NoisyNeighbor, "chats", 3)
     history = tmp_path / "history.jsonl"
-    loads = [Load(name, 2) for name in workloads.WORKLOADS]
+    loads = [Load(name, 2) for name, workload in WORKLOADS.items() if not workload.needs_tls]  # see test_team
     with temporary_cluster(1, tmp_path) as urls:
         judgement = run_checked_load(urls, history, seconds=0.2)
         system = telegraft_system(urls, loads)

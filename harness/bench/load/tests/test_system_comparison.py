@@ -13,7 +13,6 @@ from harness.bench.load import system_comparison
 from harness.bench.load.generator import Stats
 from harness.bench.load.results import Load, summarize_run
 from harness.bench.load.runner import (
-    System,
     run_loads,
 )
 from harness.bench.tests import small_etcd
@@ -34,10 +33,9 @@ def program(tmp_path):
 def test_etcd_is_loaded_and_ends_with_the_block(program, tmp_path, monkeypatch):
     monkeypatch.setenv("ETCD_NAME", "another")  # of another etcd on this machine
     loads = [Load(name, 2) for name in system_comparison.ETCD_WORKLOADS]
-    with system_comparison.running_etcd(program, tmp_path) as endpoints:
+    with system_comparison.running_etcd(program, tmp_path) as system:
+        endpoints = system.endpoints()
         assert endpoints.leader == 1
-        made = {name: workload(endpoints) for name, workload in system_comparison.ETCD_WORKLOADS.items()}
-        system = System("etcd", lambda: system_comparison.etcd_endpoints(endpoints.addresses), made)
         runs = [run for _, run in run_loads([system], loads, seconds=0.2, warm_up_s=0.0, rounds=1)]
     for run in runs:
         assert run.errors == {}
@@ -98,12 +96,8 @@ def replicated(change):
 def test_pysyncobj_is_loaded_and_compared_where_it_can_be(tmp_path, monkeypatch):
     (tmp_path / "pysyncobj.py").write_text(PYSYNCOBJ)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))  # of the nodes
-    with system_comparison.running_pysyncobj(tmp_path) as endpoints:
-        system = System(
-            "pysyncobj",
-            lambda: system_comparison.pysyncobj_endpoints(endpoints.addresses),
-            {"send": system_comparison.PySyncObjPut(endpoints)},
-        )
+    with system_comparison.running_pysyncobj(tmp_path) as system:
+        endpoints = system.endpoints()
         loads = [Load("send", 2), Load("read", 2)]
         found = list(run_loads([system], loads, seconds=0.2, warm_up_s=0.0, rounds=1))
     assert [(name, run.step.workload, run.errors) for name, run in found] == [("pysyncobj", "send", {})]

@@ -9,8 +9,8 @@ from harness.bench.load import workloads
 from harness.bench.load.results import Load
 from harness.bench.load.runner import (
     run_loads,
-    telegraft_system,
 )
+from harness.bench.load.systems import telegraft_system
 from harness.chat.cluster import prepare_direct
 from impl.cli.dev_cluster import node_command
 from impl.client.client import Client

@@ -1,0 +1,174 @@
+"""The clusters that loads run on, and the accounting of their resources during a turn."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
+from functools import partial
+from pathlib import Path
+from time import perf_counter
+from typing import NamedTuple
+
+import trio
+from msgspec.structs import replace
+
+from harness.bench.framework import BenchmarkError
+from harness.bench.load.accounts import ACCOUNTS, CALL_TIMEOUT_S, CONCURRENCY, Sessions, Setup, run_concurrently
+from harness.bench.load.cluster import Counters, Deployment, Endpoints, deployed, discover, fetch_counters, version_of
+from harness.bench.load.generator import Workload
+from harness.bench.load.registry import WORKLOADS
+from harness.bench.load.results import BASELINE, MAIN_SYSTEM, Load
+from harness.bench.load.workloads import ChatWorkload, new_run_id
+from harness.bench.processes import cpu_time_s, peak_rss_mb, total_s, wait_until_idle
+from harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
+from harness.cluster.node import SupervisedNode
+from impl.client.client import Client
+
+IDLE_S = 0.12
+"""How long nodes must be idle around a turn: longer than etcd delays a commit of its database."""
+
+_client = partial(Client, timeout_s=CALL_TIMEOUT_S, attempt_timeout_s=CALL_TIMEOUT_S)
+
+
+class System(NamedTuple):
+    """A cluster to benchmark."""
+
+    name: str
+    endpoints: Callable[[], Endpoints]  # returns its nodes and their current leader
+    workloads: Mapping[str, Workload]  # those that it supports, by name
+    nodes: Sequence[SupervisedNode] = ()  # in the order of their ids, if the benchmark has started them
+    before_run: Callable[[Load, float], None] = lambda load, seconds: None
+    flush: Callable[[], None] = lambda: None  # makes the nodes do the work that they have postponed
+
+
+def telegraft_system(
+    urls: Sequence[str], loads: Sequence[Load], name: str = MAIN_SYSTEM, nodes: Sequence[SupervisedNode] = ()
+) -> System:
+    """Discover a Telegraft cluster, and create the users and chats that the loads need. Raises ``BenchmarkError``."""
+    endpoints = trio.run(discover, urls)
+    chat = _ChatData(endpoints)
+    trio.run(chat.prepare, loads)
+    return System(
+        name,
+        partial(trio.run, discover, list(endpoints.urls.values())),
+        chat.workloads,
+        nodes,
+        before_run=partial(trio.run, chat.before_run),
+        flush=partial(trio.run, chat.flush),
+    )
+
+
+@contextmanager
+def temporary_system(name: str, deployment: Deployment, loads: Sequence[Load]) -> Iterator[System]:
+    """Run a new Telegraft cluster, prepared for the loads, until the block ends. Raises ``BenchmarkError``."""
+    with deployed(deployment) as cluster:
+        yield telegraft_system(list(cluster.client_urls().values()), loads, name, list(cluster.nodes.values()))
+
+
+def baseline_system(program: Path, deployment: Deployment, loads: Sequence[Load]) -> AbstractContextManager[System]:
+    """Do the same with the ``telegraft`` command of another installation."""
+    deployment = deployment._replace(program=[str(program.absolute())])
+    return temporary_system(f"{BASELINE} {version_of(program)}", deployment, loads)
+
+
+class _ChatData:
+    """The users and chats of all workloads on one Telegraft cluster."""
+
+    def __init__(self, endpoints: Endpoints) -> None:
+        self._endpoints = endpoints
+        self._sessions = Sessions()
+        self.workloads: dict[str, ChatWorkload] = {}
+
+    async def prepare(self, loads: Sequence[Load]) -> None:
+        if self._endpoints.needs_sessions:
+            async with self._setup() as setup:
+                await setup.shared_accounts(ACCOUNTS)
+            self._sessions.are_required = True
+
+        async with self._setup() as setup:
+            self._searcher = await setup.user()
+            for name in dict.fromkeys(load.workload for load in loads):
+                workload = self.workloads[name] = WORKLOADS[name](self._endpoints, new_run_id())
+                await workload.prepare(setup, max(load.clients for load in loads if load.workload == name))
+
+    async def before_run(self, load: Load, seconds: float) -> None:
+        async with self._setup() as setup:
+            await self.workloads[load.workload].before_run(setup, load.clients, seconds)
+
+    async def flush(self) -> None:
+        """Search at every node, which must first apply, commit and index all messages."""
+        token = self._sessions.tokens.get(self._searcher, "")
+
+        async def search(url: str) -> None:
+            async with _client([url], follow_leader=False) as client:
+                try:
+                    await client.in_session(token, self._searcher).search("absent")
+                except CLIENT_ERRORS as error:
+                    raise BenchmarkError(f"{url} has not indexed the messages of the load: {error}") from error
+
+        await run_concurrently([partial(search, url) for url in self._endpoints.urls.values()])
+
+    @asynccontextmanager
+    async def _setup(self) -> AsyncIterator[Setup]:
+        async with _client(self._endpoints.urls) as client:
+            yield Setup([ServiceCaller(client, {})] * CONCURRENCY, new_run_id(), client, self._sessions)
+
+
+class Usage(NamedTuple):
+    """What a system used in one turn."""
+
+    elapsed_s: float
+    leftover_s: float | None  # CPU time after the last response
+    nodes: list[tuple[int, bool, Counters, Counters]]  # the id, whether it leads, and its counters before and after
+
+
+class Meter:
+    """Measures a system's resources in one turn. Of a cluster that runs elsewhere, it knows only the metrics."""
+
+    def __init__(self, system: System, endpoints: Endpoints) -> None:
+        """Wait until the system is idle. Raises ``BenchmarkError``."""
+        if system.nodes and len(system.nodes) != len(endpoints.ids):
+            raise BenchmarkError(f"{system.name}: a node does not respond")
+        self._system = system
+        self._endpoints = endpoints
+        self._settle()
+        self._before = self._fetch_counters()
+        self.start()
+
+    def start(self) -> None:
+        """Count time from now on."""
+        self._began_cpu_s = self._cpu_times_s()
+        self._began_s = perf_counter()
+
+    def stop(self) -> Usage:
+        """Wait until the system is idle again, and return what it has used. Raises ``BenchmarkError``."""
+        elapsed_s = perf_counter() - self._began_s
+        ended_cpu_s = self._cpu_times_s()
+        idle_cpu_s = self._settle()
+        before = self._before
+        after = self._fetch_counters()
+
+        leftover_s = None
+        if idle_cpu_s and None not in idle_cpu_s:
+            leftover_s = total_s(idle_cpu_s) - total_s(ended_cpu_s)
+            for number, node in enumerate(self._system.nodes):
+                before[number] = replace(before[number], cpu_s=self._began_cpu_s[number])
+                after[number] = replace(after[number], cpu_s=idle_cpu_s[number], peak_rss_mb=peak_rss_mb(node))
+
+        ids = self._endpoints.ids
+        leads = [number == self._endpoints.leader for number in range(len(ids))]
+        return Usage(elapsed_s, leftover_s, list(zip(ids, leads, before, after, strict=True)))
+
+    def _settle(self) -> Sequence[float | None]:
+        """Have the nodes finish their background work, and return their CPU times."""
+        if not self._system.nodes:
+            return []
+        self._system.flush()
+        return wait_until_idle(self._cpu_times_s, IDLE_S)
+
+    def _cpu_times_s(self) -> list[float | None]:
+        return [cpu_time_s(node) for node in self._system.nodes]
+
+    def _fetch_counters(self) -> list[Counters]:
+        use_tls = self._endpoints.tls is not None
+        return [fetch_counters(address, use_tls=use_tls) for address in self._endpoints.addresses]

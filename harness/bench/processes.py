@@ -1,0 +1,75 @@
+"""Measures the processes of a cluster under load, waits for their background work, and suspends them."""
+
+from __future__ import annotations
+
+import math
+import re
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from harness.bench.framework import BenchmarkError
+from harness.cluster.node import SupervisedNode
+
+IDLE_SHARE = 0.1
+"""Nodes are idle while they use on average less than this share of a core."""
+
+BUSY_TIMEOUT_S = 900.0
+"""How long nodes may stay busy without requests."""
+
+
+def cpu_time_s(node: SupervisedNode) -> float | None:
+    """Return the CPU time of all threads of a node, or None if the system does not report it.
+
+    Unlike the node's metrics, this costs the node nothing, and is not rounded to 10 ms.
+    """
+    if sys.platform == "linux":
+        clock = ~node.processes[0].pid << 3 | 2  # as clock_getcpuclockid(3), which Python lacks
+        with suppress(OSError):
+            return time.clock_gettime(clock)
+    return None
+
+
+def peak_rss_mb(node: SupervisedNode) -> float | None:
+    """Return a node's peak RSS, or None if the system does not report it."""
+    with suppress(OSError):
+        if match := re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{node.processes[0].pid}/status").read_text()):
+            return int(match[1]) * 1024 / 1e6
+    return None
+
+
+def wait_until_idle(read_cpu_s: Callable[[], Sequence[float | None]], idle_s: float) -> Sequence[float | None]:
+    """Wait until the nodes have been idle for ``idle_s``, and return their CPU times from before that period.
+
+    If a CPU time is unknown, return at once. Raises ``BenchmarkError``.
+    """
+    deadline_s = time.monotonic() + BUSY_TIMEOUT_S
+    before = read_cpu_s()
+    while None not in before:
+        time.sleep(idle_s)
+        after = read_cpu_s()
+        if total_s(after) - total_s(before) < idle_s * IDLE_SHARE * len(before):
+            break
+        if time.monotonic() > deadline_s:
+            raise BenchmarkError(f"the nodes are still busy {BUSY_TIMEOUT_S:g} s after the last request")
+        before = after
+    return before
+
+
+def total_s(times_s: Sequence[float | None]) -> float:
+    """Return the sum of these times, or NaN if one is unknown."""
+    return sum(math.nan if time_s is None else time_s for time_s in times_s)
+
+
+@contextmanager
+def suspended(nodes: Sequence[SupervisedNode]) -> Iterator[None]:
+    """Keep the nodes from running until the block ends, so that none of their timers disturbs a measurement."""
+    try:
+        for node in nodes:
+            node.pause()
+        yield
+    finally:
+        for node in nodes:
+            node.resume()
