@@ -8,7 +8,7 @@ import typer
 from typer.core import TyperGroup
 
 from harness.bench.cli import CheckPart
-from harness.bench.load.workloads import WORKLOADS
+from harness.bench.load.registry import WORKLOADS
 from harness.tools.reference.commands import contexts
 from impl.cli.help import help_page
 

@@ -10,7 +10,7 @@ from harness.bench.load.cluster import (
 )
 from harness.bench.load.generator import Generator
 from harness.bench.load.results import Load
-from harness.bench.load.runner import (
+from harness.bench.load.systems import (
     telegraft_system,
 )
 from harness.chat.cluster import prepare_direct
