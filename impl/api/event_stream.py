@@ -6,15 +6,17 @@ first message. Idle streams get a keep-alive comment, which also detects disconn
 
 Each write is one chunk of whole events, because some clients deliver an unchunked body only when their buffer is full.
 HTTP/1.0 has no chunks, so there the body ends with the connection.
+
+Resuming the connection's task costs as much as a write. So while that task is idle, the dispatcher's task writes a few
+messages itself. The connection's task does all that may wait or take long, such as finishing a partial write.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
 from typing import Final
-
-import trio
 
 from impl.api import schemas
 from impl.chat.commands import Message
@@ -22,11 +24,18 @@ from impl.chat.subscriptions.subscriber import ChatPresence, Ended, Gap, SharedM
 from impl.http.responses import CHUNKED_LINE, LAST_CHUNK, chunk
 from impl.http.stream import ClientStream
 from impl.node.service import NotDone
+from impl.runtime.event_loop import current_time
 
 MEDIA_TYPE: Final = "text/event-stream"
 
 RETRY_MS: Final = 1000
 """The reconnection delay for browsers."""
+
+MAX_DIRECT_MESSAGES: Final = 4
+"""The most messages that the dispatcher's task writes to one client. It bounds a step, even with the longest texts."""
+
+PRESENCE_CACHE_SIZE: Final = 128
+"""Size of the cache of encoded presence updates, which a chat's subscribers share. Each takes up to 12 KB."""
 
 KEEP_ALIVE: Final = b":\n\n"
 
@@ -43,15 +52,17 @@ class EventStream:
         self._subscriber = subscriber
         epoch = {"epoch": str(subscriber.epoch)} if subscriber.epoch else {}
         self._preamble = b"retry: %d\n%b%b" % (RETRY_MS, _event("position", position, epoch), _encoded(first))
+        self._is_idle = False  # the connection's task waits, and everything read so far is written
+        self._is_flushed = True  # the kernel has taken all direct writes
 
     async def run(self, stream: ClientStream, head: bytes) -> None:
         """Send the HTTP response ``head``, then events until the client disconnects or the subscription ends. Raises
         ``trio.BrokenResourceError``."""
         subscriber = self._subscriber
-        subscriber.wake = stream.wake
         is_chunked = CHUNKED_LINE in head
         framed = chunk if is_chunked else bytes
         ending = LAST_CHUNK if is_chunked else b""
+        subscriber.wake = partial(self._write_or_wake, stream, framed)
 
         try:
             await stream.send(head + framed(self._preamble))
@@ -59,7 +70,7 @@ class EventStream:
                 subscriber.is_readable
                 or subscriber.presence_updates
                 or subscriber.has_invitation_news
-                or await stream.pause()  # waits to be woken; False once the client has disconnected
+                or await self._pause(stream)
             ):
                 events = await subscriber.read()
                 notices = b""
@@ -76,12 +87,40 @@ class EventStream:
                     await stream.send(framed(KEEP_ALIVE))
                 else:
                     continue
-                subscriber.last_write_at = trio.current_time()
+                subscriber.last_write_at = current_time()
         except (Ended, NotDone) as end:
             ending = framed(_event("end", subscriber.position, {"reason": end.reason})) + ending
         finally:
             subscriber.close()
         await stream.send(ending)
+
+    async def _pause(self, stream: ClientStream) -> bool:
+        """Allow direct writes until this task is needed. Return False if the client has disconnected."""
+        self._is_idle = True
+        is_connected = await stream.pause()
+        self._is_idle = False
+
+        if not self._is_flushed:
+            await stream.flush()
+            self._is_flushed = True
+            self._subscriber.last_write_at = current_time()
+        return is_connected
+
+    def _write_or_wake(self, stream: ClientStream, framed: Callable[[bytes], bytes]) -> None:
+        """Write the new messages without waiting, and wake the connection's task if that leaves anything to do."""
+        if not self._is_idle:
+            return  # the task looks for news before it pauses
+
+        subscriber = self._subscriber
+        has_notices = subscriber.presence_updates or subscriber.has_invitation_news
+        if not has_notices and (events := subscriber.read_all_now(MAX_DIRECT_MESSAGES)):
+            self._is_flushed = stream.send_now(framed(_encoded(events)))
+            if self._is_flushed:
+                subscriber.last_write_at = current_time()
+                return
+
+        self._is_idle = False
+        stream.wake()
 
 
 def _encoded(events: Sequence[SharedMessage] | Gap) -> bytes:
@@ -90,6 +129,7 @@ def _encoded(events: Sequence[SharedMessage] | Gap) -> bytes:
     return b"".join([event.encoded(_message) for event in events])
 
 
+@lru_cache(PRESENCE_CACHE_SIZE)
 def encode_presence(presence: ChatPresence) -> bytes:
     """Encode as JSON the ids of the users who are currently present in a chat and of those who are typing."""
     here = b",".join([b'"%d"' % user_id for user_id in presence.here])

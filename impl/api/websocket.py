@@ -18,6 +18,7 @@ import base64
 import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 from typing import Any, Final, cast
 
@@ -35,6 +36,7 @@ from impl.http.problems import Problem
 from impl.http.stream import ClientStream
 from impl.http.websocket_frames import ServerFrames
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.runtime.event_loop import Waiter, current_time, next_turn
 
 _GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
@@ -59,7 +61,8 @@ class WebSocket:
         self._text = ""  # the incomplete message so far
         self._batch: list[schemas.NewMessages] = []  # received and not yet executed
         self._batch_messages = 0
-        self._write_lock = trio.Lock()  # serializes writes
+        self._is_writing = False
+        self._other_writer = Waiter[bool]()  # the task that waits until the other one has written
 
     async def run(self, stream: ClientStream, head: bytes) -> None:
         """Serve the client until it disconnects or the subscription ends. Raises ``trio.BrokenResourceError``."""
@@ -80,10 +83,20 @@ class WebSocket:
 
     async def _write(self, stream: ClientStream, frames: bytes | bytearray, *, is_last: bool = False) -> None:
         """Write encoded frames, unless a close frame was written before."""
-        async with self._write_lock:
+        if self._is_writing:
+            await self._other_writer.outcome()
+        self._is_writing = True
+        try:
             if not self._is_closed:
                 self._is_closed = is_last
                 await stream.send(bytes(frames))
+        finally:
+            # A waiting task gets the next turn, so that neither can starve the other.
+            self._is_writing = self._other_writer.task is not None
+            if self._is_writing:
+                other_writer = self._other_writer
+                self._other_writer = Waiter()
+                other_writer.wake(True)
 
     async def _write_texts(self, stream: ClientStream, *texts: bytes) -> None:
         await self._write(stream, b"".join(map(self._frames.text, texts)))
@@ -130,7 +143,7 @@ class WebSocket:
         elif frame.opcode is Opcode.CLOSE:  # the reply repeats the code and the reason
             code, reason = cast("tuple[CloseReason, str]", frame.payload)
             raise ParseFailed(reason, code)
-        await trio.lowlevel.checkpoint()  # one read may hold thousands of frames
+        await next_turn()  # one read may hold thousands of frames
 
     async def _take_request(self, stream: ClientStream, text: str) -> None:
         """Add a frame's messages to the batch, or grant its credits, or respond that it is invalid."""
@@ -139,12 +152,13 @@ class WebSocket:
         except ValidationError as error:
             await self._execute_batch(stream)  # first, because responses come in the order of the frames
             await self._write_texts(stream, _frame_problem(error).body())
+            await next_turn()  # one read may hold thousands of frames
             return
 
         if isinstance(request, schemas.Credits):
             self._credits += request.credits
             self._subscriber.wake()
-            await trio.lowlevel.checkpoint()  # one read may hold thousands of frames
+            await next_turn()  # one read may hold thousands of frames
             return
 
         if self._batch_messages + len(request.messages) > BATCH_MAX_MESSAGES:
@@ -165,6 +179,7 @@ class WebSocket:
         try:
             response = await self._send(requests[0].model_copy(update={"messages": messages}))
         except (Problem, NotDone, OutcomeUnknown) as error:
+            await next_turn()  # a rejection need not have waited, and hundreds more may follow
             # If the batch was rejected as a whole, for example by the rate limit, single requests may still succeed.
             if isinstance(error, Problem) and len(requests) > 1:
                 for request in requests:
@@ -181,6 +196,8 @@ class WebSocket:
     async def _send_events(self, stream: ClientStream) -> None:
         """Write messages, notices and keep-alives as they become due, until the subscription ends."""
         subscriber = self._subscriber
+        woken = Waiter[bool]()
+        subscriber.wake = partial(woken.wake, True)
         try:
             while True:
                 if subscriber.end_reason or (self._credits and subscriber.is_readable):
@@ -194,11 +211,10 @@ class WebSocket:
                     await self._write_texts(stream, b'{"invitations":{}}')
                 elif subscriber.needs_keep_alive:
                     await self._write(stream, self._frames.ping())
-                    subscriber.last_write_at = trio.current_time()
+                    subscriber.last_write_at = current_time()
                 else:
-                    woken = trio.Event()
-                    subscriber.wake = woken.set
-                    await woken.wait()
+                    woken.value = None
+                    await woken.outcome()
         except (Ended, NotDone) as end:
             await self._close(stream, CloseReason.NORMAL_CLOSURE, end.reason)
 
@@ -212,15 +228,16 @@ class WebSocket:
 
         self._credits -= len(events)
         items = [event.encoded(schemas.event) for event in events]
-        await self._write_texts(stream, schemas.event_page(items, subscriber.position, subscriber.has_more))
-        subscriber.last_write_at = trio.current_time()
+        page = schemas.event_page(items, subscriber.position, subscriber.has_more)
+        await self._write(stream, self._frames.text(page))
+        subscriber.last_write_at = current_time()
 
     async def _send_presence(self, stream: ClientStream) -> None:
         subscriber = self._subscriber
         updates = b",".join(map(encode_presence, subscriber.presence_updates.values()))
         subscriber.presence_updates = {}
         await self._write_texts(stream, b'{"people":[%b]}' % updates)
-        subscriber.last_write_at = trio.current_time()
+        subscriber.last_write_at = current_time()
 
 
 _frame: TypeAdapter[schemas.NewMessages | schemas.Credits] = TypeAdapter(schemas.NewMessages | schemas.Credits)

@@ -6,6 +6,7 @@ frame is therefore decoded here. All others go to wsproto, including every inval
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterator
 from typing import Final
 
@@ -14,6 +15,7 @@ from wsproto.frame_protocol import Frame, FrameProtocol
 _FINAL_TEXT: Final = 0x81
 _MASKED: Final = 0x80
 _SHORT_MAX_BYTES: Final = 125
+_MEDIUM_MAX_BYTES: Final = 65_535
 _LENGTH_BYTES: Final = {126: 2, 127: 8}
 """The size of the length that follows a frame's second byte, by that byte's low bits."""
 
@@ -57,11 +59,13 @@ class ServerFrames(FrameProtocol):
                     self._is_fragmented = not frame.message_finished
                 yield frame
 
-    def text(self, utf8: bytes) -> bytes | bytearray:
+    def text(self, utf8: bytes) -> bytes:
         """Return a text frame."""
         if len(utf8) <= _SHORT_MAX_BYTES:
             return b"%c%c%b" % (_FINAL_TEXT, len(utf8), utf8)
-        return self.send_data(utf8.decode("utf-8"))
+        if len(utf8) <= _MEDIUM_MAX_BYTES:
+            return struct.pack("!BBH", _FINAL_TEXT, 126, len(utf8)) + utf8
+        return struct.pack("!BBQ", _FINAL_TEXT, 127, len(utf8)) + utf8
 
 
 def _unmasked(key: bytes, payload: bytes) -> str:

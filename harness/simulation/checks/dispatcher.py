@@ -29,6 +29,7 @@ from spec.chat.sessions import open_session
 COVERAGE = (
     "dispatcher: read from the queue",
     "dispatcher: read from the state",
+    "dispatcher: read without waiting",
     "dispatcher: gap",
     "dispatcher: not-a-member",
     "dispatcher: session expired",
@@ -132,6 +133,7 @@ class _DispatcherCheck:
         )
         self._tracked[subscriber] = tracked
         intercept(subscriber, "read", partial(self._read, tracked))
+        intercept(subscriber, "read_all_now", partial(self._read_all_now, tracked))
         intercept(subscriber, "close", partial(self._close, tracked))
         if self._dispatcher.close_reason and not subscriber.end_reason:
             self._fail("is accepted although the node is stopping", tracked)
@@ -183,6 +185,28 @@ class _DispatcherCheck:
         if not was_live:
             self._watch.touch()
         return result
+
+    def _read_all_now(
+        self, tracked: _Tracked, read_all_now: Callable[[int], Sequence[SharedMessage]], limit: int
+    ) -> Sequence[SharedMessage]:
+        subscriber = tracked.subscriber
+        queued = subscriber.queued_messages
+        messages = read_all_now(limit)
+        if not messages:
+            if subscriber.queued_messages != queued:
+                self._fail("loses messages in a read that returns none", tracked)
+            return messages
+
+        if len(messages) > min(limit, self._limits.read_events):
+            self._fail(f"reads {len(messages)} messages at once, which is more than it asked for", tracked)
+        if subscriber.is_readable:
+            self._fail("is told that it has read everything, although it is behind or has ended", tracked)
+        self._check_messages(tracked, messages, max(self._settled, tracked.first_index))
+
+        self._journal.coverage["dispatcher: read without waiting"] += 1
+        self._read_from_queues += 1
+        tracked.position = subscriber.position
+        return messages
 
     def _states_from(self, lowest: int) -> Iterator[State]:
         """Yield the states that the node may have read, the newest first."""

@@ -116,7 +116,7 @@ class SubscriptionEndpoints(EndpointGroup):
     async def type(self, actor: Caller, chat: ChatId) -> schemas.Done:
         """Report that the caller is typing. The indicator expires after a few seconds and is not stored."""
         dispatcher = self._dispatcher()
-        await self._run(commands.ListMembers(actor, chat, commands.Page(0, 2)))  # rejects non-members
+        await self._run(commands.ReadMessages(actor, chat, 0, 0))  # the cheapest query that rejects non-members
         dispatcher.presence.set_typing(chat, actor)
         return schemas.Done()
 

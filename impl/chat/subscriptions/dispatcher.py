@@ -11,6 +11,9 @@ logins becoming required, a snapshot restore) makes the subscriber fall behind, 
 again. This includes readers that cannot receive now, such as a WebSocket without credits
 (``Subscriber.needs_auth_check``).
 
+*Rounds.* A round queues the messages of several log entries, and then wakes each recipient once, so that one write
+carries them all. It begins when the node has read its pending input, so rounds grow with the load, without a timer.
+
 *Limits.* Each message is shared by all queues and encoded once. Only ``recent_bytes`` are kept; a subscriber that needs
 an older message falls behind. Every loop over subscribers or over a user's chats runs in steps. A subscriber that has
 caught up follows its chats a page at a time and is live after the last page. Its chats are unfollowed in the
@@ -22,7 +25,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from itertools import groupby
+from itertools import groupby, islice
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
@@ -34,6 +37,7 @@ from impl.chat.store.change_log import Change
 from impl.chat.store.epochs import current_epoch
 from impl.chat.subscriptions.presence import Presence
 from impl.chat.subscriptions.subscriber import RunQuery, SharedMessage, Subscriber
+from impl.runtime.event_loop import Wakeup, next_turn
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.runtime.steps import in_steps
 
@@ -45,6 +49,9 @@ EVENT_BYTES: Final = 1024
 
 TEXT_COPIES: Final = 3
 """Copies of a text in memory: itself, and the encodings that clients get."""
+
+MAX_PENDING_MESSAGES: Final = 8192
+"""Undispatched messages beyond which all subscribers fall behind, because the node applies faster than it delivers."""
 
 IDLE_CHECK_S: Final = 1.0
 """Interval between checks for idle subscribers."""
@@ -86,9 +93,10 @@ class Dispatcher:
         self._recent: deque[tuple[SharedMessage, int]] = deque()  # with their sizes in bytes
         self._recent_bytes = 0
         self._pending: deque[Change] = deque()
+        self._pending_messages = 0
         self._dispatched_index = 0  # index of the last dispatched entry
         self._to_wake: dict[Subscriber, None] = {}
-        self._has_work = trio.Event()
+        self._has_work = Wakeup()
         self._delivered = 0
         self._fallen_behind = 0
 
@@ -156,7 +164,7 @@ class Dispatcher:
     def wake(self, subscribers: Iterable[Subscriber]) -> None:
         """Ask the background task to wake these subscribers, a batch at a time, so that they check for new data."""
         self._to_wake.update(dict.fromkeys(subscribers))
-        self._has_work.set()
+        self._has_work.notify()
 
     async def keep_alive(self, has_leader: Callable[[], bool]) -> None:
         """Background task: wake idle subscribers for keep-alives. End all subscriptions after ``leaderless_s`` without
@@ -191,53 +199,70 @@ class Dispatcher:
             self.resync()
         elif changes := self._machine.changes.take():
             self._pending.extend(changes)
-            self._has_work.set()
+            for change in changes:
+                self._pending_messages += len(change.events)
+            if self._pending_messages > MAX_PENDING_MESSAGES:
+                self.resync()
+            self._has_work.notify()
 
     def resync(self) -> None:
-        """Make all subscribers reread the state, after a snapshot restore or when logins become required."""
+        """Make all subscribers reread the state, after a snapshot restore, an overload or a new login mode."""
         self._needs_sessions = self._machine.needs_sessions
         self._machine.changes.take()  # discards the changes so far, which the subscribers will reread
         self._pending.clear()
+        self._pending_messages = 0
         self._dispatched_index = self._machine.applied_index
 
         users = [*self._by_user]
         # Treating every user as logged out and invited makes each subscriber recheck its access and its invitations,
         # before any later change is delivered.
         self._pending.append(Change(logged_out=users, invited=users))
-        self._has_work.set()
+        self._has_work.notify()
 
     async def run(self) -> None:
         """Background task: deliver newly applied chat changes to the subscribers' queues and wake those readers."""
         while True:
             await self._has_work.wait()
-            self._has_work = trio.Event()
-            async for changed in in_steps(self.dispatch(), self.limits.fan_out_batch):
-                self._to_wake.update(dict.fromkeys(filter(None, changed)))
+
+            # These loops do without ``in_steps``, which costs more than a delivery.
+            recipients = iter(self.dispatch())
+            while step := [*islice(recipients, self.limits.fan_out_batch)]:
+                self._to_wake.update(dict.fromkeys(filter(None, step)))
+                if len(step) == self.limits.fan_out_batch:
+                    await next_turn()
 
             to_wake = self._to_wake
             self._to_wake = {}
-            async for subscribers in in_steps(to_wake, self.limits.wake_batch):
-                for subscriber in subscribers:
-                    subscriber.wake()
+            for count, subscriber in enumerate(to_wake, 1):
+                subscriber.wake()
+                if count % self.limits.wake_batch == 0:
+                    await next_turn()
 
-            self._unfollow(self.limits.fan_out_batch)
+            if self._unfollowed:
+                self._unfollow(self.limits.fan_out_batch)
             if self._pending or self._unfollowed:
-                self._has_work.set()
+                await next_turn()  # the readers empty their queues before the next round
+                self._has_work.notify()
 
     def dispatch(self) -> Iterator[Subscriber | None]:
-        """Deliver up to ``dispatch_batch`` pending changes to subscribers' queues. After each small piece of work,
-        yield the subscriber to wake, if any. Other tasks may run at each of these points."""
+        """Deliver one round of pending changes to subscribers' queues. After each small piece of work, yield the
+        subscriber to wake, if any. Other tasks may run at each of these points."""
+        # The other half of a queue holds the largest entry, so a subscriber that reads after each round stays live.
+        room = self.limits.queue_events // 2
         for _ in range(self.limits.dispatch_batch):
-            if not self._pending:
+            if not self._pending or room < 0:
                 break
             change = self._pending.popleft()
+            self._pending_messages -= len(change.events)
             if 0 < change.index <= self._dispatched_index:  # a change queued by ``resync`` has the index 0
                 continue  # the entry was applied again after a rollback
 
             self._dispatched_index = max(change.index, self._dispatched_index)
+            delivered_before = self._delivered
             self.is_dispatching = True
             yield from self._dispatch_change(change)
             self.is_dispatching = False
+            room -= min(len(change.events), self._delivered - delivered_before)  # the most that one queue has gained
 
     def _dispatch_change(self, change: Change) -> Iterator[Subscriber | None]:
         """Pass the effects of one log entry to the subscribers. Yields as ``dispatch`` does."""
@@ -294,7 +319,7 @@ class Dispatcher:
         for subscriber in [*audience]:
             if subscriber.is_live and chat_id in subscriber.chats:
                 self._delivered += len(messages)
-                has_left = (chat_id, subscriber.user_id) in left
+                has_left = left and (chat_id, subscriber.user_id) in left
                 has_room = subscriber.put(departure if has_left else messages)
                 if not has_room:
                     self.fall_behind(subscriber)
@@ -358,7 +383,7 @@ class Dispatcher:
         """Make a subscriber follow no chats. The background task removes it from the index by chat later."""
         if subscriber.chats:
             self._unfollowed.append((subscriber, subscriber.chats))
-            self._has_work.set()
+            self._has_work.notify()
         subscriber.is_live = False
         subscriber.chats = set()
         subscriber.listed = 0

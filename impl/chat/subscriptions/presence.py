@@ -112,7 +112,7 @@ class Presence:
         if self._typing:
             for event in change.events:
                 self._typing.pop((event.chat_id, event.message.author), None)
-        if self._audience:
+        if self._audience and (change.joined or change.left):
             self._mark_dirty(chat_id for chat_id, _ in (*change.joined, *change.left))
 
     def _mark_dirty(self, chat_ids: Iterable[int]) -> None:

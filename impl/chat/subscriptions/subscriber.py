@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import NamedTuple, Protocol
 
 import msgspec
-import trio
 
 from impl.chat.commands import CatchUp, Cursor, ListMembers, Message, Missed, Rejected, Reply
+from impl.runtime.event_loop import current_time
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 RunQuery = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
@@ -107,10 +106,10 @@ class Subscriber:
         self.index = math.inf  # the log index after which changes of membership update ``chats``
 
         self.wake: Callable[[], object] = lambda: None
-        """Called when there may be something to read."""
+        """Called in the dispatcher's task when there may be something to read. It must be quick, and not raise."""
         self.query = dispatcher.query
         """Runs its queries. The API replaces it with a function that applies the user's quota."""
-        self.authorized_at = trio.current_time()
+        self.authorized_at = current_time()
         """The time at which the state machine last checked its session."""
         self.last_write_at = self.authorized_at
         """The time at which something was last written to the client, if its connection is kept alive."""
@@ -128,23 +127,37 @@ class Subscriber:
         self._is_all = False  # the last read of the state left no message unread
         self._skips = skips
         self._behind = 0  # messages read from the state since it was last live
-        self._queue: deque[SharedMessage] = deque()
+        self._queue: list[SharedMessage] = []
 
     async def read(self, limit: int = DEFAULT_LIMITS.read_events) -> Sequence[SharedMessage] | Gap:
         """Return up to ``limit`` unread messages, possibly none, or a ``Gap`` that says which messages were skipped.
         Raises ``Ended`` or ``NotDone``."""
         if self.end_reason:
             raise Ended(self.end_reason)
+        limit = min(limit, self._limits.read_events)
         if self.is_live:
-            count = min(len(self._queue), limit, self._limits.read_events)
-            events = [self._queue.popleft() for _ in range(count)]
-            if not events:
-                return events
-            if events[0].message is not None:  # eviction goes oldest first, so the rest are intact too
-                self.position = events[-1].message_id
+            events = self._pop(limit)
+            if events or not self._queue:
                 return events
             self._dispatcher.fall_behind(self)
-        return await self._catch_up(min(limit, self._limits.read_events))
+        return await self._catch_up(limit)
+
+    def read_all_now(self, limit: int) -> Sequence[SharedMessage]:
+        """Return all unread messages, if they are in the queue and at most ``limit``. Otherwise read nothing."""
+        count = len(self._queue)  # 0 unless it is live
+        if self.end_reason or count > limit or count > self._limits.read_events:
+            return ()
+        return self._pop(count)
+
+    def _pop(self, limit: int) -> Sequence[SharedMessage]:
+        """Remove and return up to ``limit`` messages from the queue; none if the first was evicted."""
+        queue = self._queue
+        if not queue or queue[0].message is None:  # eviction goes oldest first, so otherwise all are intact
+            return ()
+        events = queue[:limit]
+        del queue[:limit]
+        self.position = events[-1].message_id
+        return events
 
     async def _catch_up(self, limit: int) -> Sequence[SharedMessage] | Gap:
         """Read up to ``limit`` missed messages from the state machine. The result is empty only if none were missed.
@@ -192,7 +205,7 @@ class Subscriber:
         if isinstance(reply, Rejected):
             raise Ended(reply.reason)
         assert isinstance(reply, Missed)
-        self.authorized_at = trio.current_time()
+        self.authorized_at = current_time()
         return reply
 
     @property
@@ -219,7 +232,7 @@ class Subscriber:
     @property
     def needs_keep_alive(self) -> bool:
         """Whether nothing has been written to the client for ``stream_keep_alive_s``, so that a keep-alive is due."""
-        return trio.current_time() - self.last_write_at >= self._limits.stream_keep_alive_s
+        return current_time() - self.last_write_at >= self._limits.stream_keep_alive_s
 
     # --- called by the dispatcher ------------------------------------------------------------------------------------
 
@@ -234,10 +247,10 @@ class Subscriber:
     def drop(self, chat_id: int | None = None) -> None:
         """Discard unread messages and presence updates, for one chat or for all."""
         if chat_id is None:
-            self._queue = deque()
+            self._queue = []
             self.presence_updates = {}
         else:
-            self._queue = deque(event for event in self._queue if event.chat_id != chat_id)
+            self._queue = [event for event in self._queue if event.chat_id != chat_id]
             self.presence_updates.pop(chat_id, None)
 
     def close(self) -> None:

@@ -38,7 +38,8 @@ class Listening:
 
 @pytest.mark.long
 async def test_presence_is_gathered_from_all_nodes(tmp_path, virtual_clock, monkeypatch):
-    for name, seconds in (("REPORT_EXPIRY_S", 6.0), ("REPEAT_S", 3.0), ("GRACE_S", 2.0), ("TYPING_S", 4.0)):
+    # The grace period must exceed the second of a move plus a round on each of the two nodes.
+    for name, seconds in (("REPORT_EXPIRY_S", 6.0), ("REPEAT_S", 3.0), ("GRACE_S", 4.0), ("TYPING_S", 4.0)):
         monkeypatch.setattr(presence, name, seconds)
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
         cluster, ann = chat.cluster, chat.user
