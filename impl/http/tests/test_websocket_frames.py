@@ -56,3 +56,9 @@ def test_plain_frames_take_the_fast_path_in_both_directions():
     assert [*server.read(b"".join(map(client.send_data, texts)))] == texts
     client.receive_bytes(b"".join(server.text(text.encode()) for text in texts))
     assert messages(client.received_frames()) == texts
+
+
+def test_text_frames_equal_those_of_wsproto_at_each_length_boundary():
+    server = ServerFrames()
+    for size in (0, 125, 126, 65_535, 65_536):
+        assert server.text(b"a" * size) == server.send_data("a" * size)

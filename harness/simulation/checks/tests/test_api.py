@@ -27,6 +27,7 @@ from impl.chat import emphasis
 from impl.chat.node.node import ChatNode
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.presence import Presence
+from impl.chat.subscriptions.subscriber import Subscriber
 
 pytestmark = pytest.mark.long
 
@@ -122,6 +123,7 @@ STREAMS = replace(ONE_NODE, workloads={"streams": 300})
 SUBSCRIPTION_BUGS = {
     "no longer in the one chat": (Dispatcher._leave, "if subscriber.only_chat:", "if False:"),
     "a subscriber of user": (Dispatcher.follow, "missed.index < self._dispatched_index", "False"),
+    "has read everything": (Subscriber.read_all_now, "_pop(count)", "_pop(1)"),
     "as its followed chats": (Dispatcher._forget, "if subscriber.chats:", "if False:"),
     "its invitations have changed": (Dispatcher._dispatch_change, "change.invited", "()"),
 }

@@ -9,7 +9,7 @@ from harness.simulation.cluster import clients
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from impl.api import schemas
-from impl.chat.commands import ListMembers, in_session
+from impl.chat.commands import ReadMessages, in_session
 from impl.chat.node.node import ChatNode
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.presence import Presence
@@ -152,7 +152,7 @@ def test_a_calm_run_fails_if_a_stream_or_a_visitors_call_does():
     assert (failure.property, "overloaded" in failure.detail) == ("calm-request-failed", True)
 
     def refusing_to_type(original, node, command, **options):
-        if isinstance(in_session(command)[1], ListMembers) and in_session(command)[1].page:
+        if isinstance(in_session(command)[1], ReadMessages) and not in_session(command)[1].limit:
             raise NotDone("no-leader", "injected")
         return original(node, command, **options)
 

@@ -127,7 +127,7 @@ async def run_presence(workload: Workload) -> None:
 
         def fail_first_lookup(command: Any) -> Effect:
             is_lookup = isinstance(command, ListMembers) and command.actor == watcher.user_id
-            return failures.pop() if is_lookup and failures and command.page and command.page.limit > 2 else ""
+            return failures.pop() if is_lookup and failures and command.page else ""
 
         with trio.move_on_at(end_s) as scope, disturbing(cluster, fail_first_lookup):
             room = _Room(caller, chat_id, scope)
