@@ -30,7 +30,6 @@ import math
 from bisect import insort
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Any, Generic, TypeVar, cast
 
@@ -46,7 +45,7 @@ from impl.node.state_machine import Application, StateMachine
 from impl.raft.events import Token
 from impl.raft.messages import Base, Entry
 from impl.runtime import log_events
-from impl.runtime.event_loop import Wakeup
+from impl.runtime.event_loop import Alarm, Wakeup, current_time
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 WRITER = "state machine"
@@ -142,8 +141,8 @@ class Applier(Generic[M]):
         self._rebuilt: trio.Event | None = None  # exists while ``_snapshot`` is to replace a diverged state
 
         self._wake = Wakeup()
-        self._has_delayed = trio.Event()  # set while entries wait for a batch
-        self._applied = trio.Event()  # set while applied entries are uncommitted
+        self._flush_alarm = Alarm()  # set while entries wait for a batch
+        self._commit_alarm = Alarm()  # set while applied entries are uncommitted
         self._commit_is_due = False
         self._committed = trio.Event()
         self._counters = ApplierStatistics()
@@ -196,8 +195,8 @@ class Applier(Generic[M]):
         self._entries.extend(entries)
         if not may_delay or self._counters.waiting_queries or len(self._entries) >= self._limits.max_apply_entries:
             self._wake.notify()
-        else:
-            self._has_delayed.set()
+        elif self._flush_alarm.at_s == math.inf:
+            self._flush_alarm.set(current_time() + self._limits.max_batch_delay_s)
 
     def take_snapshot(self, base: Base) -> None:
         """Schedule a restore from the received snapshot whose last entry is ``base``, and drop the queued entries."""
@@ -225,8 +224,11 @@ class Applier(Generic[M]):
         """
         is_up_to_date = index <= self.machine.applied_index and not self._entries
         if is_up_to_date and self._is_idle and self._can_run_inline((query,)):
-            with suppress(*self.storage_errors):  # the background task retries and handles the error
+            try:
                 reply = self.machine.query(query)
+            except self.storage_errors:
+                pass  # the background task retries and handles the error
+            else:
                 self._counters.queries += 1
                 return reply
 
@@ -295,9 +297,8 @@ class Applier(Generic[M]):
     async def _commit_periodically(self) -> None:
         """Background task: request a commit ``commit_period_s`` after entries are applied."""
         while True:
-            await self._applied.wait()
-            await trio.sleep(self._limits.commit_period_s)
-            self._applied = trio.Event()
+            await self._commit_alarm.wait()
+            self._commit_alarm.set(math.inf)
             self._commit_is_due = True
             self._wake.notify()
 
@@ -309,9 +310,8 @@ class Applier(Generic[M]):
     async def _flush_delayed(self) -> None:
         """Background task: wake the applier ``max_batch_delay_s`` after entries were held back to form a batch."""
         while True:
-            await self._has_delayed.wait()
-            await trio.sleep(self._limits.max_batch_delay_s)
-            self._has_delayed = trio.Event()
+            await self._flush_alarm.wait()
+            self._flush_alarm.set(math.inf)
             self._wake.notify()
 
     async def _take_turn(self) -> None:
@@ -401,7 +401,8 @@ class Applier(Generic[M]):
 
     def _after_apply(self, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
         """Schedule a commit of the newly applied entries, and pass their responses to the node."""
-        self._applied.set()
+        if self._commit_alarm.at_s == math.inf:
+            self._commit_alarm.set(current_time() + self._limits.commit_period_s)
         if self.machine.uncommitted >= self._limits.commit_entries:
             self._commit_is_due = True
             self._wake.notify()

@@ -39,6 +39,7 @@ from impl.node.state_machine import Application, SnapshotAbandoned, SnapshotSour
 from impl.node.tally import TRUSTED, Reading, Round, Tally
 from impl.raft.messages import NOBODY, Configuration, NodeId
 from impl.raft.progress import Progress
+from impl.runtime.event_loop import current_time
 from impl.runtime.formats import FORMAT_6
 from impl.runtime.stall import run_until_stalled
 
@@ -219,7 +220,7 @@ class Comparisons:
         The leader requests rounds periodically. Any node requests one while its own state needs confirmation, as it
         does after a restart.
         """
-        now_s = trio.current_time()
+        now_s = current_time()
         if now_s < self._next_check_s:
             return
         self._next_check_s = now_s + ASK_S
@@ -240,7 +241,7 @@ class Comparisons:
                 _close(part.state)
 
     def _is_pause_over(self) -> bool:
-        return trio.current_time() >= self._full_round_ended_s + self.min_pause_s
+        return current_time() >= self._full_round_ended_s + self.min_pause_s
 
     async def compare(self, *, is_full: bool, unless: Callable[[], bool] = lambda: False) -> Participation | None:
         """Request a new comparison round, wait until this node has finished it, and return its ``Participation``.
@@ -248,7 +249,7 @@ class Comparisons:
         Return None if no round begins in time, or if ``unless()`` becomes true before one does.
         """
         begun = self._last_begun
-        deadline = trio.current_time() + self.peer_timeout_s
+        deadline = current_time() + self.peer_timeout_s
         while True:
             for part in self._rounds.values():
                 if part.number > begun and part.round.satisfies(is_full=is_full):
@@ -259,10 +260,10 @@ class Comparisons:
 
             changed = self._changed
             if self._running:  # waiting for an earlier round does not count toward the timeout
-                deadline = trio.current_time() + self.peer_timeout_s
+                deadline = current_time() + self.peer_timeout_s
             if not self._running or is_full:  # only a full round may begin beside another
                 is_asked = self._ask(_Request(is_full))
-                if not is_asked or trio.current_time() >= deadline:
+                if not is_asked or current_time() >= deadline:
                     return None
             with trio.move_on_after(ASK_S):
                 await changed.wait()
@@ -370,7 +371,7 @@ class Comparisons:
         was_agreed = bool(tally.agreeing())
         tally.readings.update(readings)
         if tally.agreeing() and not was_agreed:
-            delay_s = max(trio.current_time() - part.reported_s, 0.0)
+            delay_s = max(current_time() - part.reported_s, 0.0)
             self._peer_delay_s = min(delay_s, self.peer_timeout_s)  # or a paused peer would inflate the timeout
         self._notify_waiters()
 
@@ -435,7 +436,7 @@ class Comparisons:
             """Return a value that changes for as long as the state is worth waiting for."""
             index = self.applier.applied_index
             if index == part.round.index and not self.driver.core.durability.disk_full:
-                return trio.current_time()  # capturing a state in memory may take long
+                return current_time()  # capturing a state in memory may take long
             return index
 
         try:
@@ -450,7 +451,7 @@ class Comparisons:
             self._running.remove(part)
 
         if part.round.is_full:
-            self._full_round_ended_s = trio.current_time()
+            self._full_round_ended_s = current_time()
             if part.round.index != self._full_round_index:
                 self._idle_since_s = self._full_round_ended_s
             self._full_round_index = part.round.index
@@ -515,7 +516,7 @@ class Comparisons:
             part.duration_s += self.environment.timer_s() - started_s
 
     def _report(self, part: Participation, reading: Reading) -> None:
-        part.reported_s = trio.current_time()
+        part.reported_s = current_time()
         readings = {self._node_id: reading}
         self._add_readings(part, readings)
         if part.leader_id != self._node_id:

@@ -73,7 +73,7 @@ class DiskMonitor:
     @property
     def may_hang(self) -> bool:
         """Whether the disk may be hanging: the current log write has taken longer than ``HANGS_AFTER_S``."""
-        return current_time() > self.log_writes_since_s + HANGS_AFTER_S
+        return self.log_writes_since_s < math.inf and current_time() > self.log_writes_since_s + HANGS_AFTER_S
 
     @property
     def is_full(self) -> bool:

@@ -30,6 +30,7 @@ from impl.raft.divergence import Landmark, Landmarks, conflict, contradiction
 from impl.raft.events import Forgot
 from impl.raft.fence import LogReport, awaited_voters, is_alone, rejoin_event
 from impl.raft.messages import NOBODY, AppendEntries, HardState, InstallSnapshot, Message, NodeId
+from impl.runtime.event_loop import current_time
 from impl.storage.errors import DiskFull, StorageFailed
 from impl.storage.integrity_file import Integrity, IntegrityFile, Mark
 from impl.transport.framing import Hello
@@ -175,7 +176,7 @@ class LogGuard:
 
         Runs at most once per ``MARK_PERIOD_S``. The node calls it on Raft ticks, so it needs no timer of its own.
         """
-        now_s = trio.current_time()
+        now_s = current_time()
         if now_s < self._next_check_s:
             return
         self._next_check_s = now_s + MARK_PERIOD_S

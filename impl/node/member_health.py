@@ -27,6 +27,7 @@ from impl.raft.leader import Leader
 from impl.raft.messages import NOBODY, NodeId
 from impl.raft.progress import Progress
 from impl.runtime.config import NodeConfig
+from impl.runtime.event_loop import current_time
 
 REPORT_REQUEST_KIND = 103
 REPORT_KIND = 104
@@ -123,7 +124,7 @@ class HealthMonitor:
         received = self._reports.get(node_id)
         if received is None:
             return health
-        age_s = trio.current_time() - self._received_s[node_id]
+        age_s = current_time() - self._received_s[node_id]
         return _with_report(health, received.report, received.due_index, age_s)
 
     def _own_health(self) -> MemberHealth:
@@ -156,7 +157,7 @@ class HealthMonitor:
         failed does not look healthy. Waits at most half the remaining time. Raises ``NotDone`` if leadership is lost.
         """
         core = self._driver.core
-        started_s = trio.current_time()
+        started_s = current_time()
         leader = core.leader
         if leader is None:
             return
@@ -165,11 +166,11 @@ class HealthMonitor:
 
         def is_awaited(peer: NodeId, progress: Progress) -> bool:
             if progress.silent_ticks is None:  # the leader or the member is new
-                return peer not in self._logged_down and trio.current_time() < started_s + self._timeout_s
+                return peer not in self._logged_down and current_time() < started_s + self._timeout_s
             return progress.round_acked <= last_round and self._is_reachable(progress, self._timeout_s)
 
         self._request_reports(leader.progress)  # a member's report precedes its answer to the next heartbeat
-        while trio.current_time() < until and any(is_awaited(*item) for item in leader.progress.items()):
+        while current_time() < until and any(is_awaited(*item) for item in leader.progress.items()):
             await trio.sleep(POLL_S)
             if core.leader is not leader:
                 raise NotDone(reasons.NOT_LEADER, "the leader stepped down while it checked the members")
@@ -182,7 +183,7 @@ class HealthMonitor:
         leader = core.leader
         if leader is None:
             return
-        now_s = trio.current_time()
+        now_s = current_time()
         if now_s < self._next_check_s:
             return
 
@@ -259,7 +260,7 @@ class HealthMonitor:
         if source in self._driver.core.progress:
             with suppress(msgspec.MsgspecError, ValueError, RecursionError):
                 self._reports[source] = _Received(msgspec.msgpack.decode(body, type=Report), self._due_index)
-                self._received_s[source] = trio.current_time()
+                self._received_s[source] = current_time()
 
     def forget(self, peer: NodeId) -> None:
         """Discard the report of a peer that has connected anew: it may run another release now."""

@@ -17,7 +17,6 @@ from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
 import msgspec
-import trio
 
 from impl.node import reasons
 from impl.node.alarms import Alarms
@@ -26,7 +25,7 @@ from impl.node.driver import Driver
 from impl.node.futures import DeadlineExceeded, Futures, Tokens
 from impl.node.service import Consistency, NotDone
 from impl.raft.events import ReadReady, Reason, Refused
-from impl.runtime.event_loop import Wakeup
+from impl.runtime.event_loop import Wakeup, sleep
 
 POLL_PAUSES_S: Final = (0.001, 0.004, 0.016)
 """Delays before each commit poll. The first may come before the commit; after the last, a heartbeat is due."""
@@ -93,12 +92,18 @@ class Reads:
     async def read_index(self, deadline: float = math.inf, *, lease: bool = False) -> int:
         """Return the log index that must be applied before a read that starts now is answered. Raises ``NotDone`` if
         the leader cannot confirm its leadership in time."""
-        with self._futures.open(deadline) as future:
+        future = self._futures.open(deadline)
+        try:
             self._driver.read(future.token, lease=lease)
-            try:
-                return await future.wait()
-            except DeadlineExceeded:
-                raise NotDone(reasons.READ_TIMEOUT, REFUSAL_DETAILS[reasons.READ_TIMEOUT]) from None
+            outcome = await future.outcome()
+        finally:
+            future.close()
+
+        if isinstance(outcome, int):
+            return outcome
+        if isinstance(outcome, DeadlineExceeded):
+            raise NotDone(reasons.READ_TIMEOUT, REFUSAL_DETAILS[reasons.READ_TIMEOUT])
+        raise outcome
 
     def poll_soon(self) -> None:
         """Start polling the leader for the commit index, because subscribers wait for newly stored entries."""
@@ -111,7 +116,7 @@ class Reads:
             await self._stored.wait()
             index = core.log.stable
             for pause_s in POLL_PAUSES_S:
-                await trio.sleep(pause_s)
+                await sleep(pause_s)
                 if core.commit_index >= index or core.role == "leader":
                     break
                 with suppress(NotDone):

@@ -81,10 +81,11 @@ class Durability:
     def release(self) -> list[Message]:
         """Return the held messages whose batch is now durable, in order."""
         if self._held_now:
-            self._held.extend((self.sequence, message) for message in self._held_now)
+            for message in self._held_now:
+                self._held.append((self.sequence, message))
             self._held_now = []
         released = []
-        while self._held and self.reached(self._held[0][0]):
+        while self._held and self._held[0][0] <= self._durable_sequence:
             released.append(self._held.popleft()[1])
         return released
 

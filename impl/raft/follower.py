@@ -53,12 +53,15 @@ class Follower:
         if message.term < core.term:
             self._answer_old(message)
             return
-        if any(entry.index != message.prev_log_index + 1 + i for i, entry in enumerate(message.entries)):
-            raise ProtocolViolation(f"append from {message.source} with entries that are not dense: {message}")
-        core.follow(message.term, message.source)
         prev_log_index = message.prev_log_index
         entries = message.entries
-        last_new = prev_log_index + len(entries)
+        last_new = prev_log_index
+        for entry in entries:
+            last_new += 1
+            if entry.index != last_new:
+                raise ProtocolViolation(f"append from {message.source} with entries that are not dense: {message}")
+
+        core.follow(message.term, message.source)
         if prev_log_index < base.index:
             # Entries in the snapshot are committed, and the same in the leader's log: skip them.
             if last_new < base.index:

@@ -18,7 +18,6 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Sequence
-from itertools import accumulate
 
 from impl.raft.configuration import configuration_of
 from impl.raft.events import ProtocolViolation
@@ -113,16 +112,18 @@ class RaftLog:
 
     def slice(self, first: int, last: int) -> tuple[Entry, ...]:
         """Return the entries from ``first`` to ``last`` inclusive that are in memory; none if first > last."""
-        offset = self.evicted + 1
-        return tuple(self._entries[max(first - offset, 0) : max(last - offset + 1, 0)])
+        if first <= self.evicted:
+            first = self.evicted + 1
+        return tuple(self._entries[first - self.evicted - 1 : last - self.evicted]) if first <= last else ()
 
     def bytes_between(self, first: int, last: int) -> int:
         """Return the total payload size of the entries from ``first`` to ``last`` inclusive that are in memory."""
-        return max(self._total_at(last) - self._total_at(first - 1), 0)
+        return self._total_at(last) - self._total_at(first - 1) if first <= last else 0
 
     def _total_at(self, index: int) -> int:
-        position = min(index - self.evicted, len(self._entries)) - 1
-        return self._totals[position] if position >= 0 else self._total_before
+        if index > self.last_index:
+            index = self.last_index
+        return self._totals[index - self.evicted - 1] if index > self.evicted else self._total_before
 
     def matches(self, index: int, term: int) -> bool:
         """Return whether the log has an entry with this index and term (the AppendEntries consistency check)."""
@@ -171,9 +172,8 @@ class RaftLog:
         first = entries[0].index
         if not self.base.index < first <= self.last_index + 1:
             raise AssertionError(f"append at {first} to a log that holds {self.base.index} to {self.last_index}")
-        before = self.configuration_index
-        cut = first <= self.last_index
-        if cut:
+        before = self._configurations[-1]
+        if first <= self.last_index:
             self.evicted = min(self.evicted, first - 1)
             del self._entries[first - self.evicted - 1 :]
             del self._totals[first - self.evicted - 1 :]
@@ -184,23 +184,22 @@ class RaftLog:
             self.stable = min(self.stable, first - 1)
             self._open = deque((sequence, min(last, first - 1)) for sequence, last in self._open)
         self._extend(entries)
-        return self.configuration_index != before or (cut and before >= first)
+        return self._configurations[-1] is not before
 
     def _extend(self, entries: Sequence[Entry]) -> None:
         if not entries:
             return
-        totals = accumulate([len(entry.payload) for entry in entries], initial=self._total_at(self.last_index))
-        next(totals)
-        last_term = self.last_term if self._term_starts else None
-        self._totals.extend(totals)
+        total = self._totals[-1] if self._totals else self._total_before
+        last_term = self._term_starts[-1][1] if self._term_starts else None
         self._entries.extend(entries)
         self.last_index = entries[-1].index
-        if entries[-1].term != last_term:
-            for entry in entries:
-                if entry.term != last_term:
-                    last_term = entry.term
-                    self._term_starts.append((entry.index, entry.term))
+
         for entry in entries:
+            total += len(entry.payload)
+            self._totals.append(total)
+            if entry.term != last_term:
+                last_term = entry.term
+                self._term_starts.append((entry.index, entry.term))
             if entry.kind == CONFIGURATION:
                 found = configuration_of(entry)
                 assert found is not None

@@ -85,11 +85,13 @@ class Progress:
         Appends are pipelined from now on, unless a snapshot is being sent.
         """
         is_new = index > self.match
-        self.match = max(self.match, index)
+        if is_new:
+            self.match = index
         if not self.replicating and self.snapshot is None:
             self.replicating = True
             self.next = self.match + 1
-        self.next = max(self.next, self.match + 1)
+        elif self.next <= self.match:
+            self.next = self.match + 1
         while self._in_flight and self._in_flight[0][0] <= index:
             self._in_flight_bytes -= self._in_flight.popleft()[1]
         return is_new

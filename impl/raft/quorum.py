@@ -24,8 +24,9 @@ def has_majority(voters: Collection[NodeId], agreeing: Iterable[NodeId]) -> bool
 
 def majority_index(voters: Collection[NodeId], reached: Mapping[NodeId, int]) -> int:
     """Return the greatest index that a majority of the voters has reached. Voters not in ``reached`` count as 0."""
-    descending = sorted([reached.get(voter, 0) for voter in voters], reverse=True)
-    return descending[majority(voters) - 1] if descending else 0
+    ascending = [reached.get(voter, 0) for voter in voters]
+    ascending.sort()
+    return ascending[-majority(voters)] if ascending else 0
 
 
 def has_quorum(configuration: Configuration, agreeing: Iterable[NodeId]) -> bool:

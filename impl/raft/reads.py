@@ -73,6 +73,10 @@ class PendingReads:
         """Whether the leader should start a heartbeat round: reads are queued, and no earlier reads await a quorum."""
         return bool(self._next_round) and not self._in_round
 
+    def awaits_confirmation(self) -> bool:
+        """Return whether a read or the lease could still benefit from a response to a heartbeat."""
+        return bool(self._round_starts or self._in_round or self._next_round)
+
     def take(self, readers: Sequence[Reader], *, committed: bool) -> Sequence[Reader]:
         """Queue reads for the next heartbeat round, and return those for which there is no room. If ``committed`` is
         False, they first wait until an entry of this term has committed."""
@@ -99,7 +103,7 @@ class PendingReads:
         released: list[tuple[Reader, int]] = []
         while self._in_round and self._in_round[0].round <= number:
             batch = self._in_round.popleft()
-            released.extend((reader, batch.index) for reader in batch.readers)
+            released += [(reader, batch.index) for reader in batch.readers]
         return released
 
     def has_lease(self, now_ms: int, lease_ms: int) -> bool:

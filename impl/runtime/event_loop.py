@@ -10,7 +10,8 @@ fifth, and raises the throughput of 16 clients by a tenth.
 Trio calls ``before_io_wait`` whenever it is about to block. The inner loop blocks in its place and resumes tasks as
 trio would: when a file becomes readable (``Readable``), another task wakes them (``Waiter``) or a timer expires
 (``Alarm``). It returns as soon as trio has an event, a deadline or a runnable task. So trio costs nothing while
-messages flow, and nothing waits longer than it would without this loop.
+messages flow, and nothing waits longer than it would without this loop. Each return costs as much as a request, so
+frequent waits should use ``sleep``, ``next_turn`` and ``Wakeup`` instead of trio's timers, checkpoints and events.
 
 The tasks are ordinary trio tasks, which may use all of trio and be cancelled: ``_step_task`` mirrors
 ``trio._core._run.unrolled_run``. These are private APIs, so the loop is enabled only for the trio releases it was
@@ -21,7 +22,7 @@ only after all pending input is read, so the requests that arrived in the meanti
 
 *Priority.* Hundreds of clients may be ready at once, and a heartbeat must not wait for them all. Whenever the loop or
 trio has been busy for ``URGENT_INTERVAL_S``, the node's own work runs before the next task: urgent files (peers and
-worker threads) first, then the alarm and the tasks that wait for a ``Wakeup``.
+worker threads) first, then the alarms and the tasks that wait for a ``Wakeup``.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ def install() -> bool:
     elif IS_SUPPORTED and _current_loop() is None:
         _run.inner_loop = InnerLoop()
         if isinstance(_run.runner.clock, SystemClock):
-            _run.clock_offset_s = _run.runner.clock.offset
+            _run.clock_offset_s = _run.inner_loop.clock_offset_s = _run.runner.clock.offset
         trio.lowlevel.add_instrument(_run.inner_loop)
     return IS_SUPPORTED
 
@@ -103,12 +104,24 @@ def _current_loop() -> InnerLoop | None:
     return loop
 
 
-async def next_turn() -> None:
-    """Let other tasks run. Unlike after a trio checkpoint, hundreds of tasks that do this resume in bounded turns."""
-    await trio.lowlevel.checkpoint()
-    if (loop := _current_loop()) is not None:
-        loop.woken.append(trio.lowlevel.current_task())
+async def next_turn(*, last: bool = False) -> None:
+    """Let other tasks run. Unlike after a trio checkpoint, hundreds of tasks that do this resume in bounded turns.
+
+    With ``last``, the task has the priority of one that waits for a ``Wakeup``.
+    """
+    loop = _current_loop()
+    if loop is None or _run.task._cancel_status.effectively_cancelled:
+        await trio.lowlevel.checkpoint()
+    else:
+        (loop.yielded_last if last else loop.yielded).append(_run.task)
         await _wait_for_trio(lambda _: trio.lowlevel.Abort.FAILED)
+
+
+async def sleep(duration_s: float) -> None:
+    """A cheaper ``trio.sleep`` for the node's few background tasks. Its cost grows with the number of sleepers."""
+    alarm = Alarm()
+    alarm.set(current_time() + duration_s)
+    await alarm.wait()
 
 
 class Waiter(Generic[T]):
@@ -126,8 +139,8 @@ class Waiter(Generic[T]):
         """Wait for the value and return it, without yielding to the scheduler if it is already set."""
         if self.value is None:
             loop = getattr(_run, "inner_loop", None)
-            if loop is not None and loop.is_running:
-                self.task = task = _run.task
+            if loop is not None and (task := loop.task) is not None:
+                self.task = task
                 task._abort_func = self._abort
                 task.custom_sleep_data = _WAIT
                 if (cancellation := (yield _WAIT)) is not None:  # trio has resumed the task
@@ -172,7 +185,7 @@ class Wakeup(Waiter[bool]):
 
     async def wait(self) -> None:
         if self.value:
-            await trio.lowlevel.checkpoint()
+            await next_turn(last=True)
         else:
             await self.outcome()
         self.value = None
@@ -221,35 +234,45 @@ class Alarm(Waiter[bool]):
     """A timer for one task, whose deadline other tasks may move. It avoids trio's deadlines, which cost a loop
     iteration to expire and as much time to move as handling a message."""
 
-    __slots__ = ("_scope", "at_s")
+    __slots__ = ("_loop", "_scope", "at_s")
 
     def __init__(self) -> None:
         super().__init__()
         self.at_s = math.inf
         """The deadline, on trio's clock."""
+        self._loop: InnerLoop | None = None  # while a task waits in it
         self._scope: trio.CancelScope | None = None  # while a task waits without an inner loop
 
     def set(self, at_s: float) -> None:
-        if self._scope is not None and at_s != self.at_s:
-            self._scope.deadline = at_s
+        if at_s == self.at_s:
+            return
         self.at_s = at_s
+        if self._loop is not None:
+            self._loop.update_alarms()
+        elif self._scope is not None:
+            self._scope.deadline = at_s
 
     async def wait(self) -> None:
         """Wait until the deadline, following any changes to it."""
         loop = _current_loop()
-        if loop is None or loop.alarm is not None or not hasattr(_run, "clock_offset_s"):
+        if loop is None or loop.clock_offset_s is None:
             try:
                 with trio.CancelScope(deadline=self.at_s) as self._scope:
                     await trio.sleep_forever()
             finally:
                 self._scope = None
             return
-        loop.alarm = self
+
+        self._loop = loop
+        loop.alarms.append(self)
+        loop.update_alarms()
         self.value = None
         try:
             await self.outcome()
         finally:
-            loop.alarm = None
+            self._loop = None
+            loop.alarms.remove(self)
+            loop.update_alarms()
 
 
 class InnerLoop(trio.abc.Instrument):
@@ -273,12 +296,28 @@ class InnerLoop(trio.abc.Instrument):
         """The tasks to be resumed soon."""
         self.woken_last: deque[Any] = deque()
         """The tasks to resume after all pending input is read."""
-        self.alarm: Alarm | None = None
-        """The one alarm that this loop handles, since a process has one node. Trio handles any others."""
-        self.is_running = False
-        """Whether the current task is run by this loop, not by trio."""
+        self.yielded: list[Any] = []
+        """The tasks that join ``woken`` after the next poll."""
+        self.yielded_last: list[Any] = []
+        """The tasks that join ``woken_last`` after the next poll."""
+        self.alarms: list[Alarm] = []
+        """The alarms that a task waits for."""
+        self._alarm_at_s = math.inf  # the earliest of them, on ``perf_counter``
+        self.clock_offset_s: float | None = None
+        """Trio's time minus ``perf_counter``. None if the run has another clock; trio then handles the alarms."""
+        self.task: Any = None
+        """The current task, if this loop runs it and not trio."""
 
     # --- for tasks ---------------------------------------------------------------------------------------------------
+
+    def update_alarms(self) -> None:
+        """Find the earliest alarm, after one was added, moved or removed."""
+        assert self.clock_offset_s is not None
+        earliest_s = math.inf
+        for alarm in self.alarms:
+            if alarm.at_s < earliest_s:
+                earliest_s = alarm.at_s
+        self._alarm_at_s = earliest_s - self.clock_offset_s
 
     def watch(self, readable: Readable) -> None:
         """Register a file with epoll. It is unregistered when it becomes readable with no task waiting."""
@@ -294,18 +333,17 @@ class InnerLoop(trio.abc.Instrument):
 
     def before_io_wait(self, timeout: float) -> None:
         """Run tasks until trio has something to do."""
-        self.is_running = True
-        if self._run(timeout):
+        trio_will_not_block = bool(self._runner.runq)
+        if self._run(timeout) and not trio_will_not_block:
             self._runner.io_manager.force_wakeup()
-        self.is_running = False
+        self.task = None
         self._context.__dict__.pop("task", None)
 
     def after_task_step(self, task: trio.lowlevel.Task) -> None:
         """Run the node's own work between two of trio's tasks, if it is due."""
         if time.perf_counter() > self._urgent_at_s:
-            self.is_running = True
             self._run_urgent()
-            self.is_running = False
+            self.task = None
             self._context.task = task
 
     def _run(self, timeout_s: float) -> bool:
@@ -316,38 +354,63 @@ class InnerLoop(trio.abc.Instrument):
         ready = self._epoll.poll(0, MAX_EVENTS_PER_POLL)
         has_run = False
         while True:
+            now_s = time.perf_counter()
             if len(ready) < MAX_EVENTS_PER_POLL and not woken and not runner.runq:  # there is no backlog
-                self._urgent_at_s = time.perf_counter() + URGENT_INTERVAL_S
-            alarm = self.alarm
-            if alarm is not None and alarm.at_s <= current_time():
-                alarm.wake(True, last=True)
+                self._urgent_at_s = now_s + URGENT_INTERVAL_S
+            if self._alarm_at_s <= now_s or self.yielded_last:
+                self._wake_own_tasks()
 
             # Read all input, and then run the tasks that it has woken.
-            has_run = has_run or bool(ready or woken or woken_last)
-            is_due = self._read(ready) if ready else False
-            end_s = time.perf_counter() + READ_TURN_S
+            is_due = False
+            if ready:
+                has_run = True
+                is_due = self._read(ready, now_s + READ_TURN_S)
+            if self.yielded:
+                woken.extend(self.yielded)
+                self.yielded.clear()
+            now_s = time.perf_counter()
+            end_s = now_s + READ_TURN_S
             while woken or woken_last:
+                has_run = True
                 self._step_task((woken or woken_last).popleft())
-                if time.perf_counter() > end_s:
+                now_s = time.perf_counter()
+                if now_s > end_s:
                     return True
 
             # Block in trio's place, unless it has work.
             if is_due or not timeout_s or runner.runq:
                 return has_run
-            wait_s = runner.clock.deadline_to_sleep_time(runner.deadlines.next_deadline())
+            deadline = runner.deadlines.next_deadline()
+            if self.clock_offset_s is None:
+                wait_s = runner.clock.deadline_to_sleep_time(deadline)
+            else:
+                wait_s = deadline - self.clock_offset_s - now_s
             if wait_s <= 0:
                 return True
-            trio_s = min(wait_s, timeout_s)
-            alarm_s = math.inf if self.alarm is None else max(self.alarm.at_s - current_time(), 0)
-            ready = self._epoll.poll(min(trio_s, alarm_s), MAX_EVENTS_PER_POLL)
-            if not ready and trio_s < alarm_s:
-                return has_run or wait_s <= timeout_s
 
-    def _read(self, ready: list[tuple[int, int]]) -> bool:
+            own_s = self._alarm_at_s - now_s
+            if own_s < 0 or self.yielded or self.yielded_last:
+                own_s = 0
+            if own_s <= wait_s and own_s <= timeout_s:
+                ready = self._epoll.poll(own_s, MAX_EVENTS_PER_POLL)
+            else:
+                ready = self._epoll.poll(min(wait_s, timeout_s), MAX_EVENTS_PER_POLL)
+                if not ready:
+                    return has_run or wait_s <= timeout_s
+
+    def _wake_own_tasks(self) -> None:
+        """Add to ``woken_last`` the tasks that have yielded with that priority, and those whose alarm is due."""
+        self.woken_last.extend(self.yielded_last)
+        self.yielded_last.clear()
+        now_s = current_time()
+        for alarm in self.alarms:
+            if alarm.at_s <= now_s:
+                alarm.wake(True, last=True)
+
+    def _read(self, ready: list[tuple[int, int]], end_s: float) -> bool:
         """Resume the tasks whose files are readable. Keep polling for more input while other tasks are waiting to run,
-        so that they handle it as one batch. Return whether trio must run now."""
+        so that they handle it as one batch, until ``end_s``. Return whether trio must run now."""
         woken = self.woken
-        end_s = time.perf_counter() + READ_TURN_S
         is_due = False
         while ready:
             urgent_turns = self._urgent_turns
@@ -388,8 +451,7 @@ class InnerLoop(trio.abc.Instrument):
                 task._abort_func = None
                 readable.value = True
                 self._step_task(task)
-        if (alarm := self.alarm) is not None and alarm.at_s <= current_time():
-            alarm.wake(True, last=True)
+        self._wake_own_tasks()
         for _ in range(len(self.woken_last)):
             self._step_task(self.woken_last.popleft())
         self._urgent_at_s = time.perf_counter() + URGENT_INTERVAL_S
@@ -398,7 +460,7 @@ class InnerLoop(trio.abc.Instrument):
         """Run a task until it suspends or exits, after the node's own work if that is due."""
         if time.perf_counter() > self._urgent_at_s:
             self._run_urgent()
-        self._context.task = task
+        self.task = self._context.task = task
         waited_in_inner_loop = task.custom_sleep_data is _WAIT
         task.custom_sleep_data = None
         try:

@@ -34,7 +34,9 @@ from impl.storage.errors import is_out_of_space
 FILE_MODE = 0o600
 DIRECTORY_MODE = 0o700
 
-_ZEROS_BYTES = 1024 * 1024
+_ZEROS_BYTES = 128 * 1024
+"""The size of the writes that fill a new file. Linux caches the file in units of this size (folios), and each later
+write and sync visits all blocks of its unit: with 1 MiB, a small one takes a fifth more CPU time."""
 
 _LIBC = ctypes.CDLL(None)
 

@@ -423,3 +423,56 @@ async def test_an_unsupported_trio_logs_an_error_and_runs_all_tasks_itself(monke
     nursery.start_soon(echo.run)
     await echo.send(b".")
     assert echo.seen == [b"."]
+
+
+async def notified_wait():
+    wakeup = Wakeup()
+    wakeup.notify()
+    await wakeup.wait()
+
+
+async def short_sleep():
+    await event_loop.sleep(0.0001)
+
+
+PAUSES = [event_loop.next_turn, notified_wait, short_sleep]
+
+
+@pytest.mark.parametrize("pause", PAUSES)
+async def test_trio_runs_no_task_for_a_pause(pause, quick, nursery):
+    nursery.start_soon(Alarm().wait)
+    await wait_all_tasks_blocked()
+    steps = Steps()
+    trio.lowlevel.add_instrument(steps)
+    for _ in range(5):
+        await pause()
+    assert steps.tasks == 0
+
+
+@pytest.mark.parametrize("pause", PAUSES)
+async def test_a_task_that_only_pauses_lets_input_be_read_and_is_cancelled(pause, either_loop, nursery, pipe):
+    async def cancel_soon():
+        scope.deadline = trio.current_time() + 0.001
+
+    nursery.start_soon(Echo(pipe, cancel_soon).run)
+    await wait_all_tasks_blocked()
+    with trio.CancelScope() as scope:
+        await pause()
+        os.write(pipe[1], b".")
+        for _ in range(10_000):
+            await pause()
+    assert scope.cancelled_caught
+
+
+async def test_each_of_several_sleepers_sleeps_for_its_own_time(either_loop):
+    slept_s = {}
+
+    async def sleeper(duration_s):
+        began_s = trio.current_time()
+        await event_loop.sleep(duration_s)
+        slept_s[duration_s] = trio.current_time() - began_s
+
+    async with trio.open_nursery() as nursery:
+        for duration_s in (0.01, 0.001, 0.005):
+            nursery.start_soon(sleeper, duration_s)
+    assert all(actual_s >= duration_s for duration_s, actual_s in slept_s.items())
