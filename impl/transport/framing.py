@@ -11,7 +11,7 @@ return the outcome (``ForwardReply``): done, certainly not done, or unknown.
 from __future__ import annotations
 
 import struct
-from typing import TypeAlias
+from typing import TypeAlias, final
 
 import msgspec
 
@@ -44,6 +44,7 @@ class Lineage(msgspec.Struct, frozen=True, array_like=True):
     last_index: int = 0
 
 
+@final
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
     """The handshake that starts every stream between nodes; it identifies the sender, its cluster and the target."""
 

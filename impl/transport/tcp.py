@@ -198,16 +198,17 @@ class _Link:
             self._dropped += 1
             return False
         frame = encode(message)
-        if self._queued_bytes and self._queued_bytes + len(frame) > self._limits.peer_queue_bytes:
+        size_bytes = len(frame)
+        if self._queued_bytes and self._queued_bytes + size_bytes > self._limits.peer_queue_bytes:
             self._dropped += 1
             if trio.current_time() >= self._next_overflow_report_s:
                 self._next_overflow_report_s = trio.current_time() + OVERFLOW_REPORT_INTERVAL_S
                 self._on_loss(self._peer)
             return False
         self._frames.append(frame)
-        self._queued_bytes += len(frame)
+        self._queued_bytes += size_bytes
         self._sent += 1
-        self._sent_bytes += len(frame)
+        self._sent_bytes += size_bytes
         return True
 
     def push(self) -> None:
@@ -531,7 +532,7 @@ class TcpNetwork:
                         if source is not None:
                             self._received_bytes[source] = self._received_bytes.get(source, 0) + len(data)
                         for message in messages:
-                            if isinstance(message, Hello) or message.source != source:
+                            if type(message) is Hello or message.source != source:
                                 self._refuse(f"unexpected Hello or wrong source: {type(message).__name__}", source)
                                 return
                             try:

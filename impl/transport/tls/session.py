@@ -25,6 +25,8 @@ class Session:
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, not dialed, dialed or None)
+        # CPython's ``read`` and ``write`` only forward to this object, and add a fifth to the cost of a small record.
+        self._records: ssl.SSLObject = getattr(self._tls, "_sslobj", self._tls)
         self._on_error = on_error
         self.is_established = False
         self.names: set[str] = set()
@@ -54,28 +56,28 @@ class Session:
         """Return the plaintext of all records that ``data`` completes. None stays buffered, where no poll would see
         it."""
         self._incoming.write(data)
-        pieces = []
+        plaintext = b""
         try:
             while self._incoming.pending:
-                piece = self._tls.read(RECORD_BYTES)
+                piece = self._records.read(RECORD_BYTES)
                 if not piece:
                     self.has_ended = True
                     break
-                pieces.append(piece)
+                plaintext += piece  # copies nothing for the first record, which is usually the only one
         except ssl.SSLWantReadError:
             pass  # the last record is incomplete, or has a key update or a ticket
         except ssl.SSLError as error:
             self._fail(error)
             return b""
-        return b"".join(pieces)
+        return plaintext
 
     def encrypt(self, data: bytes) -> bytes:
         """Return the session's own pending output, followed by the records of ``data``, which may be empty. Raises
         ``ssl.SSLError`` for data before the handshake, after an error or after ``close``."""
         if len(data) > RECORD_BYTES:  # OpenSSL's buffer never shrinks, so it gets one record at a time
-            return b"".join(map(self.encrypt, _records(data)))
+            return b"".join(map(self.encrypt, _payloads(data)))
         if data:
-            self._tls.write(data)
+            self._records.write(data)
         return self._outgoing.read()
 
     def close(self) -> None:
@@ -90,6 +92,6 @@ class Session:
         self._on_error(error)
 
 
-def _records(data: bytes) -> Iterator[bytes]:
+def _payloads(data: bytes) -> Iterator[bytes]:
     for start in range(0, len(data), RECORD_BYTES):
         yield data[start : start + RECORD_BYTES]

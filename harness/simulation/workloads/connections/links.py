@@ -354,5 +354,5 @@ _PLAIN_STEPS: tuple[Callable[[Mesh], Awaitable[None]], ...] = (
 
 SUITES = (
     Suite(partial(connect_mesh, has_tls=False), _PLAIN_STEPS, Mesh.check_recovery, 6, (128, 700, 4096)),
-    Suite(partial(connect_mesh, has_tls=True), _COMMON_STEPS, Mesh.check_recovery, 6, (700, 4096)),
+    Suite(partial(connect_mesh, has_tls=True), _COMMON_STEPS, Mesh.check_recovery, 6, (700, 4096, 20_000)),
 )

@@ -101,7 +101,7 @@ async def test_records_that_arrive_together_take_one_read_and_one_call_of_openss
     pieces = [b"a", bytes(RECORD_BYTES), b"c"]
     async with connected(contexts) as (server, client, _):
         for end in (server, client):
-            end.tls._tls = Mock(wraps=end.tls._tls)
+            end.tls._tls = end.tls._records = Mock(wraps=end.tls._tls)
         assert all(map(client.send_now, pieces))
         assert await server.receive() == b"".join(pieces)
         assert [call[0] for call in client.tls._tls.mock_calls] == ["write"] * 3
