@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
+import structlog
 import trio
 
 from impl.chat.commands import UseSession
@@ -36,6 +38,11 @@ EPOCH_RETRY_S: Final = 0.05
 
 FIRST_ERASURE_S: Final = 600.0
 """The latest time of the first check after a start, so that a node that restarts within every hour erases too."""
+
+SCRUB_PAUSE_S: Final = 0.25
+"""The time in which the state machine serves requests between two steps of scrubbing its database."""
+
+log = structlog.get_logger()
 
 
 def try_commit(machine: AnyMachine) -> sqlite3.Error | None:
@@ -99,8 +106,17 @@ async def announce_restore(node: Node[AnyMachine]) -> None:
             await begin_epoch(node)
 
 
+def _try_scrub(now_ms: int, period_ms: int, machine: AnyMachine) -> bool:
+    """Take a step in scrubbing the database, and return whether to stop until the next check."""
+    try:
+        return machine.scrub(now_ms, period_ms)
+    except (sqlite3.OperationalError, OSError) as error:
+        log.warning("erasing deleted data from the database failed; will retry", error=str(error))
+        return True
+
+
 class LogEraser:
-    """Removes deleted data from the log and the snapshots within ``erase_hours``.
+    """Removes deleted data from the log, the snapshots and the database within ``erase_hours``.
 
     A deleted text leaves the state at once, but stays in the log and the newest snapshot until enough has been written,
     which in a quiet cluster may take years. So each node checks its log hourly. Once an entry is ``age_ms`` old, the
@@ -110,6 +126,9 @@ class LogEraser:
     An entry's age comes from its stamp, so restarts do not affect it. A stamp that is in the future, or from before a
     correction of the clock, gives no age, and its entry is erased at the next check. An idle cluster ends up with an
     empty log, and a member that was away for longer needs a snapshot.
+
+    The database is scrubbed (``impl.chat.store.scrubber``) every ``age_ms``. It stores the time of the last pass, so
+    restarts neither delay nor repeat one.
     """
 
     def __init__(self, node: Node[AnyMachine], id_time_ms: Callable[[], int], on_check: Callable[[int], None]) -> None:
@@ -130,14 +149,27 @@ class LogEraser:
         """The age at which an entry is erased."""
 
     async def run(self) -> None:
-        """Background task: periodically erase old entries. Raises ``StorageError``."""
+        """Background task: periodically erase old entries and scrub the database. Raises ``StorageError``."""
         if not self._limit_s:
             return
         self._on_check(self._expired_ms())
         await trio.sleep(min(self._interval_s, FIRST_ERASURE_S))
+        async with trio.open_nursery() as nursery:  # either may have to wait for long
+            nursery.start_soon(self._repeat, self.scrub_database)
+            await self._repeat(self.erase_once)
+
+    async def _repeat(self, check: Callable[[], Awaitable[None]]) -> None:
         while True:
-            await self.erase_once()
+            await check()
             await trio.sleep(self._interval_s)
+
+    async def scrub_database(self) -> None:
+        """Remove the remains of deleted rows from the database's files, if that is due."""
+        while True:
+            step = partial(_try_scrub, self._id_time_ms(), self.age_ms)
+            if await self._node.applier.between_batches(step):
+                return
+            await trio.sleep(min(SCRUB_PAUSE_S, self._interval_s / 4))
 
     async def erase_once(self) -> None:
         """Start a new log segment, delete superseded snapshots, and compact away the entries older than ``age_ms``."""

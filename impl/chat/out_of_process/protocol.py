@@ -109,8 +109,15 @@ class RunLargeQuery(msgspec.Struct, array_like=True, tag=10):
     query: Query
 
 
+class Scrub(msgspec.Struct, array_like=True, tag=11):
+    """Asks for one call of ``ChatStateMachine.scrub``. The response is ``Scrubbed``."""
+
+    now_ms: int
+    period_ms: int
+
+
 Request: TypeAlias = (
-    Release | Open | Apply | RunQuery | Commit | MarkCorrupt | Pin | Read | Search | HasSessions | RunLargeQuery
+    Release | Open | Apply | RunQuery | Commit | MarkCorrupt | Pin | Read | Search | HasSessions | RunLargeQuery | Scrub
 )
 
 # --- responses -------------------------------------------------------------------------------------------------------
@@ -171,8 +178,22 @@ class SessionsExist(msgspec.Struct, array_like=True, tag=9):
     exist: bool
 
 
+class Scrubbed(msgspec.Struct, array_like=True, tag=10):
+    is_done: bool
+
+
 Response: TypeAlias = (
-    Done | Status | Opened | Applied | QueryResult | Pinned | SnapshotBlock | SearchResult | Failed | SessionsExist
+    Done
+    | Status
+    | Opened
+    | Applied
+    | QueryResult
+    | Pinned
+    | SnapshotBlock
+    | SearchResult
+    | Failed
+    | SessionsExist
+    | Scrubbed
 )
 
 SQLITE_ERRORS: Final = (

@@ -364,6 +364,10 @@ class StateMachineProxy(BaseStateMachine):
     def checkpoint(self) -> None:
         """Do nothing: the state-machine process runs its own SQLite checkpoints."""
 
+    def scrub(self, now_ms: int, period_ms: int) -> bool:
+        is_done: bool = self._call(protocol.Scrub(now_ms, period_ms)).is_done
+        return is_done
+
     # --- snapshots and readers -----------------------------------------------------------------------------------
 
     def install(self, prepared: PreparedState, *, is_damaged: bool = False) -> None:

@@ -144,6 +144,8 @@ class StateMachineServer:
                 return self._status(machine)
             case protocol.HasSessions():
                 return protocol.SessionsExist(machine.has_sessions())
+            case protocol.Scrub(now_ms, period_ms):
+                return protocol.Scrubbed(machine.scrub(now_ms, period_ms))
             case protocol.MarkCorrupt():
                 machine.mark_corrupt()
                 return protocol.Done()

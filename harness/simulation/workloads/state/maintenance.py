@@ -24,7 +24,13 @@ from harness.simulation.cluster.databases import CORRUPT, ERRORS, FAILED_SYNC, F
 from harness.simulation.faults.file_damage import segments_of, snapshots_of
 from harness.simulation.workloads.state.bare_nodes import MAX_DURATION_S, eventually
 from harness.simulation.workloads.state.chat_voter import TIMEOUT_S, ChatVoter
-from harness.simulation.workloads.state.history import marker, markers_in, markers_in_index
+from harness.simulation.workloads.state.history import (
+    leave_stale_copies,
+    marker,
+    markers_in,
+    markers_in_index,
+    markers_in_live_files,
+)
 from harness.simulation.workloads.state.restarts import run_script
 from harness.simulation.workloads.state.verdict import Steps, Violation, require, require_equal, require_refusal
 from harness.simulation.workloads.workload import Workload
@@ -173,7 +179,8 @@ class _SoleVoter(ChatVoter):
 
     async def erase(self, disturbance: str) -> None:
         """A deleted text leaves all files in time, and entries stay in the log for as long as promised."""
-        await self.set_up(max_erase_s=ERASE_S)
+        self.options["chat_process"] = self.random.choice(("none", "separate"))
+        await self.set_up(max_erase_s=ERASE_S, scrub_step_pages=30)
         word = await self.post()
         await self.require_indexed(word, self.random.uniform(INDEXED_S, ERASE_S / 2))
         deletions = (
@@ -187,6 +194,7 @@ class _SoleVoter(ChatVoter):
 
         if disturbance == "a restart":
             await self.stop()
+            leave_stale_copies(self.path, word)
             await self.start_again(is_rebuilt=False)
         elif disturbance == "a clock that is set back":
             self.clock_error_ms = -60 * MINUTE_MS
@@ -204,6 +212,7 @@ class _SoleVoter(ChatVoter):
 
         require(word not in self.logged_words(), "erasure", f"the log or a snapshot has it after {ERASE_S:g} s")
         require(word not in markers_in_index(self.path), "erasure", f"the search index has it after {ERASE_S:g} s")
+        require(word not in markers_in_live_files(self.path), "erasure", f"the database has it after {ERASE_S:g} s")
         if disturbance == "nothing":
             await self.require_idle(ERASE_S / 2)
 
@@ -222,6 +231,17 @@ class _SoleVoter(ChatVoter):
             await trio.sleep(INDEXED_S)
             what = f"whether the index is replaced {minutes} minutes later, with erase_hours = {hours}"
             require_equal("erasure", what, word not in markers_in_index(self.path), has_expired)
+
+    async def erase_after_error(self) -> None:
+        """A pass over the database that fails does not stop the node, and is repeated."""
+        await self.set_up(max_erase_s=ERASE_S, checkpoint_bytes=2**30)
+        with self.failing("db.state.copy", self.random.choice((FULL, WRITE_ERROR)), limit=1000) as failing:
+            word = await self.post()
+            await self.require_indexed(word)
+            await self.do(account.ForgetTexts(self.user, self.user, 0))
+            await eventually(lambda: failing.errors, 10 * ERASE_S, "erasure", "the database is scrubbed")
+        await trio.sleep(ERASE_S * (KEPT_SHARE + 1 / 4))
+        require(word not in markers_in_live_files(self.path), "erasure", "a failed pass is not repeated")
 
     async def keep_time(self) -> None:
         """An idle node writes about one entry per hour while a session exists, and otherwise none."""
@@ -408,6 +428,7 @@ EPISODES: tuple[Callable[[_SoleVoter], Awaitable[None]], ...] = (
     ),
     *(partial(_SoleVoter.erase_after_hours, hours=hours) for hours in (0, 2)),
     *(partial(_SoleVoter.index, chat_process=place) for place in ("none", "separate")),
+    _SoleVoter.erase_after_error,
     _SoleVoter.keep_time,
     _SoleVoter.write_batches,
     _SoleVoter.run_plugin,
