@@ -194,7 +194,7 @@ class NodeConfig(BaseModel):
     member is catching up."""
     erase_hours: Annotated[int, Field(ge=0)] = 720
     """The maximum time until [deleted data](docs/security.md#data-retained-after-closing-an-account) is gone from this
-    node's log, snapshots and search index; 0 means no limit."""
+    node's log, snapshots, database and search index; 0 means no limit."""
     state_machine: Path | None = None
     """The [plug-in](docs/embedding/plugins.md) that executes the commands of ``/v1/state-machine``, the same on all
     nodes."""

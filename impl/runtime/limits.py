@@ -146,6 +146,8 @@ class Limits:
     while the database is read. The limit doubles after each abandoned snapshot until one completes, because the log
     cannot be compacted otherwise. It never exceeds the free disk space, which the database may need to absorb the -wal
     file."""
+    scrub_step_pages: int = 2048
+    """The pages whose unused space one step of an erasure clears while entries wait: two checkpoints' worth."""
     search_index_period_s: float = 2.0
     """How long committed messages wait to be indexed for search together. A search indexes them at once."""
     search_index_batch: int = 10_000

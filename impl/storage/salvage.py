@@ -98,6 +98,7 @@ class Salvage:
             raise WrongIdentity(path, str(header.identity), str(self._identity))
         self._follow(header.hard_state, header.base)
         self._end_at(header.last_index)
+        self._link_run_to_base()
         return offset, header.size_bytes
 
     def _read_frame(self, frame: Frame) -> None:
@@ -122,6 +123,10 @@ class Salvage:
             self._runs[-1] += record.entries
             self._is_after_gap = False
             self.last_index = record.entries[-1].index
+        self._link_run_to_base()
+
+    def _link_run_to_base(self) -> None:
+        """If the current run begins right after the current base, record the term that precedes it."""
         if self._base is not None and self._runs and not self._is_after_gap:
             first = self._runs[-1][0]
             if first.index == self._base.index + 1:

@@ -54,6 +54,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "max_buffered_bytes": (1, 300),
     "checkpoint_bytes": (1, 128 * 1024),
     "max_wal_bytes": (1, 256 * 1024),
+    "scrub_step_pages": (20,),
     "search_index_period_s": (0.1, 0.4),
     "search_index_batch": (3, 10),
     "search_index_bytes": (1,),

@@ -230,7 +230,8 @@ FORMAT_2_SCHEMA: Final = (
 """Tables and indexes that files of earlier releases lack."""
 
 TABLES: Final = (
-    # The node that the state belongs to; not replicated. ``syncs`` is always 0: the column belongs to the format.
+    # The node that the state belongs to; not replicated. ``syncs``, which earlier releases ignore, is the time at
+    # which ``impl.chat.store.scrubber`` last finished.
     """
     CREATE TABLE origin (
         only_row     INTEGER PRIMARY KEY CHECK (only_row = 1),
@@ -643,6 +644,8 @@ class Checkpoints:
         self._begun = 0  # the number of commits that have begun
         self._committed = 0  # the value of ``_begun`` at the last successful commit
         self._begun_at_checkpoint = 0  # the value of ``_begun`` when the last checkpoint ended
+        self.is_suspended = False
+        """While set, only ``truncate`` makes checkpoints."""
 
     @property
     def has_run(self) -> bool:
@@ -655,12 +658,14 @@ class Checkpoints:
         self._committed = self._begun
 
     def is_due(self, wal_bytes: int, limits: Limits = DEFAULT_LIMITS) -> bool:
+        if self.is_suspended:
+            return False
         return wal_bytes >= limits.checkpoint_bytes and self._committed > self._begun_at_checkpoint
 
     def run(self) -> None:
         """Run a checkpoint if there is something to copy. Thread-safe. Raises ``sqlite3.Error``."""
         with self._lock:
-            if self._path is None or self._is_closed:
+            if self._path is None or self._is_closed or self.is_suspended:
                 return
             # Without a commit since the last checkpoint, this one could trigger SQLite's WAL-reset bug.
             if self._committed <= self._begun_at_checkpoint:
@@ -673,6 +678,21 @@ class Checkpoints:
             finally:
                 connection.close()
                 self._begun_at_checkpoint = self._begun
+
+    def truncate(self, writer: sqlite3.Connection, wait_ms: int) -> bool:
+        """Copy all pages and empty the -wal file. Return False if readers still need it after ``wait_ms``.
+
+        This uses the writing connection, between two transactions, so no commit can race with it. Raises
+        ``sqlite3.Error``.
+        """
+        with self._lock:
+            writer.execute(f"PRAGMA busy_timeout = {wait_ms}").fetchall()
+            try:
+                is_busy, _, _ = writer.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
+            finally:
+                self._begun_at_checkpoint = self._begun
+                writer.execute(f"PRAGMA busy_timeout = {int(LOCK_TIMEOUT_S * 1000)}").fetchall()
+        return not is_busy
 
     def close(self) -> None:
         """Wait for a running checkpoint and prevent further ones."""

@@ -95,6 +95,7 @@ UNCHECKED = {
     "segment_bytes": "a segment grows to hold a larger record",
     "checkpoint_bytes": "a threshold that starts a checkpoint",
     "max_wal_bytes": "a threshold that the last transaction may exceed",
+    "scrub_step_pages": "a step also clears the pages that have changed",
     "snapshot_wal_bytes": "doubles after each abandoned snapshot",
     "search_index_batch": "the work of one step, not the size of a collection",
     "search_index_bytes": "a threshold that the last read may exceed",

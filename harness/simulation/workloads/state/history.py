@@ -21,6 +21,8 @@ _MARKER = re.compile("zq[a-z0-9]{1,12}?qz")
 _TREE_PAGES = (2, 5, 10, 13)
 """The first bytes of SQLite's interior and leaf pages."""
 
+_LEAF_FLAG = 8
+
 
 class History:
     """A committed log. Its lists are indexed by log index."""
@@ -63,7 +65,8 @@ def markers_in(content: bytes) -> set[str]:
 def markers_in_database(file: bytes) -> set[str]:
     """Return the markers in a database file, except in the gap between a page's cell pointers and its cells.
 
-    When SQLite rearranges a page, it may leave a copy of a row there, which ``secure_delete`` never overwrites.
+    When SQLite rearranges a page, it may leave a copy of a row there, which ``secure_delete`` never overwrites. It
+    stays until the database is scrubbed.
     """
     page_bytes = int.from_bytes(file[16:18])
     found: set[str] = set()
@@ -72,6 +75,27 @@ def markers_in_database(file: bytes) -> set[str]:
         first_cell = int.from_bytes(page[5:7]) if page[0] in _TREE_PAGES else 0
         found |= markers_in(page[first_cell:])
     return found
+
+
+def markers_in_live_files(database: Path) -> set[str]:
+    """Return the markers anywhere in an open database and its -wal file."""
+    return markers_in(database.read_bytes() + Path(f"{database}-wal").read_bytes())
+
+
+def leave_stale_copies(database: Path, word: str) -> None:
+    """Put a word at both ends of each page's gap in a closed database. SQLite itself does so only in larger ones."""
+    file = bytearray(database.read_bytes())
+    page_bytes = int.from_bytes(file[16:18])
+    for offset in range(0, len(file), page_bytes):
+        if file[offset] not in _TREE_PAGES:
+            continue
+        header_bytes = 8 if file[offset] & _LEAF_FLAG else 12
+        start = offset + header_bytes + 2 * int.from_bytes(file[offset + 3 : offset + 5])
+        end = offset + int.from_bytes(file[offset + 5 : offset + 7])
+        if end - start >= 2 * len(word):
+            file[start : start + len(word)] = word.encode()
+            file[end - len(word) : end] = word.encode()
+    database.write_bytes(file)
 
 
 def markers_in_state(state: State) -> set[str]:

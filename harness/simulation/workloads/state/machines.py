@@ -20,7 +20,7 @@ from typing import Any, TypeAlias
 from harness.randomness import deck
 from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.databases import CORRUPT, FULL, NO_MEMORY
-from harness.simulation.workloads.state import costs, exports, queries, restarts, rollbacks, searches
+from harness.simulation.workloads.state import costs, exports, queries, restarts, rollbacks, scrubs, searches
 from harness.simulation.workloads.state.costs import Member
 from harness.simulation.workloads.state.exports import Exports
 from harness.simulation.workloads.state.file_system import FileSystem
@@ -58,6 +58,7 @@ LIMITS: dict[str, tuple[int, ...]] = {
     "max_cached_sessions": (2, 1000),
     "max_buffered_responses": (3, 100),
     "checkpoint_bytes": (1, 100_000, 200_000),
+    "scrub_step_pages": (25, 60),
     "max_wal_bytes": (250_000, 2**27),
     "catch_up_rows": (2, 5),
     "catch_up_chats": (1, 2),
@@ -306,6 +307,10 @@ class _Replicas(Driver):
             searches.find(self.active)
         searches.erase(self.active)
 
+    def scrub(self) -> None:
+        with self._new_chat() as member:
+            scrubs.scrub(self.active, partial(member.post, "tea"))
+
     def fall_behind_index(self) -> None:
         with self._new_chat() as member:
             searches.fall_behind(self.active, partial(member.post, "tea"))
@@ -371,6 +376,7 @@ _OF_EACH: tuple[Incident, ...] = (
     *map(_of_replica, restarts.OF_EACH_REPLICA),
     _Replicas.rebuild,
     _Replicas.roll_back,
+    _Replicas.scrub,
     _Replicas.offer_wrong_entries,
     lambda replicas: replicas.exports.verify_damaged(),
     lambda replicas: replicas.exports.rescue(),

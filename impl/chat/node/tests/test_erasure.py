@@ -15,8 +15,8 @@ pytestmark = pytest.mark.long
 LIMIT_H = 16
 
 
-def kept(cluster, words):
-    """The files of log and snapshots, of all nodes, that have these words."""
+def kept(cluster, words, *, with_database=False):
+    """The files of log, snapshots and database, of all nodes, that have these words."""
     found = []
     for node_id, node in cluster.nodes.items():
         disk, folder = cluster.machines[node_id].disk, node.config.data_dir
@@ -24,6 +24,13 @@ def kept(cluster, words):
         if "snapshots" in disk.list_directory(folder):
             names += [f"snapshots/{name}" for name in disk.list_directory(folder / "snapshots")]
         found += [folder / name for name in names if words in disk.read_file(folder / name)]
+        if with_database:
+            database = cluster.machines[node_id].database
+            found += [
+                file
+                for file in database.parent.glob(f"{database.name}*")
+                if file.is_file() and words in file.read_bytes()
+            ]
     return found
 
 
@@ -35,12 +42,14 @@ async def pass_time(cluster, hours):
         await trio.sleep(0.01)
         for node in cluster.nodes.values():
             await node._erasure.erase_once()
+            await node._erasure.scrub_database()
         await trio.sleep(0.1)
 
 
 async def deleted(chat, text):
     """Send a message, delete it, and say something else."""
     posted = await ask(chat.leader, Send(chat.user, chat.chat, "t-send", text))
+    await chat.leader.raft.applier.between_batches(maintenance.try_commit)  # so that the text reaches a file
     await ask(chat.leader, SendAbout(chat.user, chat.chat, "t-delete", "delete", posted.seq, ""))
     await chat.send(chat.leader, "nothing")
     await chat.cluster.settled()
@@ -53,7 +62,7 @@ async def test_in_a_quiet_cluster_a_deleted_text_is_gone_in_time(tmp_path, virtu
         await pass_time(chat.cluster, LIMIT_H // 4)
         assert len(kept(chat.cluster, b"a secret")) == 3
         await pass_time(chat.cluster, LIMIT_H - LIMIT_H // 4)
-        assert kept(chat.cluster, b"a secret") == []
+        assert kept(chat.cluster, b"a secret", with_database=True) == []
         taken = [node.statistics().snapshots.taken for node in chat.cluster.nodes.values()]
         await pass_time(chat.cluster, LIMIT_H)  # then there is nothing left to do
         assert [node.statistics().snapshots.taken for node in chat.cluster.nodes.values()] == taken == [1, 1, 1]

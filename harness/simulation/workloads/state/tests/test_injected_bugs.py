@@ -75,6 +75,8 @@ BUGS = {
     "chat.store.cache.TableCache.remember_page": (nothing, incident(machines._Replicas.count_costs), "bounded-work"),
     "chat.node.search_worker.SearchWorker.erase_before": (nothing, upkeep("erase", disturbance="nothing"), "erasure"),
     "chat.node.search_worker.SearchWorker.notify": (nothing, upkeep("index", chat_process="none"), "search-progress"),
+    "chat.store.scrubber.stale_ranges": (lambda _: [], upkeep("erase", disturbance="a restart"), "erasure"),
+    "chat.store.database.Checkpoints.truncate": (lambda *_: True, incident(machines._Replicas.scrub), "erasure"),
     "chat.node.maintenance.MAX_IDLE_MS": (0, upkeep("keep_time"), "log-time"),
     "node.comparison.PAUSE_RATIO": (1, comparison("keep_pace", export_s=0.09, writes=[True]), "comparison-pace"),
     "node.comparison.OPERATOR_ATTEMPTS": (1, comparison("compare_with_busy_member"), "comparison-result"),
