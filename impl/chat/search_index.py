@@ -469,10 +469,7 @@ class _Batch(msgspec.Struct):
 
 def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch:
     """Read the messages that follow the id ``after``, up to the limits of one batch."""
-    edited_id = """
-        SELECT message_id FROM messages
-        WHERE new.kind = 'edit' AND chat_id = new.chat_id AND seq = CAST(new.text AS INTEGER)
-    """
+    edited_id = "SELECT message_id FROM messages WHERE chat_id = new.chat_id AND seq = CAST(new.text AS INTEGER)"
 
     batch = _Batch(after)
     size_bytes = 0
@@ -481,7 +478,8 @@ def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch
         count, last_id, kinds, texts, message_ids, chat_ids = state.execute(
             f"""
             SELECT count(*), max(message_id), json_group_array(kind), json_group_array(text),
-                   json_group_array(coalesce(({edited_id}), message_id)), json_group_array(chat_id)
+                   json_group_array(iif(kind = 'edit', coalesce(({edited_id}), message_id), message_id)),
+                   json_group_array(chat_id)
             FROM (SELECT * FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?) AS new
             """,
             (batch.last_id, min(READ_MESSAGES, limits.search_index_batch - batch.messages)),
@@ -513,7 +511,10 @@ def _insert(index: sqlite3.Connection, batch: _Batch, first_id: int, window_mess
         messages = 0
     index.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (window_id, messages + batch.messages))
 
-    texts = dict(sorted(batch.texts.items()))  # FTS5 begins a new segment whenever the id does not increase
+    # FTS5 begins a new segment whenever the id does not increase. Only edits of earlier batches are out of order.
+    texts = batch.texts
+    if min(texts, default=first_id) < first_id:
+        texts = dict(sorted(texts.items()))
 
     # Each text gets the word of its window. For an edit, that may be an earlier window.
     index.execute(

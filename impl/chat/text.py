@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from functools import cache
-from itertools import islice
+from itertools import filterfalse, islice
 from typing import Final, Literal, TypeAlias
 
 from impl.chat.unicode_14 import WORD_CHARACTERS
@@ -60,6 +60,7 @@ _HIDDEN = re.compile(f"({_REGIONAL_FLAG})|[\0-\x08\x0e-\x1f\x7f-\x84\x86-\x9f\u2
 _IDLE_JOINERS = re.compile(
     f"(?<![^\0-\u00a8\u00af-\u024f])(?!\ufe0f\u20e3)[{_JOINERS}]+|([{_JOINERS}]{{2}})[{_JOINERS}]+"
 )
+_COMMON_EMOJI = re.compile("[\u2600-\u27bf\U0001f300-\U0001faff]+\ufe0f?")  # which no rule changes
 _LINE_BREAKS = re.compile("[\t-\r\x85\u2028\u2029]+")
 
 
@@ -77,6 +78,8 @@ def clean_line(text: str) -> str:
 
 def normalize_reaction(text: str) -> str:
     """Return the form in which a reaction is stored."""
+    if _COMMON_EMOJI.fullmatch(text):
+        return text
     return clean_line(normalize("NFC", clean_line(text))).strip(" ")  # composing can leave a joiner after Latin
 
 
@@ -136,12 +139,21 @@ _INLINE = re.compile(
 def names_in(text: str) -> list[str]:
     """Return the distinct usernames that a Markdown text mentions. Trailing dots and dashes may be punctuation
     or part of the username, so such a name counts both with and without them."""
-    prose = _CODE_BLOCK.sub("\\g<before>\n\n", text.replace("\r\n", "\n"))
-    written = dict.fromkeys(name.lower() for _, name in _INLINE.findall(prose) if name)
-    names = []
+    prose = text.replace("\r\n", "\n")
+    if "```" in prose or "~~~" in prose or "    " in prose or "\t" in prose:
+        prose = _CODE_BLOCK.sub("\\g<before>\n\n", prose)
+    if "`" not in prose:
+        # Only a code span extends across a space, so the words before the first "@" and after the last do not matter.
+        start = prose.rfind(" ", 0, prose.find("@")) + 1
+        end = prose.find(" ", prose.rfind("@"))
+        prose = prose[start:] if end < 0 else prose[start:end]
+
+    written = {name.lower(): None for _, name in _INLINE.findall(prose) if name}
+    names: dict[str, None] = {}  # an ordered set
     for name in islice(written, MAX_MENTIONS):
-        names += [name.rstrip(".-"), name]
-    return list(dict.fromkeys(names))
+        names[name.rstrip(".-")] = None
+        names[name] = None
+    return list(names)
 
 
 # --- search terms -----------------------------------------------------------------------------------------------
@@ -203,6 +215,11 @@ def indexed_text(text: str) -> str:
     """Return the form of a text that is indexed: FTS5's ``ascii`` tokenizer splits it into the search terms."""
     if text.isascii():
         return text.replace("\0", " ")
+
+    # Folding is slow, and often only a few words need it, for an emoji, an accent or a typographic apostrophe.
+    words = text.split(" ")
+    plain = " ".join(filter(str.isascii, words)).replace("\0", " ").lower()
+    text = " ".join(filterfalse(str.isascii, words))
     folded = _folded(text)
     if "\u200c" in text:  # the half space of Persian, which writers often omit
         folded += " " + _folded(text.replace("\u200c", ""))
@@ -215,7 +232,7 @@ def indexed_text(text: str) -> str:
         word = prefix + rest
         most_dropped = min(len(prefix), len(word) - 2)  # a stem keeps two letters
         stems.update(word[dropped:] for dropped in range(1, most_dropped + 1))
-    return " ".join([folded, *sorted(stems)])
+    return " ".join([plain, folded, *sorted(stems)])
 
 
 def _folded(text: str) -> str:

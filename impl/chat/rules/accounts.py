@@ -84,12 +84,12 @@ def check_caller(
 ) -> Rejected | None:
     """Return the rejection for an unauthorized request, or None. ``session_id`` is 0 without a session."""
     if not session_id:
-        auth = state.cache.auth or load_auth_mode(state)  # saves a call on the fast path
+        auth = state.cache.auth or load_auth_mode(state)  # saves a call for each write
         if auth.needs_sessions and type(request) not in SESSIONLESS:
             return Rejected("session-needed", 0)
         return None
 
-    session = load_session(state, session_id)
+    session = state.cache.sessions.get(session_id) or load_session(state, session_id)
     if session is None or not is_unexpired(session, now_ms):
         return Rejected("session-ended", 0)
     actor = getattr(request, "actor", session.user_id)  # some requests name no user
@@ -120,9 +120,9 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
         return False
 
     # The token may be restricted to one chat. An ``only_chat`` of 0 permits all chats.
-    if isinstance(request, commands.LookUpUsers | commands.FindUser):
+    if type(request) in (commands.LookUpUsers, commands.FindUser):
         return True  # needed to display the authors of a chat's messages
-    if isinstance(request, commands.CatchUp):
+    if type(request) is commands.CatchUp:
         return session.only_chat in (0, request.only_chat)
     return session.only_chat in (0, getattr(request, "chat_id", 0))
 
@@ -140,7 +140,7 @@ def _permits_write(scope: str, request: object) -> bool:
 
 def record_use(state: State, now_ms: int, session_id: int) -> None:
     """Update the session's last-use time, unless it was updated within the last ``USE_STEP_MS``."""
-    session = load_session(state, session_id)
+    session = state.cache.sessions.get(session_id) or load_session(state, session_id)
     if session is None or now_ms - session.used_ms <= USE_STEP_MS:
         return
     state.database.conn.execute("UPDATE sessions SET used_ms = ? WHERE session_id = ?", (now_ms, session_id))
@@ -285,6 +285,7 @@ def use_session(state: State, progress: Progress, command: commands.UseSession, 
 
 def correct_clock(state: State, progress: Progress, command: commands.CorrectClock, _session_id: int) -> Done:
     """Record how far the time in new ids is ahead of the true time, after a clock was set back."""
+    state.cache.flush_readable()  # ``read_messages`` dates buffered messages by the latest correction
     progress.stamp_ms = max(progress.stamp_ms, min(command.skip_to_ms, TIME_MAX_MS))
     ahead_ms = min(max(command.ahead_ms, 0), progress.stamp_ms)
     progress.correction = Correction(progress.last_id, ahead_ms, progress.stamp_ms)

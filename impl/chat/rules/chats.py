@@ -16,7 +16,6 @@ from impl.chat.rules import admission, steps
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.catch_up import read_missed
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import update_user_version
@@ -108,7 +107,7 @@ def open_direct(state: State, progress: Progress, command: commands.OpenDirect, 
 
 
 def send(state: State, progress: Progress, command: commands.Send, new_id: int, membership: Membership) -> Reply:
-    return _post(state, progress, command, membership, new_id, kind="text", text=command.text)
+    return _post(state, progress, command, membership, new_id, "text", command.text)  # keywords would slow each send
 
 
 def send_about(
@@ -118,26 +117,23 @@ def send_about(
 
     Deleting a message with many edits takes several log entries. Each but the last returns ``DoneInPart``.
     """
-    state.cache.flush()
     may_target_reaction = command.kind == "delete" and state.rules_version >= commands.RULES_V6
-    kinds = "('text', 'reply', 'react')" if may_target_reaction else "('text', 'reply')"
-    target = state.database.conn.execute(
-        f"SELECT author, {IS_EMPTY} FROM messages WHERE chat_id = ? AND seq = ? AND kind IN {kinds}",
-        (command.chat_id, storable(command.seq)),
-    ).fetchone()
-    if target is None:
+    kinds = (*commands.TEXTS, "react") if may_target_reaction else commands.TEXTS
+    target = state.cache.target(command.chat_id, command.seq)
+    if target is None or target.kind not in kinds:
         return Rejected("no-such-message", membership.as_of)
 
-    author, is_deleted = target
+    author = target.author
     is_own = author == command.actor
     if command.kind == "edit" and not is_own:
         return Rejected("not-the-author", membership.as_of)
-    if command.kind == "edit" and is_deleted:
+    if command.kind == "edit" and target.is_deleted:
         return Rejected("no-such-message", membership.as_of)
     if command.kind == "delete" and not is_own and not _may_moderate(state, command.chat_id, command.actor, author):
         return Rejected("not-allowed", membership.as_of)
 
     if command.kind == "delete":
+        state.cache.flush_readable()
         key = command.chat_id, command.seq
         # Erase the oldest edits first, so that the displayed text stays the same until the last step.
         stop_id = steps.last_of_step(state, "message_id", f"{EDITS_OF} ORDER BY message_id", *key)
@@ -199,7 +195,6 @@ def _post(
     command: commands.WriteOnChat,
     membership: Membership,
     new_id: int,
-    *,
     kind: str,
     text: str,
 ) -> Posted:
@@ -207,7 +202,7 @@ def _post(
     seq = membership.as_of + 1
     state.cache.add_message((new_id, command.chat_id, seq, kind, command.actor, command.txn_id, text))
     progress.last_id = new_id
-    return Posted(seq, new_id, as_of=seq)
+    return Posted(seq, new_id, seq)
 
 
 # --- membership and permissions ---------------------------------------------------------------------------------
@@ -440,7 +435,7 @@ def is_direct(state: State, chat_id: int) -> bool:
 
 def owner_of(state: State, chat_id: int) -> int:
     """Return the id of a chat's owner: its creator, unless the role was transferred. Return 0 for a direct chat."""
-    state.cache.flush()
+    state.cache.flush_readable()
     (owner,) = state.database.conn.execute(
         """
         SELECT coalesce(
@@ -527,6 +522,8 @@ def read_messages(state: State, query: commands.ReadMessages, membership: Member
     # No sequence number exceeds as_of, so clamping both numbers changes nothing and keeps them within 64 bits.
     after = min(max(query.after, 0), membership.as_of)
     limit = min(max(query.limit, 0), membership.as_of - after)
+    if not limit:
+        return commands.Messages((), membership.as_of)
 
     page_key = query.chat_id, after, limit
     items = state.cache.pages.get(page_key)
@@ -539,8 +536,20 @@ def read_messages(state: State, query: commands.ReadMessages, membership: Member
             page_key,
         )
         items = tuple([Message(*row) for row in rows])
+        if len(items) < limit:
+            items += _buffered_messages(state, query.chat_id, after + len(items), limit - len(items))
         state.cache.remember_page(page_key, items)
     return commands.Messages(items, membership.as_of)
+
+
+def _buffered_messages(state: State, chat_id: int, after: int, limit: int) -> tuple[Message, ...]:
+    """Return the end of a page from the write buffer, so that the readers of a busy chat do not have it flushed."""
+    ahead_ms = state.progress.correction.ahead_ms
+    rows = state.cache.buffered_after(chat_id, after)[:limit]
+    return tuple(
+        Message(seq, message_id, kind, author, txn_id, text, ahead_ms)
+        for message_id, _, seq, kind, author, txn_id, text in rows
+    )
 
 
 def catch_up(state: State, query: commands.CatchUp) -> Rejected | commands.Missed:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeAlias, TypeGuard, get_arg
 import msgspec
 from sqlite_utils import Database
 
-from impl.chat.commands import Command, Reply, Transaction, Write
+from impl.chat.commands import Command, Reply, Transaction, WriteInSession, WriteInSteps
 from impl.chat.store.cache import TableCache
 from impl.chat.store.change_log import ChangeLog
 from impl.chat.store.logical_state import Progress, storable
@@ -42,6 +42,7 @@ Handlers: TypeAlias = dict[type, Callable[..., Reply]]
 
 # A set lookup is ten times as fast as ``isinstance`` with a union, and each command is checked often.
 TRANSACTIONS: Final = frozenset(get_args(Transaction))
+WRITE_WRAPPERS: Final = frozenset({WriteInSession, WriteInSteps})
 ON_CHAT: Final = frozenset(kind for kind in get_args(Command) if "chat_id" in kind.__struct_fields__)
 
 
@@ -63,11 +64,6 @@ class Membership(msgspec.Struct, frozen=True, gc=False):
     is_member: bool
 
 
-def is_transaction(command: Write) -> TypeGuard[Transaction]:
-    """Return whether the write has a transaction id, in which case its response is stored to answer retries."""
-    return type(command) in TRANSACTIONS
-
-
 def is_on_chat(command: Command) -> TypeGuard[OnChat]:
     """Return whether the command concerns a single chat, that is, whether it has a ``chat_id``."""
     return type(command) in ON_CHAT
@@ -82,9 +78,8 @@ def membership_of(state: State, user_id: int, chat_id: int) -> Membership:
     """Look up whether the user exists and is a member of the chat, and how many messages the chat has."""
     length = state.cache.length_for(chat_id, user_id)
     if length:  # only members are cached
-        return Membership(user_exists=True, as_of=length, is_member=True)
+        return Membership(True, length, True)
 
-    state.cache.flush()
     row = state.database.conn.execute(
         """
         SELECT EXISTS (SELECT 1 FROM users WHERE user_id = :user),
@@ -94,7 +89,8 @@ def membership_of(state: State, user_id: int, chat_id: int) -> Membership:
         {"user": storable(user_id), "chat": storable(chat_id)},
     ).fetchone()
 
-    exists, as_of, is_member = row
+    exists, stored, is_member = row
+    as_of = stored + len(state.cache.buffered_after(chat_id, stored))
     membership = Membership(exists, as_of, is_member and exists)  # direct chats keep members with closed accounts
     if membership.is_member:
         state.cache.remember_member(chat_id, user_id, membership.as_of)

@@ -14,35 +14,45 @@ runs only if the user and the chat exist and, except for ``OPEN_TO_ALL``, only f
 *Determinism.* All replicas must reach the same state and give the same replies, so no handler reads a clock, draws a
 random number or depends on the order of a set. Time and ids come from the leader's stamp, ``proposed_id``.
 
-*Cache.* ``state.cache`` buffers new rows. A handler calls its ``flush`` before SQL that reads ``messages`` or
-``answers``, and its ``forget_member`` when a membership ends. A new table goes into ``store.database`` and
-``store.logical_state``.
+*Cache.* ``state.cache`` buffers new rows. A handler of a write calls its ``flush_readable`` before SQL that uses
+``messages`` or ``markers``, its ``flush`` before SQL that uses ``answers``, and its ``forget_member`` when a membership
+ends. A new table goes into ``store.database`` and ``store.logical_state``.
 
 *Ids.* A msgpack integer can exceed SQLite's 64 bits. No id outside ``1..ID_MAX`` is ever assigned, so such an id is
 reported as unknown (``storable``), and such a stamp is treated as corruption.
 
-*Fast path.* Nearly all entries are new plain messages from cached members. For these the general checks cost as much as
-the message itself, and their result is known in advance, so ``send_one`` and ``send_all`` skip them. Tests compare both
-paths.
+*Sets of writes.* Every write takes the same path, one after the other, whether or not it shares its log entry. The
+frequent ones run no SQL on that path: ``prefetch`` loads what a whole batch reads, and the cache buffers what it
+writes. The path tests types with ``type``, because an ``isinstance`` that fails is slow for structs.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable
 from typing import Any, Final, get_args
 
 import msgspec
 
 from impl.chat import commands
-from impl.chat.commands import Posted, Rejected, Reply, Transaction, Write, decode_reply, encode_reply, in_session
+from impl.chat.commands import Rejected, Reply, Transaction, Write, decode_reply, in_session
 from impl.chat.rules import accounts, admission, chats, directory, erasure, idempotency, plugin, timeline, user_views
-from impl.chat.rules.context import Handlers, Membership, State, is_on_chat, is_transaction, membership_of, user_exists
-from impl.chat.rules.idempotency import body_of, body_of_send, scope_of
-from impl.chat.snowflake import ID_MAX, TIME_SHIFT
+from impl.chat.rules.context import (
+    ON_CHAT,
+    TRANSACTIONS,
+    WRITE_WRAPPERS,
+    Handlers,
+    Membership,
+    State,
+    is_on_chat,
+    membership_of,
+    user_exists,
+)
+from impl.chat.rules.idempotency import body_of, scope_of
+from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS, Progress, storable
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
-REGISTRATIONS: Final = (commands.CreateUser, commands.Register)
+REGISTRATIONS: Final = frozenset({commands.CreateUser, commands.Register})
 """Commands that create a user."""
 
 NEED_ACTOR: Final = frozenset(
@@ -60,8 +70,24 @@ ON_MEMBERSHIP: Final = (commands.MoveMarker, commands.SetMuted)
 OPEN_TO_ALL: Final = (commands.Join, commands.Leave, commands.Decline)
 """Commands on a chat that do not require membership."""
 
-REVEAL_LENGTH: Final = (Rejected, commands.Unchanged)
+REVEAL_LENGTH: Final = frozenset({Rejected, commands.Unchanged})
 """Replies that could reveal the length of a chat to a caller who is not a member."""
+
+WITHOUT_MESSAGES: Final = frozenset(
+    get_args(commands.AccountQuery | commands.FindUser | commands.LookUpUsers | commands.MaySearch)
+)
+"""Frequent queries that read neither messages nor markers."""
+
+ALWAYS_SHORT: Final = frozenset(
+    get_args(commands.AccountQuery | commands.FindUser | commands.FindOwnChat | commands.MaySearch)
+)
+"""Queries that may run on the event loop, whatever their arguments."""
+
+PAGED: Final = frozenset(
+    get_args(commands.ListMembers | commands.ListChats | commands.ListRoles | commands.ListReactions)
+    + get_args(commands.ListBans | commands.ListInvited | commands.ListInvitations)
+)
+"""Queries that may run on the event loop if they ask for a small page."""
 
 OVER_BUDGET: Final = Rejected("over-budget", 0)
 
@@ -85,25 +111,55 @@ def advance_time(progress: Progress, proposed_id: int) -> None:
         progress.stamp_ms = stamp_ms
 
 
+def prefetch(state: State, writes: Iterable[Write]) -> list[bytes]:
+    """Load the rows that these writes will look up, table by table, and return the idempotency key of each write."""
+    scopes = []
+    targets = []
+    markers = []
+    request: Any
+    for request in writes:
+        if type(request) in WRITE_WRAPPERS:
+            request = request.command
+        scopes.append(scope_of(request))
+        if type(request) is commands.SendAbout:
+            targets.append((request.chat_id, request.seq))
+        elif type(request) is commands.MoveMarker:
+            markers.append((request.actor, request.chat_id))
+
+    state.cache.load_responses([*filter(None, scopes)])
+    if targets:
+        state.cache.load_targets(targets)
+    if markers:
+        state.cache.load_markers(markers)
+    return scopes
+
+
 def execute(state: State, progress: Progress, command: Write, scope: bytes, proposed_id: int) -> Reply:
     """Authorize and apply one write, and return its reply.
 
     ``scope`` is the write's idempotency key, and ``proposed_id`` is the id that the leader proposed for its log entry.
     """
-    session_id, request = in_session(command)
-    state.step_limit = command.step_limit if type(command) is commands.WriteInSteps else 0
-    state.rules_version = commands.rules_version_of(command)
+    request: Any = command
+    session_id = 0
+    state.step_limit = 0
+    state.rules_version = 0
+    if type(request) in WRITE_WRAPPERS:
+        session_id = request.session_id
+        request = request.command
+        if type(command) is commands.WriteInSteps:
+            state.step_limit = command.step_limit
+            state.rules_version = command.rules_version
 
     reply: Reply | None = accounts.check_caller(state, progress.time_ms, session_id, request)
     if reply is None:
         if session_id:
             accounts.record_use(state, progress.time_ms, session_id)
 
-        if isinstance(request, REGISTRATIONS) and _rejects_registration(state, progress, scope, session_id):
+        if type(request) in REGISTRATIONS and _rejects_registration(state, progress, scope, session_id):
             reply = Rejected("registration-closed", 0)
-        elif is_transaction(request):
+        elif type(request) in TRANSACTIONS:
             return _execute_once(state, progress, request, scope, proposed_id)
-        elif isinstance(request, ON_MEMBERSHIP):
+        elif type(request) in ON_MEMBERSHIP:
             reply = _run_unstored(state, request)
         elif _lacks_actor(state, request):
             reply = Rejected("unknown-user", 0)
@@ -112,7 +168,7 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
             if type(request) is commands.Register:
                 return reply  # ``register`` has already counted any rejection
 
-    if isinstance(reply, Rejected):
+    if type(reply) is Rejected:
         progress.rejections += 1
     return reply
 
@@ -131,7 +187,9 @@ def _rejects_registration(state: State, progress: Progress, scope: bytes, sessio
 def _execute_once(state: State, progress: Progress, command: Transaction, scope: bytes, proposed_id: int) -> Reply:
     """Return the response stored under the idempotency key ``scope``, or apply the command and store its response."""
     request_digest = body_of(command)
-    stored = idempotency.stored_response(state, scope, idempotency.horizon_ms(progress))
+    stored = None
+    if scope not in state.cache.unused_scopes:
+        stored = idempotency.stored_response(state, scope, idempotency.horizon_ms(progress))
     if stored is not None:
         if stored.body != request_digest:  # the same transaction id, but a different request
             progress.rejections += 1
@@ -143,7 +201,7 @@ def _execute_once(state: State, progress: Progress, command: Transaction, scope:
         return decode_reply(stored.reply)
 
     reply = run_transaction(state, progress, command, progress.next_id(proposed_id))
-    if isinstance(reply, Rejected):
+    if type(reply) is Rejected:
         progress.rejections += 1
     # Unfinished work is continued under the same transaction id, and a stored response would prevent that.
     if type(reply) is not commands.DoneInPart:
@@ -151,10 +209,10 @@ def _execute_once(state: State, progress: Progress, command: Transaction, scope:
     return reply
 
 
-def run_transaction(state: State, progress: Progress, command: Transaction, new_id: int) -> Reply:
+def run_transaction(state: State, progress: Progress, command: Any, new_id: int) -> Reply:
     """Check membership and run the handler of a write whose transaction id has not been seen before."""
     handler = HANDLERS[type(command)]
-    if not is_on_chat(command):
+    if type(command) not in ON_CHAT:
         return handler(state, progress, command, new_id)
 
     membership = membership_of(state, command.actor, command.chat_id)
@@ -199,34 +257,45 @@ def query(state: State, query: commands.Query) -> Reply:
     return redact(state, request, _run_unstored(state, request))
 
 
+def _request_in(query: Any) -> Any:
+    """Return a query without its budget and its session."""
+    if type(query) is WithinBudget:
+        query = query.query
+    return query.command if type(query) is commands.QueryInSession else query
+
+
+def needs_flush(state: State, query: commands.Query | WithinBudget) -> bool:
+    """Return whether the cache's ``flush_readable`` must precede a query, which must not write anything itself."""
+    if not state.cache.has_readable_rows:
+        return False
+    request = _request_in(query)
+    if type(request) is commands.ReadMessages:
+        # A page includes buffered messages, but ``redact`` needs the table for a caller who is not a member.
+        return not state.cache.length_for(request.chat_id, request.actor)
+    return type(request) not in WITHOUT_MESSAGES
+
+
 def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMITS) -> bool:
     """Return whether a query is cheap enough to run on the event loop. Unlisted query types are not."""
-    if isinstance(query, WithinBudget):
-        query = query.query
-    _, request = in_session(query)
-
-    match request:
-        case commands.ReadMessages(limit=limit) | commands.ReadAround(limit=limit) | commands.ReadTimeline(limit=limit):
-            return limit <= limits.max_items_in_place
-        case commands.ListMembers(page=page) | commands.ListChats(page=page) | commands.ListRoles(page=page):
-            return page is not None and page.limit <= limits.max_items_in_place
-        case commands.ListBans(page=page) | commands.ListInvited(page=page) | commands.ListInvitations(page=page):
-            return page.limit <= limits.max_items_in_place
-        case commands.ListReactions(page=page):
-            return page.limit <= limits.max_items_in_place
-        case commands.FindTimelineItems(seqs=seqs):
-            return len(seqs) <= limits.max_items_in_place
-        case commands.ListOwnChats(page=page):
-            return page.limit * user_views.UNREAD_WINDOW <= limits.max_scanned_in_place
-        case commands.LookUpUsers(user_ids=user_ids):
-            return len(user_ids) <= limits.max_items_in_place
-        case commands.CatchUp(cursor=cursor):
-            # Only a subscriber's first step, which has no cursor. Later steps take turns with other subscribers.
-            return cursor is None
-        case _:
-            return isinstance(
-                request, commands.FindUser | commands.FindOwnChat | commands.MaySearch | commands.AccountQuery
-            )
+    request = _request_in(query)
+    kind = type(request)
+    if kind in (commands.ReadMessages, commands.ReadTimeline, commands.ReadAround):
+        items: int = request.limit
+    elif kind is commands.FindTimelineItems:
+        items = len(request.seqs)
+    elif kind is commands.LookUpUsers:
+        items = len(request.user_ids)
+    elif kind in PAGED and request.page is not None:
+        items = request.page.limit
+    elif kind is commands.ListOwnChats:
+        scanned: int = request.page.limit * user_views.UNREAD_WINDOW
+        return scanned <= limits.max_scanned_in_place
+    elif kind is commands.CatchUp:
+        # Only a subscriber's first step, which has no cursor. Later steps take turns with other subscribers.
+        return request.cursor is None
+    else:
+        return kind in ALWAYS_SHORT
+    return items <= limits.max_items_in_place
 
 
 def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker | commands.SetMuted) -> Reply:
@@ -257,11 +326,12 @@ def redact(state: State, command: commands.Command, reply: Reply) -> Reply:
 
     Stored responses keep the length: they are replicated state, which must match that of nodes of release 0.1.0.
     """
-    if not isinstance(reply, REVEAL_LENGTH):
+    if type(reply) not in REVEAL_LENGTH:
         return reply
     _, request = in_session(command)
     if not is_on_chat(request):
         return reply
+    assert isinstance(reply, Rejected | commands.Unchanged)
     return msgspec.structs.replace(reply, as_of=_visible_length(state, request.chat_id, request.actor, reply.as_of))
 
 
@@ -271,7 +341,7 @@ def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> in
     A member sees the true length. A user who left, was removed or declined an invitation sees the length at that
     moment. Anyone else sees 0.
     """
-    state.cache.flush()
+    state.cache.flush_readable()
 
     # The latest event that involves the user shows whether the user was a member. The first subquery finds the user's
     # own last event. The second finds the last that names the user: a removal, or the start of a direct chat.
@@ -292,88 +362,3 @@ def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> in
         return 0
     seq, has_departed = row
     return int(seq) if has_departed else length
-
-
-# --- fast path for plain messages -------------------------------------------------------------------------------
-
-
-def send_one(state: State, progress: Progress, command: Write, scope: bytes, proposed_id: int) -> Posted | None:
-    """Apply a plain message on the fast path, or return None without any effect if the command does not qualify.
-
-    It qualifies if it is an authorized ``Send``, its idempotency key ``scope`` is new, and its author is cached as a
-    member of the chat.
-    """
-    session_id, send = in_session(command)
-    if type(send) is not commands.Send or not state.cache.is_new(scope):
-        return None
-    length = state.cache.length_for(send.chat_id, send.actor)  # 0 unless the membership is cached
-    if not length or accounts.check_caller(state, progress.time_ms, session_id, send) is not None:
-        return None
-
-    if session_id:
-        accounts.record_use(state, progress.time_ms, session_id)
-    new_id = progress.next_id(proposed_id)
-    progress.last_id = new_id
-
-    seq = length + 1
-    reply = Posted(seq, new_id, seq)
-    state.cache.add_message((new_id, send.chat_id, seq, "text", send.actor, send.txn_id, send.text))
-    state.cache.add_new_response(scope, body_of_send(send.text), encode_reply(reply), progress.time_ms)
-    return reply
-
-
-def send_all(
-    state: State, progress: Progress, writes: Sequence[Write], scopes: Sequence[bytes], proposed_id: int
-) -> tuple[Posted, ...] | None:
-    """Apply a non-empty batch of plain messages on the fast path, or return None without any effect.
-
-    The idempotency keys in ``scopes`` must all be new, and the messages must be sent to one chat by one cached member
-    in one session. Authorizing the first message then authorizes them all.
-    """
-    session_id, first = in_session(writes[0])
-    sends = _uniform_sends(writes, session_id)
-    if sends is None or not state.cache.are_new(scopes):
-        return None
-
-    actor = sends[0].actor
-    chat_id = sends[0].chat_id
-    length = state.cache.length_for(chat_id, actor)  # 0 unless the membership is cached
-    first_id = progress.next_id(proposed_id)
-    last_id = first_id + len(sends) - 1
-    if not length or last_id > ID_MAX:
-        return None
-    if accounts.check_caller(state, progress.time_ms, session_id, first) is not None:
-        return None
-    if session_id:
-        accounts.record_use(state, progress.time_ms, session_id)
-
-    new_ids = range(first_id, last_id + 1)
-    replies = tuple([Posted(seq, new_id, seq) for seq, new_id in enumerate(new_ids, length + 1)])
-    state.cache.add_messages(
-        [
-            (reply.message_id, chat_id, reply.seq, "text", actor, send.txn_id, send.text)
-            for reply, send in zip(replies, sends, strict=True)
-        ]
-    )
-
-    digests = [body_of_send(send.text) for send in sends]
-    state.cache.add_new_responses(scopes, digests, [encode_reply(reply) for reply in replies], progress.time_ms)
-    progress.last_id = last_id
-    return replies
-
-
-def _uniform_sends(writes: Sequence[Write], session_id: int) -> list[commands.Send] | None:
-    """Unwrap the writes if all are ``Send`` commands of one user to one chat in this session. Otherwise return None."""
-    sends: list[commands.Send] = []
-    for command in writes:
-        request: object = command
-        if session_id:
-            if type(command) is not commands.WriteInSession or command.session_id != session_id:
-                return None
-            request = command.command
-        if type(request) is not commands.Send:
-            return None
-        if sends and (request.chat_id != sends[0].chat_id or request.actor != sends[0].actor):
-            return None
-        sends.append(request)
-    return sends

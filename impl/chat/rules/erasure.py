@@ -67,6 +67,7 @@ def _remove_account(state: State, progress: Progress, user_id: int, proposed_id:
     """Delete as much of a user's data as one log entry allows, and return whether the account is gone."""
     if not _leave_chats(state, progress, user_id, proposed_id):
         return False
+    state.cache.forget_markers()
     if not steps.delete_rows(state, "markers WHERE user_id = ?", "user_id, chat_id", user_id):
         return False
     if not steps.delete_rows(state, "invitations WHERE user_id = ?", "chat_id, user_id", user_id):
@@ -195,6 +196,7 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
     # Remove the members first, so that nobody reads or extends a partly deleted chat.
     are_users_removed = _remove_members(state, chat_id)
     if are_users_removed:
+        state.cache.forget_markers()
         are_users_removed = steps.delete_rows(state, "markers WHERE chat_id = ?", "user_id, chat_id", chat_id)
     if not are_users_removed:
         update_user_version(connection)

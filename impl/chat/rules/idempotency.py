@@ -12,14 +12,13 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Callable
 from typing import Any, Final, get_args
 
 import msgspec
 
 from impl.chat import commands
 from impl.chat.commands import Command, Reply, Transaction, Write, encode_reply
-from impl.chat.rules.context import ON_CHAT, TRANSACTIONS, State
+from impl.chat.rules.context import ON_CHAT, TRANSACTIONS, WRITE_WRAPPERS, State
 from impl.chat.store.cache import BATCH_INDEX_BASE, StoredResponse
 from impl.chat.store.logical_state import DIGEST_BYTES, RETENTION_MS, Progress
 
@@ -38,7 +37,7 @@ BODY_FIELDS: Final = {
 must be left out while it has its default: a retry may straddle the upgrade, and replicas would diverge.
 ``private`` is always left out, because the other attempts may send it as a second command."""
 
-_encoder = msgspec.msgpack.Encoder()
+_encode = msgspec.msgpack.Encoder().encode
 
 
 def _begin_body(name: str, fields: int) -> hashlib.blake2b:
@@ -50,9 +49,9 @@ def _begin_body(name: str, fields: int) -> hashlib.blake2b:
     if fields:
         # The array's header includes its length, so encode one-byte placeholders and then cut them off.
         placeholders = [None] * fields
-        beginning = _encoder.encode((name, *placeholders))[:-fields]
+        beginning = _encode((name, *placeholders))[:-fields]
     else:
-        beginning = _encoder.encode((name, ""))
+        beginning = _encode((name, ""))
     return hashlib.blake2b(beginning, digest_size=DIGEST_BYTES)
 
 
@@ -60,45 +59,34 @@ _BODIES: Final = {kind: _begin_body(NAMES[kind], len(fields)) for kind, fields i
 """Digest prefixes by command type. Copying one takes half as long as creating it."""
 
 
+_CHAT_TRANSACTIONS: Final = TRANSACTIONS & ON_CHAT
+
+
 def scope_of(command: Write) -> bytes:
     """Return the key under which the command's response is stored; empty for a command without a transaction id.
 
     msgpack distinguishes strings, integers and their boundaries, so different scopes have different keys.
     """
-    return _SCOPES[type(command)](command)
-
-
-def _scope_function(kind: type) -> Callable[[Any], bytes]:
-    """Return the function that computes the idempotency key for commands of this type."""
-    encode = _encoder.encode
-    if issubclass(kind, commands.WriteInSession):
-        return lambda command: scope_of(command.command)
+    request: Any = command
+    kind = type(request)
+    if kind in _CHAT_TRANSACTIONS:
+        return _encode((request.chat_id, request.actor, request.txn_id))
+    if kind in WRITE_WRAPPERS:
+        return scope_of(request.command)
     if kind in (commands.CreateUser, commands.Register):
-        return lambda command: encode(("user", command.username, command.txn_id))
+        return _encode(("user", request.username, request.txn_id))
     if kind not in TRANSACTIONS:
-        return lambda _: b""
+        return b""
     if kind is commands.CustomCommand:
-        return lambda command: encode(("custom", command.actor, command.txn_id))
-    if kind in ON_CHAT:
-        return lambda command: encode((command.chat_id, command.actor, command.txn_id))
-    return lambda command: encode(("chats", command.actor, command.txn_id))  # no chat id equals "chats"
-
-
-_SCOPES: Final = {kind: _scope_function(kind) for kind in (*get_args(Write), commands.WriteInSteps)}
+        return _encode(("custom", request.actor, request.txn_id))
+    return _encode(("chats", request.actor, request.txn_id))  # no chat id equals "chats"
 
 
 def body_of(command: Transaction) -> bytes:
     """Return a digest of a command's content, without its idempotency key or ``proposed_id``, which retries change."""
     digest = _BODIES[type(command)].copy()
     for field in BODY_FIELDS[type(command)]:
-        digest.update(_encoder.encode(getattr(command, field)))
-    return digest.digest()
-
-
-def body_of_send(text: str) -> bytes:
-    """Return the content digest of a ``Send`` command with this text, which detects a reused transaction id."""
-    digest = _BODIES[commands.Send].copy()
-    digest.update(_encoder.encode(text))
+        digest.update(_encode(getattr(command, field)))
     return digest.digest()
 
 
@@ -116,7 +104,7 @@ def horizon_ms(progress: Progress) -> int:
 
 
 def store_response(state: State, progress: Progress, scope: bytes, body: bytes, reply: Reply) -> None:
-    state.cache.add_response(scope, StoredResponse(body, encode_reply(reply), progress.time_ms))
+    state.cache.add_response(scope, body, encode_reply(reply), progress.time_ms)
 
 
 def purge_expired(state: State, progress: Progress, rows_max: int) -> None:

@@ -39,6 +39,20 @@ LAST_EDIT: Final = """(
 )"""
 """SQL for the stored text of the last edit, if any, of the message that a row of ``messages`` is or edits."""
 
+_OWN_SPELLINGS: Final = f"""
+    SELECT spelling FROM given_reactions WHERE {same_reaction("total")} AND author = :user
+    ORDER BY spelling LIMIT {MAX_OWN_SPELLINGS}
+"""
+_FIRST_BEYOND_LIMIT: Final = f"""
+    SELECT first_seq FROM reaction_totals WHERE chat_id = :chat AND about = item.value
+    ORDER BY first_seq LIMIT 1 OFFSET {MAX_REACTIONS}
+"""
+_SELECT_REACTIONS: Final = f"""
+    SELECT about, first_seq, text, count, users, (SELECT json_group_array(spelling) FROM ({_OWN_SPELLINGS}))
+    FROM json_each(:seqs) AS item CROSS JOIN reaction_totals AS total INDEXED BY reaction_totals_by_age
+    WHERE chat_id = :chat AND about = item.value AND first_seq <= coalesce(({_FIRST_BEYOND_LIMIT}), {ID_MAX})
+"""
+
 
 def read_timeline(state: State, query: commands.ReadTimeline, membership: Membership) -> Timeline:
     """Return a page of a chat's timeline before, after or around the sequence number ``query.seq``."""
@@ -53,7 +67,9 @@ def read_timeline(state: State, query: commands.ReadTimeline, membership: Member
     older_limit = 0 if query.direction == "after" else limit
     newer_limit = 0 if query.direction == "before" else limit
     older = change_runs.items_up_to(state.database.conn, query.chat_id, boundary, older_limit + 1)
-    newer = change_runs.items_after(state.database.conn, query.chat_id, boundary, newer_limit + 1, length)
+    newer = []
+    if boundary < length:
+        newer = change_runs.items_after(state.database.conn, query.chat_id, boundary, newer_limit + 1, length)
     nearby = older + newer
 
     match query.direction:
@@ -81,21 +97,19 @@ def find_items(state: State, query: commands.FindTimelineItems, membership: Memb
 
     The number of an edit, deletion or reaction selects the message that it changes.
     """
-    # The text of a change begins with its target's sequence number, which the CAST extracts. The query is recursive
-    # because the target of a deletion may be a reaction, which has a target of its own.
+    # The text of a change begins with its target's sequence number, which the CAST extracts. The target of a deletion
+    # may be a reaction, which has a target of its own.
     rows = state.database.conn.execute(
         f"""
-        WITH RECURSIVE reached (seq) AS (
-            SELECT value FROM json_each(:seqs)
-            UNION
-            SELECT CAST(text AS INTEGER) FROM reached CROSS JOIN messages USING (seq)
-            WHERE chat_id = :chat AND {change_runs.IS_CHANGE}
-        )
-        SELECT seq FROM reached CROSS JOIN messages USING (seq) WHERE chat_id = :chat AND NOT {change_runs.IS_CHANGE}
+        SELECT iif({change_runs.IS_CHANGE}, (
+            SELECT iif(kind = 'react', CAST(text AS INTEGER), seq) FROM messages
+            WHERE chat_id = named.chat_id AND seq = CAST(named.text AS INTEGER)
+        ), seq)
+        FROM json_each(?) CROSS JOIN messages AS named ON chat_id = ? AND seq = value
         """,
-        {"chat": query.chat_id, "seqs": _as_json(map(storable, query.seqs))},
+        (_as_json(map(storable, query.seqs)), query.chat_id),
     )
-    return _timeline_of(state, query, membership.as_of, sorted(seq for (seq,) in rows))
+    return _timeline_of(state, query, membership.as_of, sorted({seq for (seq,) in rows if seq}))
 
 
 def list_reactions(
@@ -136,9 +150,10 @@ def _timeline_of(
     undeleted = [item for item in items.values() if not item.deleted]
 
     replies = [item for item in undeleted if item.about]
-    originals = _edited_items(connection, query.chat_id, {reply.about for reply in replies})
+    if quoted := {reply.about for reply in replies} - items.keys():
+        items |= _edited_items(connection, query.chat_id, quoted)
     for reply in replies:
-        original = originals[reply.about]
+        original = items[reply.about]
         quote = Quote(original.seq, original.author, original.text[:QUOTE_CHARACTERS], original.deleted)
         items[reply.seq] = replace(reply, quote=quote)
 
@@ -199,22 +214,8 @@ def _reactions_to(
     A list holds up to ``MAX_REACTIONS + 1`` reactions, so that the caller can tell whether there are too many to show.
     Each reaction includes the spellings (variants of one emoji or text) that the user ``reader`` gives.
     """
-    readers_spellings = f"""
-        SELECT spelling FROM given_reactions WHERE {same_reaction("total")} AND author = :user
-        ORDER BY spelling LIMIT {MAX_OWN_SPELLINGS}
-    """
-    first_beyond_limit = f"""
-        SELECT first_seq FROM reaction_totals WHERE chat_id = :chat AND about = item.value
-        ORDER BY first_seq LIMIT 1 OFFSET {MAX_REACTIONS}
-    """
-    rows = connection.execute(
-        f"""
-        SELECT about, first_seq, text, count, users, (SELECT json_group_array(spelling) FROM ({readers_spellings}))
-        FROM json_each(:seqs) AS item CROSS JOIN reaction_totals AS total INDEXED BY reaction_totals_by_age
-        WHERE chat_id = :chat AND about = item.value AND first_seq <= coalesce(({first_beyond_limit}), {ID_MAX})
-        """,
-        {"chat": chat_id, "user": reader, "seqs": _as_json([item.seq for item in items])},
-    )
+    values = {"chat": chat_id, "user": reader, "seqs": _as_json([item.seq for item in items])}
+    rows = connection.execute(_SELECT_REACTIONS, values)
 
     reactions = defaultdict(list)
     for about, _, text, count, users, own_spellings in sorted(rows):  # by message, then by age

@@ -46,17 +46,13 @@ def move_marker(state: State, command: commands.MoveMarker, membership: Membersh
     """Mark the chat as read by the caller up to ``command.seq``. The marker never moves backward."""
     if command.seq > membership.as_of:
         return Rejected("no-such-message", membership.as_of)
-    connection = state.database.conn
-    key = (command.actor, command.chat_id)
-    row = connection.execute("SELECT seq FROM markers WHERE user_id = ? AND chat_id = ?", key).fetchone()
-    current_seq = 0 if row is None else int(row[0])
+    current_seq = state.cache.marker(command.actor, command.chat_id)
     if command.seq <= current_seq:
         return commands.MarkerMoved(current_seq, membership.as_of)
 
-    upsert = "INSERT INTO markers (user_id, chat_id, seq) VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET seq = excluded.seq"
-    connection.execute(upsert, (*key, command.seq))
-    if row is None:  # only a new row can raise the file's format version
-        update_user_version(connection)
+    state.cache.set_marker(command.actor, command.chat_id, command.seq)
+    if not current_seq:  # only a new row can raise the file's format version
+        update_user_version(state.database.conn)
     return commands.MarkerMoved(command.seq, membership.as_of)
 
 
@@ -135,8 +131,8 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
             WHERE user_id = :user AND chat_id > :after ORDER BY chat_id LIMIT :limit
         )
         SELECT mine.chat_id, name, as_of, read,
-               (SELECT count(*) FROM ({SELECT_UNREAD} LIMIT {UNREAD_WINDOW})) AS unread_messages,
-               (SELECT count(*) FROM ({SELECT_UNREAD_MENTIONS} LIMIT {UNREAD_WINDOW})) AS unread_mentions,
+               iif(read < as_of, (SELECT count(*) FROM ({SELECT_UNREAD} LIMIT {UNREAD_WINDOW})), 0),
+               iif(read < as_of, (SELECT count(*) FROM ({SELECT_UNREAD_MENTIONS} LIMIT {UNREAD_WINDOW})), 0),
                {TOPIC}, {OTHER_USER},
                EXISTS (SELECT 1 FROM private_chats WHERE private_chats.chat_id = mine.chat_id) AS is_private,
                EXISTS (SELECT 1 FROM mutes WHERE user_id = :user AND mutes.chat_id = mine.chat_id) AS is_muted,

@@ -1,8 +1,11 @@
 """Caches frequently read rows and buffers new rows, to save SQL statements.
 
-One SQL statement costs more than all the Python code for a message, so entries share statements. A single lookup
-fetches the stored responses of a whole batch. New messages and responses are inserted together, even across batches:
-when the buffer is full, and before a query, a commit, or any statement that reads those tables.
+One SQL statement costs more than all the Python code for a message, so writes share statements. The stored responses,
+referenced messages and read markers of a batch of entries are each loaded together, and kept until the batch ends. That
+is only an optimization: each lookup here loads what is missing, and sees the buffered rows.
+
+New messages, markers and responses are written together, even across batches: when the buffer is full, and before a
+commit or any other statement that reads those tables.
 
 Memberships, chat lengths, message pages, active sessions and the login mode are cached across batches. The state
 machine discards the cache on a rollback and when it installs a snapshot.
@@ -14,8 +17,8 @@ long as inserting the row.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable, Sequence
-from itertools import chain, islice
+from collections.abc import Collection, Iterable
+from itertools import filterfalse
 from typing import Final, NamedTuple
 
 import msgspec
@@ -23,53 +26,38 @@ import msgspec
 from impl.chat.commands import CHANGES, Message, Session
 from impl.chat.store import derived
 from impl.chat.store.change_log import ChangeLog, MessageRow
+from impl.chat.store.logical_state import storable
+from impl.chat.store.statements import Insert, MultiRow
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 MESSAGE_CHARACTERS: Final = 500
 """The memory overhead of a cached message, in characters."""
 
-SCOPES_PER_SELECT: Final = 32
-"""The most scopes that one statement looks up. SQLite prepares a statement for each count."""
-
-SELECT_RESPONSES: Final = tuple(
-    f"SELECT scope, body, reply, time_ms FROM answers WHERE scope IN ({', '.join('?' * number)})"
-    for number in range(SCOPES_PER_SELECT + 1)
-)
-"""The lookup statement for each number of scopes."""
-
-ROWS_PER_INSERT: Final = 25
-"""The most rows that one statement inserts, which saves a third of the time per row. SQLite prepares a statement for
-each count."""
-
-
-class Insert:
-    """A multi-row ``INSERT`` into one table.
-
-    It uses ``OR FAIL``, because an error rolls back the whole transaction anyway. Otherwise SQLite copies each changed
-    page into a statement journal. SQLite 3.54 does so regardless, which is why the database keeps that journal in
-    memory.
-    """
-
-    def __init__(self, table: str, columns: int) -> None:
-        row = f"({', '.join('?' * columns)})"
-        self._statements = [
-            f"INSERT OR FAIL INTO {table} VALUES {', '.join([row] * n)}" for n in range(ROWS_PER_INSERT + 1)
-        ]
-
-    def __call__(self, connection: sqlite3.Connection, rows: Sequence[tuple[object, ...]]) -> None:
-        for first in range(0, len(rows), ROWS_PER_INSERT):
-            chunk = rows[first : first + ROWS_PER_INSERT]
-            connection.execute(self._statements[len(chunk)], [*chain.from_iterable(chunk)])
-
-
-insert_messages: Final = Insert("messages (message_id, chat_id, seq, kind, author, txn_id, text)", 7)
-
-insert_responses: Final = Insert("answers (log_index, scope, body, reply, time_ms)", 5)
 WITHOUT_TEXT: Final = "CASE kind WHEN 'text' THEN '' ELSE substr(text, 1, instr(text, ' ')) END"
 """SQL for the text of a deleted message: only the sequence number that it refers to, if any."""
 
 IS_EMPTY: Final = f"text = {WITHOUT_TEXT}"
 """An SQL condition: the text or reply was deleted."""
+
+insert_messages: Final = Insert("messages (message_id, chat_id, seq, kind, author, txn_id, text)", 7)
+insert_responses: Final = Insert("answers (log_index, scope, body, reply, time_ms)", 5)
+save_markers: Final = MultiRow(
+    "INSERT OR FAIL INTO markers (user_id, chat_id, seq) {rows} ON CONFLICT DO UPDATE SET seq = excluded.seq", 3
+)
+
+select_responses: Final = MultiRow(
+    "SELECT scope, body, reply, time_ms FROM ({rows}) CROSS JOIN answers ON scope = column1", 1
+)
+select_targets: Final = MultiRow(
+    f"""
+    SELECT chat_id, seq, kind, author, {IS_EMPTY}
+    FROM ({{rows}}) CROSS JOIN messages ON chat_id = column1 AND seq = column2
+    """,
+    2,
+)
+select_markers: Final = MultiRow(
+    "SELECT user_id, chat_id, seq FROM ({rows}) CROSS JOIN markers ON user_id = column1 AND chat_id = column2", 2
+)
 
 BATCH_INDEX_BASE: Final = 1 << 62
 """The first ``log_index`` for responses to batch entries; see ``TableCache.begin_entry``."""
@@ -86,8 +74,12 @@ class StoredResponse(msgspec.Struct, frozen=True, gc=False):
     time_ms: int
 
 
-UNKNOWN: Final = StoredResponse(b"", b"", 0)
-"""A placeholder for a response that has not been looked up."""
+class Target(msgspec.Struct, frozen=True, gc=False):
+    """What a reply, reaction, edit or deletion needs to know about the message that it refers to."""
+
+    kind: str
+    author: int
+    is_deleted: bool
 
 
 class AuthMode(msgspec.Struct, frozen=True):
@@ -104,7 +96,7 @@ class CacheStatistics(NamedTuple):
 
     memberships: int  # cached memberships and chat lengths, which share one limit
     page_characters: int
-    buffered_responses: int
+    buffered_responses: int  # and read markers, which share one limit
     buffered_bytes: int
 
 
@@ -123,19 +115,26 @@ class TableCache:
         self.auth: AuthMode | None = None  # None: not looked up yet
         self.pages: dict[tuple[int, int, int], tuple[Message, ...]] = {}  # by (chat, after, limit)
         self._pages_characters = 0
-        self._responses: dict[bytes, StoredResponse | None] = {}  # by scope, for the transactions of this batch
-        self._next_response = 0  # the ``log_index`` of the next response
-        self._new_messages: list[MessageRow] = []
+
+        # Loaded for the current batch.
+        self.unused_scopes: set[bytes] = set()  # known to have no response, not even an expired one
+        self._responses: dict[bytes, StoredResponse] = {}  # by scope
+        self._targets: dict[tuple[int, int], Target] = {}  # by (chat, seq)
+        self._markers: dict[tuple[int, int], int] = {}  # by (user, chat)
+
+        # The write buffer, with the same keys.
+        self._new_responses: dict[bytes, tuple[int, bytearray, bytearray, bytearray, int]] = {}
+        self._new_messages: dict[tuple[int, int], MessageRow] = {}
+        self._new_markers: dict[tuple[int, int], int] = {}
         self._to_derive: list[MessageRow] = []  # the new messages that may have rows in derived tables
+        self._next_response = 0  # the ``log_index`` of the next response
         self._buffered_bytes = 0
-        self._new_scopes: set[bytes] = set()  # the idempotency keys of ``_new_responses``
-        self._new_responses: list[tuple[int, bytearray, bytearray, bytearray, int]] = []
 
     def statistics(self) -> CacheStatistics:
         return CacheStatistics(
             memberships=len(self._members) + len(self._lengths),
             page_characters=self._pages_characters,
-            buffered_responses=len(self._new_responses),
+            buffered_responses=len(self._new_responses) + len(self._new_markers),
             buffered_bytes=self._buffered_bytes,
         )
 
@@ -181,22 +180,21 @@ class TableCache:
 
     # --- stored responses --------------------------------------------------------------------------------------
 
-    def load_responses(self, scopes: Iterable[bytes]) -> None:
+    def load_responses(self, scopes: Collection[bytes]) -> None:
         """Cache the responses stored under these idempotency keys, including expired ones, until the batch ends."""
-        remaining = iter(scopes)
-        while chunk := tuple(islice(remaining, SCOPES_PER_SELECT)):
-            if not self._new_scopes.isdisjoint(chunk):  # the lookup would miss a buffered response
-                self.flush()
-            self._responses.update(dict.fromkeys(chunk))  # None unless a row is found
-            rows = self._connection.execute(SELECT_RESPONSES[len(chunk)], tuple(map(bytearray, chunk)))
-            for scope, *response in rows:
-                self._responses[scope] = StoredResponse(*response)
+        self.unused_scopes.update(filterfalse(self._new_responses.__contains__, scopes))
+        for scope, *response in select_responses.with_values(self._connection, [*map(bytearray, scopes)]):
+            self._responses[scope] = StoredResponse(*response)
+            self.unused_scopes.discard(scope)
 
     def response(self, scope: bytes) -> StoredResponse | None:
         """Return the response stored under the idempotency key ``scope``, even if it has expired, or None."""
+        if scope in self._new_responses:
+            _, _, body, reply, time_ms = self._new_responses[scope]
+            return StoredResponse(bytes(body), bytes(reply), time_ms)
         if scope not in self._responses:
             self.load_responses((scope,))
-        return self._responses[scope]
+        return self._responses.get(scope)
 
     def begin_entry(self, index: int, *, is_batch: bool) -> None:
         """Choose the row number at which the stored responses to the log entry ``index`` begin.
@@ -209,77 +207,84 @@ class TableCache:
         else:
             self._next_response = index
 
-    def add_response(self, scope: bytes, response: StoredResponse) -> None:
+    def add_response(self, scope: bytes, body: bytes, reply: bytes, time_ms: int) -> None:
         """Buffer a response to store under the idempotency key ``scope``, replacing any expired response."""
-        may_exist = self._responses.get(scope, UNKNOWN) is not None
-        if may_exist and self.response(scope) is not None:
-            self.flush()
+        if scope in self.unused_scopes:
+            self.unused_scopes.remove(scope)
+        else:
+            self._responses.pop(scope, None)
             self._connection.execute("DELETE FROM answers WHERE scope = ?", (scope,))
-        self.add_new_response(scope, response.body, response.reply, response.time_ms)
-        self._responses[scope] = response
-
-    def is_new(self, scope: bytes) -> bool:
-        """Return whether a lookup in this batch found no stored response (even expired) for this idempotency key."""
-        return self._responses.get(scope, UNKNOWN) is None
-
-    def are_new(self, scopes: Sequence[bytes]) -> bool:
-        """Return whether these idempotency keys are distinct and all known to have no stored response (``is_new``)."""
-        responses = [self._responses.get(scope, UNKNOWN) for scope in scopes]
-        count = len(scopes)
-        return responses.count(None) == count and len(set(scopes)) == count
-
-    def add_new_response(self, scope: bytes, body: bytes, reply: bytes, time_ms: int) -> None:
-        """Buffer the response for an idempotency key. ``is_new`` must hold for the key."""
-        self._new_responses.append((self._next_response, bytearray(scope), bytearray(body), bytearray(reply), time_ms))
-        self._new_scopes.add(scope)
+        self._new_responses[scope] = (self._next_response, bytearray(scope), bytearray(body), bytearray(reply), time_ms)
         self._next_response += 1
-        del self._responses[scope]  # a retry within this batch, which is rare, looks it up again
-
-    def add_new_responses(
-        self, scopes: Sequence[bytes], bodies: Sequence[bytes], replies: Sequence[bytes], time_ms: int
-    ) -> None:
-        """Buffer a response for each of these idempotency keys. ``are_new`` must hold for the keys."""
-        numbers = range(self._next_response, self._next_response + len(scopes))
-        self._next_response = numbers.stop
-
-        # SQLite binds a ``bytearray`` faster than ``bytes``.
-        self._new_responses += [
-            (number, bytearray(scope), bytearray(body), bytearray(reply), time_ms)
-            for number, scope, body, reply in zip(numbers, scopes, bodies, replies, strict=True)
-        ]
-
-        self._new_scopes.update(scopes)
-        for scope in scopes:
-            del self._responses[scope]  # a retry within this batch, which is rare, looks it up again
 
     def forget_responses(self) -> None:
         """Clear the cache of stored responses. Call it after deleting responses from the database."""
         self._responses = {}
 
-    # --- rows --------------------------------------------------------------------------------------------------
+    # --- read markers ------------------------------------------------------------------------------------------
+
+    def load_markers(self, keys: Iterable[tuple[int, int]]) -> None:
+        """Cache the read markers of these (user, chat) pairs until the batch ends."""
+        unbuffered = []
+        for key in keys:
+            self._markers[key] = self._new_markers.get(key, 0)
+            if key not in self._new_markers:
+                unbuffered.append(map(storable, key))
+        for user_id, chat_id, seq in select_markers(self._connection, unbuffered):
+            self._markers[user_id, chat_id] = seq
+
+    def marker(self, user_id: int, chat_id: int) -> int:
+        """Return the sequence number up to which the user has read the chat; 0 if there is no marker."""
+        key = (user_id, chat_id)
+        if key not in self._markers:
+            self.load_markers((key,))
+        return self._markers[key]
+
+    def set_marker(self, user_id: int, chat_id: int, seq: int) -> None:
+        self._markers[user_id, chat_id] = seq
+        self._new_markers[user_id, chat_id] = seq
+
+    def forget_markers(self) -> None:
+        """Write the buffered markers and clear the cached ones. Call it before deleting markers from the database."""
+        self.flush_readable()
+        self._markers = {}
+
+    # --- messages ----------------------------------------------------------------------------------------------
+
+    def load_targets(self, keys: Iterable[tuple[int, int]]) -> None:
+        """Cache the stored messages with these (chat, seq) pairs until the batch ends."""
+        unbuffered = [map(storable, key) for key in keys if key not in self._new_messages]
+        for chat_id, seq, kind, author, is_deleted in select_targets(self._connection, unbuffered):
+            self._targets[chat_id, seq] = Target(kind, author, is_deleted)
+
+    def target(self, chat_id: int, seq: int) -> Target | None:
+        """Look up the message that a write refers to. Return None if there is none."""
+        key = (chat_id, seq)
+        if key in self._new_messages:
+            _, _, _, kind, author, _, text = self._new_messages[key]
+            remark = text if kind == "text" else text.partition(" ")[2]
+            return Target(kind, author, not remark)
+        if key not in self._targets:
+            self.load_targets((key,))
+        return self._targets.get(key)
+
+    def buffered_after(self, chat_id: int, seq: int) -> list[MessageRow]:
+        """Return the buffered messages that directly follow a chat's message ``seq``, in order."""
+        rows: list[MessageRow] = []
+        while row := self._new_messages.get((chat_id, seq + len(rows) + 1)):
+            rows.append(row)
+        return rows
 
     def add_message(self, row: MessageRow) -> None:
         """Buffer a new message for insertion, and record it for delivery to subscribers."""
         _, chat_id, seq, kind, _, _, text = row
         if chat_id in self._lengths:
             self._lengths[chat_id] = seq
-        self._new_messages.append(row)
+        self._new_messages[chat_id, seq] = row
         if self._changes.is_enabled:
             self._changes.message(row)
         if "@" in text or kind in CHANGES:  # mentions, edits, deletions and reactions have rows in derived tables
             self._to_derive.append(row)
-
-    def add_messages(self, rows: Sequence[MessageRow]) -> None:
-        """Buffer one or more plain messages for insertion. All must belong to one chat whose length is cached."""
-        # Handle the rows one by one only if there are subscribers, or if a text (the last column) may mention a user.
-        if self._changes.is_enabled or any("@" in row[-1] for row in rows):
-            for row in rows:
-                self.add_message(row)
-            return
-
-        _, chat_id, seq, *_ = rows[-1]
-        self._lengths[chat_id] = seq
-        self._new_messages += rows
 
     def erase_texts(self, selection: str, *values: int) -> int:
         """Erase the texts of the selected messages, and return how many there were.
@@ -287,7 +292,7 @@ class TableCache:
         ``selection`` is the SQL after ``FROM messages``, with the parameters ``values``. A message that refers to
         another keeps the sequence number at the start of its text.
         """
-        self.flush()
+        self.flush_readable()
         derived.erase(self._connection, selection, values)
         erase = f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE rowid IN (SELECT rowid FROM messages {selection})"
         count = self._connection.execute(erase, values).rowcount
@@ -296,36 +301,48 @@ class TableCache:
         return count
 
     def forget_pages(self) -> None:
-        """Discard the cached pages, after texts were deleted."""
+        """Discard the cached pages and messages, after texts were deleted."""
+        self._targets.clear()
         self.pages.clear()
         self._pages_characters = 0
 
+    # --- the write buffer --------------------------------------------------------------------------------------
+
     def flush(self) -> None:
-        """Insert the buffered rows into their tables. Raises ``sqlite3.Error``."""
+        """Write all buffered rows to their tables. Raises ``sqlite3.Error``."""
+        self.flush_readable()
+        if self._new_responses:
+            insert_responses(self._connection, self._new_responses.values())
+            self._new_responses = {}
+        self._buffered_bytes = 0
+
+    def flush_readable(self) -> None:
+        """Write the buffered rows that a query can read, which are all but the responses. Raises ``sqlite3.Error``."""
         if self._new_messages:
-            insert_messages(self._connection, self._new_messages)
-            self._new_messages = []
+            insert_messages(self._connection, self._new_messages.values())
+            self._new_messages = {}
         if self._to_derive:
             derived.add(self._connection, self._to_derive)
             self._to_derive = []
-        if self._new_responses:
-            insert_responses(self._connection, self._new_responses)
-            self._new_responses = []
-            self._new_scopes.clear()
-        self._buffered_bytes = 0
+        if self._new_markers:
+            save_markers(self._connection, [(*key, seq) for key, seq in self._new_markers.items()])
+            self._new_markers = {}
 
     @property
-    def has_new_rows(self) -> bool:
-        """Whether any rows are buffered."""
-        return bool(self._new_messages or self._new_responses)
+    def has_readable_rows(self) -> bool:
+        """Whether ``flush_readable`` has anything to write."""
+        return bool(self._new_messages or self._new_markers)
 
     def end_batch(self, size_bytes: int) -> None:
-        """Discard the responses that were loaded for a batch of entries, and flush the write buffer if it is full.
+        """Discard the rows that were loaded for a batch of entries, and flush the write buffer if it is full.
 
         ``size_bytes`` is the total size of the entries' payloads. Raises ``sqlite3.Error``.
         """
         self._buffered_bytes += size_bytes
-        is_full = len(self._new_responses) >= self.limits.max_buffered_responses
+        is_full = len(self._new_responses) + len(self._new_markers) >= self.limits.max_buffered_responses
         if is_full or self._buffered_bytes >= self.limits.max_buffered_bytes:
             self.flush()
-        self._responses = {}
+        self.unused_scopes.clear()
+        self._responses.clear()
+        self._targets.clear()
+        self._markers.clear()

@@ -12,6 +12,7 @@ from typing import Final
 
 from impl.chat.commands import CHANGES
 from impl.chat.store.change_log import MessageRow
+from impl.chat.store.statements import MultiRow
 
 SCHEMA: Final = """
     CREATE TABLE change_runs (
@@ -22,7 +23,9 @@ SCHEMA: Final = """
     ) STRICT, WITHOUT ROWID
 """
 
-IS_CHANGE: Final = f"kind IN {CHANGES}"
+IS_CHANGE: Final = "({})".format(" OR ".join(f"+kind = '{kind}'" for kind in CHANGES))
+"""An SQL condition on a message. For ``IN``, each statement would build a temporary index, and the ``+`` keeps SQLite
+from rewriting the condition in that way."""
 
 NEWEST_ITEM: Final = """coalesce((
     SELECT CASE last_seq WHEN mine.as_of THEN first_seq - 1 END FROM change_runs
@@ -48,24 +51,31 @@ DEFINITIONS: Final = {
 _RUN_AT: Final = "coalesce((SELECT max(first_seq) FROM change_runs WHERE chat_id = :chat AND first_seq <= :seq), 0)"
 """SQL for the beginning of the only run that may contain ``:seq``."""
 
+save_runs: Final = MultiRow(
+    """
+    INSERT OR FAIL INTO change_runs
+    SELECT column1, coalesce((
+        SELECT CASE last_seq WHEN column2 - 1 THEN first_seq END FROM change_runs
+        WHERE chat_id = column1 ORDER BY first_seq DESC LIMIT 1
+    ), column2), column3
+    FROM ({rows}) WHERE true ON CONFLICT DO UPDATE SET last_seq = excluded.last_seq
+    """,
+    3,
+)
+"""Adds runs, or extends the stored run that one of them directly follows. They must not touch each other, because the
+statement does not see its own rows."""
+
 
 def add(connection: sqlite3.Connection, changes: Iterable[MessageRow]) -> None:
     """Record edits, deletions and reactions, given in log order, as runs of consecutive sequence numbers.
 
     A change that directly follows its chat's last run extends that run. Any other change begins a new run.
     """
-    # The start of the chat's last run if it ends just before ``:seq``, and otherwise NULL.
-    adjacent_run = """
-        SELECT CASE last_seq WHEN :seq - 1 THEN first_seq END FROM change_runs
-        WHERE chat_id = :chat ORDER BY first_seq DESC LIMIT 1
-    """
-    connection.executemany(
-        f"""
-        INSERT INTO change_runs VALUES (:chat, coalesce(({adjacent_run}), :seq), :seq)
-        ON CONFLICT DO UPDATE SET last_seq = :seq
-        """,
-        ({"chat": chat_id, "seq": seq} for _, chat_id, seq, *_ in changes),
-    )
+    first_seqs: dict[tuple[int, int], int] = {}  # by the chat and the last number of each run
+    for _, chat_id, seq, _, _, _, _ in changes:
+        first_seq = first_seqs.pop((chat_id, seq - 1), seq)
+        first_seqs[chat_id, seq] = first_seq
+    save_runs(connection, [(chat_id, first_seq, last_seq) for (chat_id, last_seq), first_seq in first_seqs.items()])
 
 
 def truncate(connection: sqlite3.Connection, chat_id: int, length: int) -> None:

@@ -108,8 +108,8 @@ CACHE_KIB: Final = 64 * 1024
 """The size of SQLite's page cache, which fits the index of a million stored responses. With SQLite's default of 2 MiB,
 a message with a random transaction id takes 25% longer."""
 
-CACHED_STATEMENTS: Final = 256
-"""The size of the prepared statement cache: enough for the rules, and the 83 of ``impl.chat.store.cache``."""
+CACHED_STATEMENTS: Final = 512
+"""The size of the prepared statement cache: enough for the rules, and every size of each ``MultiRow``."""
 
 CHECKED_BYTES: Final = 32 * 1024 * 1024
 """The largest file whose structure is checked when it is opened, which takes about 0.3 s."""

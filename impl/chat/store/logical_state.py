@@ -213,7 +213,7 @@ class Progress(msgspec.Struct):
 
         Raises ``UnusableEntry`` if the ids are exhausted.
         """
-        new_id = max(self.last_id + 1, proposed_id)
+        new_id = proposed_id if proposed_id > self.last_id else self.last_id + 1  # faster than ``max``
         if new_id > ID_MAX:
             raise UnusableEntry(
                 f"log entry {self.applied_index} needs the id {new_id}, ids end at {ID_MAX}: "

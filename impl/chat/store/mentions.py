@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from impl.chat.store.statements import MultiRow
 from impl.chat.text import MAX_MENTIONS as MAX_MENTIONS
 from impl.chat.text import names_in as names_in
 
@@ -33,12 +34,15 @@ TABLES: Final = (
     "CREATE INDEX IF NOT EXISTS mentions_by_chat ON mentions (username, chat_id, seq)",
 )
 
-INSERT_MENTIONS: Final = """
+insert_mentions: Final = MultiRow(
+    """
     INSERT OR FAIL INTO mentions (message_id, chat_id, seq, username)
-    SELECT ?, ?, ?, username FROM json_each(?) CROSS JOIN users ON username = value AND user_id != ?
-"""
-"""Inserts all mentions of one message. Each statement releases the GIL, which a busy thread may then keep for
-milliseconds, so one statement per name would stall the event loop."""
+    SELECT column1, column2, column3, username
+    FROM ({rows}) CROSS JOIN json_each(column4) CROSS JOIN users ON username = value AND user_id != column5
+    """,
+    5,
+)
+"""Takes one row for each message, however many names it has: its id, chat, number, names as JSON, and author."""
 
 
 def names_as_json(kind: str, text: str) -> str:
@@ -64,4 +68,4 @@ def add(connection: sqlite3.Connection, messages: Iterable[tuple[Any, ...]]) -> 
         for message_id, chat_id, seq, kind, author, _, text in messages
         if "@" in text and kind in WITH_MENTIONS
     )
-    connection.executemany(INSERT_MENTIONS, mentions)
+    insert_mentions(connection, mentions)

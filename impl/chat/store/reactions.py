@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from impl.chat.store.change_log import MessageRow
+from impl.chat.store.statements import Insert
 from impl.chat.text import normalize_reaction, reaction_key
 
 MAX_CHARACTERS: Final = 32
@@ -141,6 +142,8 @@ DEFINITIONS: Final = {
 }
 """The stored rows of the tables that the triggers maintain, and those that they must have."""
 
+insert_entries: Final = Insert("reaction_entries", 8)
+
 
 def entries_in(messages: Iterable[MessageRow]) -> Iterator[tuple[int | str, ...]]:
     """Yield the rows of ``reaction_entries`` for these rows of ``messages``."""
@@ -164,7 +167,7 @@ def _spelling_of(text: str) -> str:
 
 def add(connection: sqlite3.Connection, messages: Iterable[MessageRow]) -> None:
     """Count the reactions among these rows of ``messages``."""
-    connection.executemany("INSERT INTO reaction_entries VALUES (?, ?, ?, ?, ?, ?, ?, ?)", entries_in(messages))
+    insert_entries(connection, entries_in(messages))
 
 
 def remove(connection: sqlite3.Connection, selection: str, values: Sequence[int]) -> None:

@@ -316,14 +316,14 @@ def test_a_stamp_beyond_the_last_id_stops_the_node(machine: AnyMachine) -> None:
 
 
 def test_a_batch_that_fails_leaves_nothing_behind(in_memory: ChatStateMachine, monkeypatch) -> None:
-    broken, send_one = ChatStateMachine(in_memory.database), dispatch.send_one
+    broken, execute = ChatStateMachine(in_memory.database), dispatch.execute
 
     def disk_fills_at_the_second_send(machine, progress, command, *more):
         if machine is broken and command.txn_id == "s1":
             raise sqlite3.OperationalError("database or disk is full")
-        return send_one(machine, progress, command, *more)
+        return execute(machine, progress, command, *more)
 
-    monkeypatch.setattr(dispatch, "send_one", disk_fills_at_the_second_send)
+    monkeypatch.setattr(dispatch, "execute", disk_fills_at_the_second_send)
     digest, statistics = broken.digest(), broken.statistics()
     batch = entries_of([Send(ANN, CHAT, f"s{n}", "text", stamp(4 + n)) for n in range(3)], after=3)
     with pytest.raises(sqlite3.OperationalError, match="full"):

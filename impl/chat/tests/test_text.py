@@ -148,9 +148,9 @@ def test_every_python_gives_the_same_results():
     sample = [c for c in every_character() if not ("\u3400" < c < "\u9ff0" or (ord(c) % 16 and c > "\U00020000"))]
     text = "\u0301a".join(sample)
     results = [
-        rules.indexed_text(text),
+        " ".join(sorted(rules.indexed_text(text).split())),
         rules.normalize_password(text),
         normalize_reaction(text),
         " ".join(str(len(names_in(f"@a{c}"))) for c in sample[::7]),
     ]
-    assert hashlib.sha256("".join(results).encode()).hexdigest()[:16] == "cef94be315a03c89"
+    assert hashlib.sha256("".join(results).encode()).hexdigest()[:16] == "128989a8eece5496"

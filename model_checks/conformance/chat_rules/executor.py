@@ -130,7 +130,7 @@ class Executor:
         changes.drop()
 
         replies = self.lockstep.apply_batch(step.commands, step.proposed_id, commit=False)
-        if changes.is_enabled and all(isinstance(request_of(write), chat.Send) for write in step.commands):
+        if changes.is_enabled and all(map(_only_adds, step.commands)):
             side_effects.check_changes(before, self.lockstep.state, changes.take())
         return replies
 
@@ -225,6 +225,12 @@ class Executor:
 
     def _new_index(self) -> SearchIndex:
         return SearchIndex(None, self._limits, timer_s=lambda: 0.0)
+
+
+def _only_adds(write: account_types.Command) -> bool:
+    """Return whether a write cannot undo what subscribers are told about an earlier one."""
+    request = request_of(write)
+    return isinstance(request, steps.SHARING) and getattr(request, "kind", "") != "delete"
 
 
 def _compare_constants() -> None:

@@ -34,7 +34,7 @@ def retries(driver: Driver) -> None:
 
 
 def batches(driver: Driver) -> None:
-    """Send each pair of messages that differ in one of the conditions of the fast path, or in none."""
+    """Send each pair of messages that differ in their user, chat or session, or in none of these."""
     ann, bob = driver.register("ann", "bob")
     tea = driver.create_chat(ann, bob)
     coffee = driver.create_chat(ann)
@@ -56,6 +56,45 @@ def batches(driver: Driver) -> None:
     for _ in ("first attempt", "retry"):
         driver.take(steps.Batch(large, driver.stamp()))
     driver.do(user_views.ListMentions(bob, chat.ID_MAX, 100))
+
+
+def mixed_entries(driver: Driver) -> None:
+    """Let the writes of one entry refer to messages and markers that are stored, buffered, or of that entry."""
+    ann, bob = driver.register("ann", "bob")
+    session = driver.log_in(bob)
+    driver.wait(1000)
+    chats = [driver.create_chat(ann, bob) for _ in range(2)]
+
+    def about(chat_id: int, seq: int) -> list[account.Command]:
+        return [
+            chat.Send(ann, chat_id, driver.unique(), "@bob"),
+            InSession(session, user_views.MoveMarker(bob, chat_id, seq)),
+            InSession(session, user_views.MoveMarker(bob, chat_id, seq - 1)),
+            *(
+                InSession(session, chat.SendAbout(bob, chat_id, driver.unique(), kind, seq, "@ann"))
+                for kind in ("react", "reply", "edit")
+            ),
+            chat.SendAbout(ann, chat_id, driver.unique(), "edit", seq, "milk"),
+        ]
+
+    for place in ("same entry", "buffer", "table"):
+        seq = chat.chat_of(driver.state.chat, chats[0]).as_of + 1
+        if place != "same entry":
+            for chat_id in chats:
+                driver.send(ann, chat_id)
+        if place == "table":
+            driver.take(Event.RESTART)
+        alternating = [write for pair in zip(*(about(each, seq) for each in chats), strict=True) for write in pair]
+        driver.take(steps.Batch((*alternating, alternating[0]), driver.stamp()))
+        if place == "buffer":
+            driver.do(account.CorrectClock(100))
+        driver.do(chat.ReadMessages(ann, chats[0], 0, 100))
+        driver.do(user_views.FindOwnChat(bob, chats[1]))
+
+    # A deletion outdates what was loaded for the entries that are applied with it.
+    deletion = chat.SendAbout(ann, chats[0], driver.unique(), "delete", seq, "")
+    driver.write(deletion, *about(chats[0], seq))
+    driver.write(user_views.MoveMarker(bob, chats[1], seq + 1), account.CloseAccount(ann, bob, ""))
 
 
 def stale_caches(driver: Driver) -> None:
@@ -219,6 +258,7 @@ def plugin_requests(driver: Driver) -> None:
 SCENARIOS = (
     retries,
     batches,
+    mixed_entries,
     stale_caches,
     succession,
     departures,

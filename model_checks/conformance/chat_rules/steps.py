@@ -5,8 +5,12 @@ from __future__ import annotations
 from enum import Enum
 from typing import NamedTuple, TypeAlias
 
-from spec.chat import RULES_V7
+from spec import chat
+from spec.chat import RULES_V7, user_views
 from spec.chat.account_types import Command
+
+SHARING = (chat.Send, chat.SendAbout, user_views.MoveMarker)
+"""The writes of which a leader puts concurrent ones into one entry."""
 
 
 class Write(NamedTuple):

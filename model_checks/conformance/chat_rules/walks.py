@@ -110,11 +110,19 @@ class _Walk:
         self._driver.write(*(stamped(write, self._stamp()) for write in writes))
 
     def _batch(self) -> None:
-        """Send messages of one user to one chat, as the fast path needs them, at times with another write."""
+        """Put messages and markers of any users and chats into one entry, at times with another write."""
         values = self._values()
         writes = []
-        for _ in range(self._random.randint(1, 3)):
-            writes.append(self._draw(chat.Send, {**values, "txn_id": [self._driver.unique()]}))
+        for _ in range(self._random.randint(1, 5)):
+            if self._chance(0.4):
+                values = self._values()
+            length = chat.chat_of(self._driver.state.chat, values["chat_id"][0]).as_of
+            own: Values = {
+                "txn_id": [self._driver.unique()],
+                "seq": [length + 1] if writes and self._chance(0.4) else values["seq"],  # one of the same entry
+                "SendAbout.kind": ["reply", "react", "edit"],
+            }
+            writes.append(self._draw(self._random.choice((chat.Send, *steps.SHARING)), {**values, **own}))
         self._writes += writes
 
         other = self._earlier_write() if self._chance(0.5) else self._draw_write()

@@ -66,7 +66,8 @@ def use_caches(replica: Replica, member: Member) -> None:
     pages = {"max_cached_page_characters": count * LONG_TEXT + LONG_TEXT // 2}
     for buffer in ({"max_buffered_responses": count}, {"max_buffered_bytes": count * LONG_TEXT}):
         machine.set_limits(replace(DEFAULT_LIMITS, **pages, **buffer))
-        read(0)  # empties the buffer, and caches the membership and the session
+        read(0)  # caches the membership and the session
+        machine.cache.flush()
         writes = [post("." * LONG_TEXT) for _ in range(2 * count)]
         require_equal(BOUND, f"which messages write rows with {buffer}", writes, [*[False] * (count - 1), True] * 2)
 
@@ -74,6 +75,22 @@ def use_caches(replica: Replica, member: Member) -> None:
     for first in (2, 2 + count, 2):
         needs = [read(after) for _ in range(2) for after in range(first, first + count)]
         require_equal(BOUND, f"which reads of {count} pages need the database", needs, [True] * count + [False] * count)
+    machine.set_limits(replica.limits)
+
+
+def share_statements(replica: Replica, append_mixed_entry: Callable[[], object]) -> None:
+    """An entry of messages, replies, reactions and markers looks into each table once, and only buffers its rows."""
+    machine = replica.inner
+    replica.catch_up()
+    machine.set_limits(DEFAULT_LIMITS)
+    append_mixed_entry()
+    replica.apply_without_errors(commit=False)  # caches the memberships and the sessions
+    machine.cache.flush()
+
+    append_mixed_entry()
+    statements = _statements_of(replica, partial(replica.apply_without_errors, commit=False))
+    require_equal(BOUND, "the statements of a mixed entry", statements, ["SELECT"] * 3)
+    machine.cache.flush()
     machine.set_limits(replica.limits)
 
 

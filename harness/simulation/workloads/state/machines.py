@@ -40,6 +40,7 @@ from model_checks.conformance.chat_rules.branches import BranchCoverage
 from model_checks.conformance.chat_rules.driver import Driver
 from spec import chat
 from spec.chat import account_types as account
+from spec.chat import user_views
 
 COVERAGE = (
     *(f"state machine error: {error}" for error in (FULL, CORRUPT, NO_MEMORY, "SQLITE_IOERR_WRITE", "death")),
@@ -207,6 +208,16 @@ class _Replicas(Driver):
         finally:
             write(account.DeleteChat(user_id, chat_id))
 
+    def _append_mixed_entry(self, member: Member, seq: int) -> None:
+        """Append an entry with two of each frequent write. They refer to the message ``seq``."""
+        requests: list[account.Request] = []
+        for _ in range(2):
+            requests.append(chat.Send(member.user_id, member.chat_id, self.unique(), "@ann"))
+            requests.append(user_views.MoveMarker(member.user_id, member.chat_id, seq))
+            for kind in ("reply", "react"):
+                requests.append(chat.SendAbout(member.user_id, member.chat_id, self.unique(), kind, seq, "tea"))
+        self._append(steps.Batch(tuple(account.InSession(member.session_id, request) for request in requests), 0))
+
     def _expire_responses(self) -> None:
         """Keep the specification fast, which scans all stored responses."""
         self._append(steps.WaitUntil(self.state.chat.stamp_ms + chat.RETENTION_MS + 2 * chat.LOG_TIME_STEP_MS))
@@ -324,6 +335,8 @@ class _Replicas(Driver):
             costs.use_caches(self.active, member)
         with self._new_chat() as quiet, self._new_chat() as busy:
             costs.outrun_subscriber(self.active, quiet, busy)
+        with self._new_chat() as member:
+            costs.share_statements(self.active, partial(self._append_mixed_entry, member, member.post("tea").seq))
         self._expire_responses()
 
     def exhaust_ids(self) -> None:

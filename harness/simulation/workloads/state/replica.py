@@ -405,6 +405,7 @@ class Replica:
         """Compare all tables with the specification, and the statistics with the files and the calls so far."""
         state = self.state
         expect("whether sessions exist", bool(state.sessions or state.reset_codes), self.machine.has_sessions())
+        self.inner.cache.flush()
         for field, wanted, found in zip(
             LogicalState._fields, specified_state(state), implemented_state(self.inner), strict=True
         ):

@@ -51,7 +51,9 @@ def roll_back(replica: Replica, member: Member) -> None:
     for undo, use in product((_fail_commit, _roll_back_unnoticed), uses):
         post()
         if replica.world.chance(0.5):
-            read(request)  # writes the buffered rows, and fills the caches
+            read(request)  # fills the caches
+        if replica.world.chance(0.5):
+            replica.inner.cache.flush()
         undo(replica)
         use()
         read(request)

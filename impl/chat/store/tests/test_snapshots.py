@@ -15,7 +15,6 @@ import pytest
 from impl.chat import state_machine
 from impl.chat.commands import CreateChat, CreateUser, Send
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, writes_of
-from impl.chat.store.cache import ROWS_PER_INSERT
 from impl.chat.store.database import Origin, StateUnusable
 from impl.chat.store.logical_state import (
     END_OF_TABLE,
@@ -38,6 +37,7 @@ from impl.chat.store.snapshots import (
     place_database,
     prepare_state,
 )
+from impl.chat.store.statements import ROWS_PER_STATEMENT
 from impl.chat.tests.crash_points import crash_points
 from impl.chat.tests.logs import (
     LENGTH,
@@ -466,7 +466,7 @@ def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_pat
 
     folder = tmp_path / "ann's"
     folder.mkdir()
-    rows = [message(number, number) for number in range(1, 10 * ROWS_PER_INSERT + 4)]
+    rows = [message(number, number) for number in range(1, 10 * ROWS_PER_STATEMENT + 4)]
     prepared = prepare_state(
         folder / "chat.db", signed((USERS, [(2, "ann")]), (MESSAGES, rows)), Origin(), connect=connect
     )

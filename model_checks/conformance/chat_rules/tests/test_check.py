@@ -12,8 +12,20 @@ import pytest
 from typer.testing import CliRunner
 
 from impl.chat import commands, text
-from impl.chat.rules import accounts, admission, chats, dispatch, erasure, idempotency, plugin, steps, user_views
+from impl.chat.rules import (
+    accounts,
+    admission,
+    chats,
+    context,
+    dispatch,
+    erasure,
+    idempotency,
+    plugin,
+    steps,
+    user_views,
+)
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store import change_runs
 from model_checks.cli import model_app
 from model_checks.conformance.chat_rules import boundaries, counterexample, grants, roles, sequences, texts, walks
 from model_checks.conformance.chat_rules.branches import BranchCoverage
@@ -86,7 +98,7 @@ def test_shrinking_removes_a_user_whose_commands_another_can_give(edit):
         for kind in ("delete", "edit"):
             driver.do(chat.SendAbout(bob, chat_id, driver.unique(), kind, seq, ""))
 
-    edit(chats.send_about, '"edit" and is_deleted', '"edit" and False')
+    edit(chats.send_about, '"edit" and target.is_deleted', '"edit" and False')
     shrunk = counterexample.shrink(failure_of(scenario))
     assert len(shrunk.trace) == 5  # a user, a chat, a text, its deletion and the edit
 
@@ -161,6 +173,22 @@ def test_command_that_lacks_its_rules_version_is_found(edit, rule, scenario):
 def test_a_closed_account_that_stays_cached_in_its_newest_direct_chat_is_found(edit):
     edit(erasure.delete_user, "state.cache.forget_user(user_id)", "pass")
     assert failure_of(boundaries.many_direct_chats).divergence.wanted.reason == "unknown-user"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("function", "old", "new"),
+    [
+        (accounts.correct_clock, "state.cache.flush_readable()", "pass"),
+        (context.membership_of, "len(state.cache.buffered_after(chat_id, stored))", "0"),
+        (change_runs.add, "first_seqs.pop((chat_id, seq - 1), seq)", "first_seqs.pop((chat_id, seq - 2), seq)"),
+        (dispatch.needs_flush, "type(request) not in WITHOUT_MESSAGES", "False"),
+    ],
+)
+def test_rule_that_overlooks_other_writes_of_its_entry_is_found(edit, function, old, new):
+    assert failure_of(sequences.mixed_entries) is None
+    edit(function, old, new)
+    assert failure_of(sequences.mixed_entries) is not None
 
 
 def test_a_deleted_chat_whose_messages_stay_cached_is_found(edit):

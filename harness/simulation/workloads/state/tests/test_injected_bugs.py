@@ -18,6 +18,11 @@ def nothing(*_, **__):
     return None
 
 
+def reloading_marker(cache, *key):
+    cache.load_markers([key])
+    return cache._markers[key]
+
+
 def incident(happen):
     return "state-machines", machines, "INCIDENTS", [happen]
 
@@ -73,6 +78,12 @@ BUGS = {
         "state-durability",
     ),
     "chat.store.cache.TableCache.remember_page": (nothing, incident(machines._Replicas.count_costs), "bounded-work"),
+    "chat.store.cache.TableCache.set_marker": (
+        nothing,
+        ("chat-rules", rules, "draw_scenarios", lambda _: [sequences.mixed_entries]),
+        "specified-state",
+    ),
+    "chat.store.cache.TableCache.marker": (reloading_marker, incident(machines._Replicas.count_costs), "bounded-work"),
     "chat.node.search_worker.SearchWorker.erase_before": (nothing, upkeep("erase", disturbance="nothing"), "erasure"),
     "chat.node.search_worker.SearchWorker.notify": (nothing, upkeep("index", chat_process="none"), "search-progress"),
     "chat.store.scrubber.stale_ranges": (lambda _: [], upkeep("erase", disturbance="a restart"), "erasure"),
