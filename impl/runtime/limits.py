@@ -81,11 +81,11 @@ class Limits:
     max_batch_delay_s: float = 0.05
     """Batching delay for entries that no local request waits for; shorter than the heartbeat interval. Batching cuts
     the cost per entry to a third and leaves a follower free to respond to its leader."""
-    commit_entries: int = 2048
-    """Writes per transaction: enough to amortize the commit."""
+    commit_entries: int = 4096
+    """Writes per transaction: enough to amortize the commit, which writes a few index pages for each active chat."""
     disk_check_s: float = 1.0
     """The interval at which a node checks that its disk responds and its files exist."""
-    commit_period_s: float = 0.25
+    commit_period_s: float = 0.5
     """Maximum time that a transaction stays open."""
     max_turn_queries: int = 32
     """Short queries that the applier answers between two batches of entries. It also answers one long query."""
@@ -134,7 +134,7 @@ class Limits:
     max_cached_sessions: int = 20_000
     """The limit on cached sessions: about 10 MB."""
     max_buffered_responses: int = 100
-    """The limit on buffered responses, with their messages. Writing them takes a millisecond."""
+    """The limit on buffered responses, with their messages, and read markers. Writing them takes 1 to 3 ms."""
     max_buffered_bytes: int = 32 * 1024
     """The limit on the payload of the buffered entries, which matters for long messages."""
     checkpoint_bytes: int = 4 * 1024 * 1024

@@ -124,7 +124,7 @@ def stamps(last_id: int, time_ms: int, stamp_ms: int, proposed: int, answered_ms
     pre: 0 <= answered_ms <= time_ms
     post: _
     """
-    cache = SimpleNamespace(auth=SimpleNamespace(needs_sessions=False))
+    cache = SimpleNamespace(auth=SimpleNamespace(needs_sessions=False), unused_scopes=())
     machine: Any = SimpleNamespace(given=0, horizon_ms=0, cache=cache)
     progress = Progress(applied_index=1, applied_term=1, last_id=last_id, time_ms=time_ms, users=0, stamp_ms=stamp_ms)
     dispatch.advance_time(progress, proposed)

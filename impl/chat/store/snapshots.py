@@ -36,7 +36,6 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from impl.chat.store import derived, reactions
-from impl.chat.store.cache import Insert
 from impl.chat.store.database import (
     AUXILIARY_SUFFIXES,
     FORMAT_BY_TABLE,
@@ -66,6 +65,7 @@ from impl.chat.store.logical_state import (
     tables_of,
 )
 from impl.chat.store.sorting import sort_in
+from impl.chat.store.statements import Insert
 from impl.node.state_machine import SnapshotAbandoned
 from impl.runtime import formats
 from impl.runtime.checksum import crc32c, extend_crc32c

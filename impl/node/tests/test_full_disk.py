@@ -6,6 +6,7 @@ from __future__ import annotations
 import pytest
 import trio
 
+from impl.chat.commands import ListChats
 from impl.chat.out_of_process.tests.in_thread import served
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
@@ -94,6 +95,9 @@ async def test_answered_messages_whose_rows_find_no_space_are_neither_lost_nor_l
         database.execute("PRAGMA max_page_count = 1")
         for text in texts:
             await chat.send(node, text, timeout_s=0.5)
+        assert await chat.texts(node) == texts  # from the write buffer
+        with rejected_as_disk_full():
+            await node.execute(ListChats(chat.user), timeout_s=2.0)
         for consistency in ("stale", "linearizable"):
             with rejected_as_disk_full():
                 await chat.texts(node, 2.0, consistency)

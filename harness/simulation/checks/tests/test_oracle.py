@@ -25,7 +25,7 @@ from impl.api.fast_path import FastPath
 from impl.chat import commands
 from impl.chat.node.node import ChatNode
 from impl.chat.node.stamps import Stamper
-from impl.chat.rules import dispatch
+from impl.chat.rules import chats
 from impl.chat.state_machine import ChatStateMachine
 from impl.client import outcomes
 from impl.client.connections import open_http
@@ -168,7 +168,9 @@ async def send_only_the_first(original, client, sends, _):
 
 BUGS_OF_ONE_NODE = {
     "apply-order": wrap(Node, "_applied", lambda original, *arguments: [original(*arguments) for _ in range(2)]),
-    "specified-reply": wrap(dispatch, "send_one", lambda original, *arguments: changed(original(*arguments), as_of=0)),
+    "specified-reply": wrap(
+        chats, "_post", lambda original, *values, **named: changed(original(*values, **named), as_of=0)
+    ),
     "specified-state": wrap(
         ChatStateMachine, "_save", lambda original, self, now: original(self, changed(now, time_ms=1))
     ),
