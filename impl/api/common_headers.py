@@ -1,14 +1,16 @@
 """Builds the headers common to all responses: request id, current leader and cache control.
 
-The middleware and the fast path both use them. The leader headers are cached, and checked at the start of each
-response. Responses are per user and current only when sent, so they must not be stored (RFC 9111, section 5.2.2.5)
-unless the operation overrides this. ``Vary`` protects against caches that store them anyway.
+The leader headers are cached, and checked at the start of each response. Responses are per user and current only when
+sent, so they must not be stored (RFC 9111, section 5.2.2.5) unless the operation overrides this. ``Vary`` protects
+against caches that store them anyway.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Sequence
+from itertools import count
+from random import Random
 
 from impl.chat.service import ChatService, leadership_of
 from impl.http import header_formats, problems
@@ -20,39 +22,48 @@ _REQUEST_ID_NAME = header_formats.REQUEST_ID_HEADER.lower().encode("ascii")
 _REQUEST_ID = re.compile(rb"[\x21-\x7e]{1,%d}" % REQUEST_ID_MAX_CHARACTERS)
 
 
-CACHING = encoded([*problems.NO_CACHE.items(), ("Vary", f"Authorization, {header_formats.USER_HEADER}")])
+def caching_headers(cache_control: str) -> Headers:
+    return encoded([("Cache-Control", cache_control), ("Vary", f"Authorization, {header_formats.USER_HEADER}")])
+
+
+CACHING = caching_headers(problems.NO_STORE)
 """Default cache headers, for responses that do not set their own."""
+
+CACHING_LINES = header_lines(CACHING)
+
+
+def request_ids(entropy: Random) -> Callable[[], bytes]:
+    """Return a function that takes request ids from a randomly seeded counter, which avoids a system call per request.
+    Do not use it for transaction ids, which must be unguessable."""
+    template = b"%017x%%x" % entropy.getrandbits(68)
+    first = 2**56 + entropy.getrandbits(59)  # 15 hexadecimal digits, for longer than any process runs
+    return map(template.__mod__, count(first)).__next__
 
 
 class CommonHeaders:
     """Builds and caches the common response headers of one node."""
 
-    def __init__(self, service: ChatService, make_id: Callable[[], str]) -> None:
+    def __init__(self, service: ChatService) -> None:
         self._leadership = leadership_of(service)
-        self._make_id = make_id
         self._cached_for: Leadership | None = None
         self._node_headers: Headers = ()
-        self._lines = b""
-
-    def request_id(self, headers: Iterable[tuple[bytes, bytes]]) -> bytes:
-        """Return the client's request id, or generate one."""
-        return client_request_id(headers) or self._make_id().encode("ascii")
+        self._lines = b""  # ends where the value of the request id begins
 
     def extend(self, own: Sequence[tuple[bytes, bytes]], request_id: bytes) -> list[tuple[bytes, bytes]]:
         """Return a response's ``own`` headers, followed by the request id, leader and cache-control headers."""
         leadership = self._leadership()
-        if leadership != self._cached_for:
+        if leadership is not self._cached_for:
             self._rebuild(leadership)
         present = {name.lower() for name, _ in own}
         caching = [(name, value) for name, value in CACHING if name not in present]
         return [*own, (_REQUEST_ID_NAME, request_id), *self._node_headers, *caching]
 
-    def lines(self, request_id: bytes) -> bytes:
-        """Return the common headers encoded as HTTP/1.1 lines."""
+    def lines(self, own: bytes, request_id: bytes, cors: bytes) -> bytes:
+        """Like ``extend``, for HTTP/1.1 lines. ``own`` must have the cache headers."""
         leadership = self._leadership()
-        if leadership != self._cached_for:
+        if leadership is not self._cached_for:
             self._rebuild(leadership)
-        return b"%b: %b\r\n%b" % (_REQUEST_ID_NAME, request_id, self._lines)
+        return b"".join((own, self._lines, request_id, b"\r\n", cors))
 
     def _rebuild(self, leadership: Leadership) -> None:
         named = [
@@ -65,7 +76,7 @@ class CommonHeaders:
             named.append((header_formats.LEADER_HEADER, leadership.leader_url))
         self._cached_for = leadership
         self._node_headers = encoded(named)
-        self._lines = header_lines((*self._node_headers, *CACHING))
+        self._lines = header_lines(self._node_headers) + _REQUEST_ID_NAME + b": "
 
 
 def client_request_id(headers: Iterable[tuple[bytes, bytes]]) -> bytes | None:

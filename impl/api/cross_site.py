@@ -19,15 +19,12 @@ and the URLs of cluster members, because the web UI fails over to other nodes.
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Callable, Collection, Iterable
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
 
-from impl.http import header_formats, problems
+from impl.http import header_formats
 from impl.http.origins import host_and_port, is_among, split_url
-from impl.http.problems import Problem
-
-if TYPE_CHECKING:
-    from starlette.datastructures import Headers
+from impl.http.responses import Headers, encoded, header_lines
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS"})
 """Methods that change nothing (RFC 9110, section 9.2.1)."""
@@ -49,52 +46,68 @@ PREFLIGHT = (
 """Response headers for a CORS preflight from the web UI of another member."""
 
 
-def reject_cross_site(
-    method: str,
-    headers: Headers,
-    urls: Callable[[], Iterable[str]],
-    allowed_origins: Collection[str] = (),
-    *,
-    path: str = "",
-) -> None:
-    """Raise ``Problem`` (403) for a state-changing cross-site request.
+class SiteHeaders(NamedTuple):
+    """The headers that say where a browser's request comes from."""
 
-    ``urls`` returns the URLs of the cluster's nodes. These and ``allowed_origins`` are accepted regardless of other
-    headers.
-    """
-    if method in SAFE_METHODS and path not in UNSAFE_GET_PATHS:
-        return
-    sites = headers.getlist("Sec-Fetch-Site")
-    origins = headers.getlist("Origin")
-    if origins and (all(origin in allowed_origins for origin in origins) or member_origin(headers, urls())):
-        return
+    origins: tuple[str, ...]
+    sites: tuple[str, ...]  # the values of ``Sec-Fetch-Site``
+    host: str
 
-    if any(site not in TRUSTED_SITES for site in sites):
-        raise _forbidden(", ".join(origins))
+
+class Verdict(NamedTuple):
+    """What the requests of one page may do."""
+
+    refusal: str = ""  # why they may not change any state; empty if they may
+    cors_headers: Headers = ()  # only for the page of a member
+    cors_lines: bytes = b""  # the same, encoded
+
+
+NO_BROWSER = Verdict()
+
+
+def site_headers(headers: Sequence[tuple[bytes, bytes]]) -> SiteHeaders | None:
+    """Return where a request comes from, or None if it does not come from a browser."""
+    origins = tuple([value.decode("latin-1") for name, value in headers if name == b"origin"])
+    sites = tuple([value.decode("latin-1") for name, value in headers if name == b"sec-fetch-site"])
+    if not origins and not sites:
+        return None
+    return SiteHeaders(origins, sites, dict(headers).get(b"host", b"").decode("latin-1"))
+
+
+def changes_state(method: str, path: str) -> bool:
+    return method not in SAFE_METHODS or path in UNSAFE_GET_PATHS
+
+
+def verdict(allowed_origins: Collection[str], headers: SiteHeaders, urls: Collection[str]) -> Verdict:
+    """Judge a page. The ``urls`` of the cluster's nodes and ``allowed_origins`` may write, whatever else is sent."""
+    origins = headers.origins
+    if len(origins) == 1 and is_among(origins[0], urls):
+        cors = encoded(_cors_headers(origins[0]))
+        return Verdict(cors_headers=cors, cors_lines=header_lines(cors))
+    if origins and all(origin in allowed_origins for origin in origins):
+        return Verdict()
+
+    if not TRUSTED_SITES.issuperset(headers.sites):
+        return Verdict(_forbidden(", ".join(origins)))
     for origin in origins:
-        _check_origin(origin, headers.get("Host", ""), urls, must_match_host=not sites)
+        if refusal := _check_origin(origin, headers.host, urls, must_match_host=not headers.sites):
+            return Verdict(refusal)
+    return Verdict()
 
 
-def _check_origin(origin: str, host: str, urls: Callable[[], Iterable[str]], *, must_match_host: bool) -> None:
-    """Raise ``Problem`` (403) if an origin is another site, or may be one through DNS rebinding."""
+def _check_origin(origin: str, host: str, urls: Iterable[str], *, must_match_host: bool) -> str:
+    """Return a refusal if an origin is another site, or may be one through DNS rebinding. Otherwise return ""."""
     page = split_url(origin)
     server = split_url(f"{page.scheme}://{host}")
-    is_safe = page.scheme == "https" or _is_rebinding_safe(page.hostname or "", urls())
+    is_safe = page.scheme == "https" or _is_rebinding_safe(page.hostname or "", urls)
     if not is_safe:
-        raise _forbidden(origin)
+        return _forbidden(origin)
     if must_match_host and (not page.hostname or host_and_port(page) != host_and_port(server)):
-        raise _forbidden(origin, ", or have the proxy forward the Host header with its port")
-
-
-def member_origin(headers: Headers, urls: Iterable[str]) -> str:
-    """Return the request's ``Origin`` header if it matches one of the cluster nodes' ``urls``, otherwise ""."""
-    origins = headers.getlist("Origin")
-    if len(origins) == 1 and is_among(origins[0], urls):
-        return origins[0]
+        return _forbidden(origin, ", or have the proxy forward the Host header with its port")
     return ""
 
 
-def cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
+def _cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
     """Return the CORS headers that let ``origin`` read the response."""
     return (
         ("Access-Control-Allow-Origin", origin),
@@ -103,13 +116,13 @@ def cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
     )
 
 
-def _forbidden(origin: str, other_remedy: str = "") -> Problem:
-    """Build the 403 error for a cross-site request. ``other_remedy`` is appended to the advice in the error message."""
+def _forbidden(origin: str, other_remedy: str = "") -> str:
+    """Explain the 403 for a cross-site request. ``other_remedy`` is appended to the advice."""
     site = origin[:200] or "another site"
     detail = f"Rejected a cross-site request from {site!r}: other sites may not make changes."
     if split_url(origin).hostname:
         detail += f" If the site is yours, add its origin to the node's option allowed_origins{other_remedy}."
-    return Problem(problems.FOREIGN_PAGE, detail)
+    return detail
 
 
 def _is_rebinding_safe(name: str, urls: Iterable[str]) -> bool:

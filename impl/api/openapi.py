@@ -112,7 +112,7 @@ def document() -> bytes:
 
 
 def template(path: str) -> str:
-    """Convert a Starlette path to an OpenAPI path template: ``{txn_id:path}`` becomes ``{txn_id}``."""
+    """Convert an operation's path to an OpenAPI path template: ``{txn_id:path}`` becomes ``{txn_id}``."""
     return _CONVERTOR.sub("}", path)
 
 

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Awaitable, Callable
-from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, get_args
+from collections.abc import Awaitable, Callable, Mapping
+from functools import lru_cache, partial
+from typing import Annotated, Any, get_args
 
+from impl.api.request import Request
 from impl.api.request_body import PATTERN_ERRORS
 from impl.api.routing import Parameter
 from impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
@@ -18,11 +19,11 @@ from impl.chat import commands
 from impl.chat.search_index import MAX_WORDS, words_in
 from impl.http import header_formats, limits, problems
 from impl.http.client_address import client_address as address_of_client
+from impl.http.parser import Head
 from impl.http.problems import INVALID_REQUEST, Problem, invalid, unauthenticated
 from impl.node.service import Consistency
 
-if TYPE_CHECKING:
-    from starlette.requests import Request
+Query = Mapping[str, str]
 
 CONSISTENCIES: tuple[Consistency, ...] = get_args(Consistency)
 
@@ -54,9 +55,6 @@ _USER = _parameter(
 
 # --- the caller --------------------------------------------------------------------------------------------------
 
-CALLER = "telegraft.caller"
-"""The ASGI scope key that holds the authenticated caller of a request with a token."""
-
 
 def identify(request: Request) -> int:
     """Return the caller's user id. Raises ``Problem`` (401) if the request does not identify a user.
@@ -64,10 +62,12 @@ def identify(request: Request) -> int:
     The user of a token has already been looked up (``impl.api.auth.sessions``). Without a token, the ``Telegraft-User``
     header is trusted; a cluster with an administrator then rejects the command.
     """
-    if CALLER in request.scope:
-        caller: int = request.scope[CALLER].user_id
-        return caller
-    values = request.headers.getlist(header_formats.USER_HEADER)
+    if request.caller is not None:
+        return request.caller.user_id
+    if request.summary.user_id is not None:
+        return request.summary.user_id
+
+    values = request.head.values_of(header_formats.USER_HEADER)
     if not values:
         raise unauthenticated(
             "Send the header 'Authorization: Bearer <token>'; POST /v1/sessions creates a token. If login is "
@@ -75,14 +75,10 @@ def identify(request: Request) -> int:
         )
     if len(values) > 1:
         raise unauthenticated(f"The header {header_formats.USER_HEADER} appears {len(values)} times: send it once.")
-    value = values[0]
-    user_id = parse_id(value)
-    if user_id is None:
-        raise unauthenticated(
-            f"The header {header_formats.USER_HEADER} holds {value[:64]!r}, which is not a valid user id: "
-            "send the decimal number returned by POST /v1/users."
-        )
-    return user_id
+    raise unauthenticated(
+        f"The header {header_formats.USER_HEADER} holds {values[0][:64]!r}, which is not a valid user id: "
+        "send the decimal number returned by POST /v1/users."
+    )
 
 
 _CALLER_PROBLEMS = (problems.UNAUTHENTICATED, problems.UNKNOWN_USER)
@@ -92,7 +88,7 @@ Caller = Annotated[int, Parameter(identify, (_USER,), _CALLER_PROBLEMS)]
 
 
 def _identify_if_present(request: Request) -> int:
-    is_present = CALLER in request.scope or header_formats.USER_HEADER in request.headers
+    is_present = request.caller is not None or request.head.values_of(header_formats.USER_HEADER)
     return identify(request) if is_present else 0
 
 
@@ -102,18 +98,19 @@ AnyCaller = Annotated[int, Parameter(_identify_if_present, (_USER,), _CALLER_PRO
 
 def client_address(request: Request) -> str:
     """Return the client's address for rate limits, taken from ``X-Forwarded-For`` behind a trusted proxy."""
-    peer = request.client.host if request.client else ""
-    return address_of_client(peer, request.scope["headers"], request.app.state.proxies)
+    return address_of_client(request.channel.peer, request.head.fields.headers, request.proxies)
 
 
 ClientAddress = Annotated[str, Parameter(client_address, (), ())]
 
-Disconnect = Annotated[Callable[[], Awaitable[object]], Parameter(lambda request: request.receive, (), ())]
+Disconnect = Annotated[
+    Callable[[], Awaitable[object]], Parameter(lambda request: request.channel.wait_for_disconnect, (), ())
+]
 """A function that returns when the client has closed the connection, or its sending half."""
 
 
 def _identify_for_ids(request: Request) -> int | None:
-    if "ids" in request.query_params and "username" not in request.query_params:
+    if "ids" in request.query and "username" not in request.query:
         return identify(request)
     return None
 
@@ -123,7 +120,8 @@ CallerForIds = Annotated[int | None, Parameter(_identify_for_ids, (_USER,), _CAL
 
 
 def _webhook(request: Request) -> tuple[int, int]:
-    caller = request.scope[CALLER]
+    caller = request.caller
+    assert caller is not None
     return caller.user_id, caller.only_chat
 
 
@@ -137,6 +135,11 @@ Webhook = Annotated[
 
 # --- ids in the path ---------------------------------------------------------------------------------------------
 
+ID_CACHE_SIZE = 512
+"""Size of the cache of parsed ids. An invalid id can be as long as a request's head."""
+
+_parse_path_id = lru_cache(ID_CACHE_SIZE)(parse_id)
+
 
 def _path_id(
     name: str,
@@ -148,8 +151,8 @@ def _path_id(
     """Return the ``Parameter`` for an id in the path. ``unknown`` builds the 404 problem for a malformed id."""
 
     def read(request: Request) -> int:
-        text: str = request.path_params[name]
-        parsed = parse_id(text)
+        text = request.segments[request.positions[name]]
+        parsed = _parse_path_id(text)
         if parsed is None:
             raise unknown(text)
         return parsed
@@ -179,15 +182,15 @@ _TXN_PROBLEMS = (problems.TRANSACTION_REUSED, INVALID_REQUEST)
 
 
 def _path_txn_id(request: Request) -> str:
-    return _checked_txn_id(request.path_params["txn_id"], "txn_id")
+    return _checked_txn_id(request.segments[request.positions["txn_id"]], "txn_id")
 
 
 def _header_txn_id(request: Request) -> str:
-    texts = request.headers.getlist(header_formats.TXN_HEADER)
+    texts = request.head.values_of(header_formats.TXN_HEADER)
     if len(texts) > 1:
         raise invalid([(header_formats.TXN_HEADER, f"the header appears {len(texts)} times: send it once")])
     if not texts:
-        return str(request.app.state.make_id())
+        return request.make_id()
     return _checked_txn_id(texts[0], header_formats.TXN_HEADER)
 
 
@@ -220,14 +223,16 @@ HeaderTxnId = Annotated[
 _LIMIT_RANGE = (limits.PAGE_DEFAULT_ITEMS, 1, limits.PAGE_MAX_ITEMS)
 
 
-def _integers(request: Request, *errors: tuple[str, str], **ranges: tuple[int, int, int]) -> list[int]:
+def _integers(query: Query, *errors: tuple[str, str], **ranges: tuple[int, int, int]) -> list[int]:
     """Parse integer query parameters, given as ``name=(default, minimum, maximum)``. Raises ``Problem`` (422) that
     lists all invalid ones, followed by any ``errors`` that the caller has found."""
     values = []
     own_errors = []
     for name, (default, low, high) in ranges.items():
-        text = request.query_params.get(name, str(default))
-        if _INTEGER.fullmatch(text) is None:
+        text = query.get(name)
+        if text is None:
+            values.append(default)
+        elif _INTEGER.fullmatch(text) is None:
             own_errors.append((name, f"{text[:64]!r} is not an integer: send a decimal number from {low} to {high}"))
         elif not low <= int(text) <= high:
             own_errors.append((name, f"{text[:64]} is out of range: send a number from {low} to {high}"))
@@ -238,39 +243,39 @@ def _integers(request: Request, *errors: tuple[str, str], **ranges: tuple[int, i
     return values
 
 
-def _page(request: Request) -> commands.Page:
-    return commands.Page(*_integers(request, after=(0, 0, header_formats.ID_MAX), limit=_LIMIT_RANGE))
+def _page(query: Query) -> commands.Page:
+    return commands.Page(*_integers(query, after=(0, 0, header_formats.ID_MAX), limit=_LIMIT_RANGE))
 
 
 def _sequence_number(name: str, excludes: set[str], advice: str) -> Parameter:
     """Declare an optional query parameter for a sequence number. It conflicts with the parameters in ``excludes``."""
 
-    def read(request: Request) -> int | None:
-        if name not in request.query_params:
+    def read(query: Query) -> int | None:
+        if name not in query:
             return None
-        conflicts = [(name, advice)] if request.query_params.keys() & excludes else []
-        return _integers(request, *conflicts, **{name: (1, 1, header_formats.ID_MAX)})[0]
+        conflicts = [(name, advice)] if query.keys() & excludes else []
+        return _integers(query, *conflicts, **{name: (1, 1, header_formats.ID_MAX)})[0]
 
     return _query(read, **{name: _SEQ_SCHEMA | {"description": f"Return messages {name} this `seq`; {advice}."}})
 
 
-def _timeline_page(request: Request) -> tuple[str, int, int]:
+def _timeline_page(query: Query) -> tuple[str, int, int]:
     """Return the direction, sequence number and limit of the requested timeline page; by default the newest."""
-    selectors = [name for name in ("before", "after", "around", "seqs") if name in request.query_params]
+    selectors = [name for name in ("before", "after", "around", "seqs") if name in query]
     conflicts = [(name, "send only one of before, after, around and seqs") for name in selectors[1:]]
     direction = next((name for name in selectors if name != "seqs"), "before")
     position = {direction: (header_formats.ID_MAX, 0, header_formats.ID_MAX)}
-    seq, limit = _integers(request, *conflicts, **position, limit=_LIMIT_RANGE)
+    seq, limit = _integers(query, *conflicts, **position, limit=_LIMIT_RANGE)
     return direction, seq, limit
 
 
-def _newest_first(request: Request) -> tuple[int, int]:
-    before, limit = _integers(request, before=(header_formats.ID_MAX, 1, header_formats.ID_MAX), limit=_LIMIT_RANGE)
+def _newest_first(query: Query) -> tuple[int, int]:
+    before, limit = _integers(query, before=(header_formats.ID_MAX, 1, header_formats.ID_MAX), limit=_LIMIT_RANGE)
     return before, limit
 
 
-def _words(request: Request) -> frozenset[str]:
-    text = request.query_params.get("text", "")
+def _words(query: Query) -> frozenset[str]:
+    text = query.get("text", "")
     words = words_in(text[: limits.SEARCH_MAX_CHARACTERS])
     if len(text) > limits.SEARCH_MAX_CHARACTERS or not 1 <= len(words) <= MAX_WORDS:
         rule = f"1 to {MAX_WORDS} words of letters or digits, in {limits.SEARCH_MAX_CHARACTERS} characters at most"
@@ -278,28 +283,28 @@ def _words(request: Request) -> frozenset[str]:
     return words
 
 
-def _list_page(request: Request) -> commands.Page | None:
-    return _page(request) if request.query_params.keys() & {"after", "limit"} else None
+def _list_page(query: Query) -> commands.Page | None:
+    return _page(query) if query.keys() & {"after", "limit"} else None
 
 
-def _consistency(request: Request) -> Consistency:
-    text = request.query_params.get("consistency", "linearizable")
+def _consistency(query: Query) -> Consistency:
+    text = query.get("consistency", "linearizable")
     for known in CONSISTENCIES:
         if text == known:
             return known
     raise invalid([("consistency", f"{text[:64]!r} is invalid; expected one of {', '.join(CONSISTENCIES)}")])
 
 
-def _position(request: Request) -> int:
-    text = request.query_params.get("since")
+def _position(query: Query) -> int:
+    text = query.get("since")
     if text is None:
         return header_formats.ID_MAX  # later than any message
     return _parsed_position("since", text)
 
 
 def _event_position(request: Request) -> int:
-    last = request.headers.get("Last-Event-ID")
-    return _parsed_position("Last-Event-ID", last) if last else _position(request)
+    last = request.head.value_of("Last-Event-ID")
+    return _parsed_position("Last-Event-ID", last) if last else _position(request.query)
 
 
 def _parsed_position(field: str, text: str) -> int:
@@ -316,11 +321,11 @@ def _socket_key(request: Request) -> str:
     """Validate a WebSocket handshake and return its key (RFC 6455, section 4.2.1)."""
 
     def values(name: str) -> list[str]:
-        return [value.strip() for value in ",".join(request.headers.getlist(name)).lower().split(",")]
+        return [value.strip() for value in ",".join(request.head.values_of(name)).lower().split(",")]
 
     requirements = {
-        "the method GET": request.method == "GET",
-        "HTTP/1.1": request.scope["http_version"] != "1.0",
+        "the method GET": request.head.method == "GET",
+        "HTTP/1.1": request.head.minor_version > 0,
         "'Upgrade: websocket'": "websocket" in values("Upgrade"),
         "'Connection: Upgrade'": "upgrade" in values("Connection"),
         "'Sec-WebSocket-Version: 13'": values("Sec-WebSocket-Version") == ["13"],
@@ -329,32 +334,30 @@ def _socket_key(request: Request) -> str:
         detail = f"This endpoint requires a WebSocket handshake; the request lacks {missing}."
         raise Problem(problems.UPGRADE_REQUIRED, f"{detail} A proxy must be configured to forward it.")
 
-    key = ",".join(request.headers.getlist("Sec-WebSocket-Key"))
+    key = ",".join(request.head.values_of("Sec-WebSocket-Key"))
     if _SOCKET_KEY.fullmatch(key) is None:
         raise Problem(problems.MALFORMED_REQUEST, "Send one Sec-WebSocket-Key header with 16 random bytes in base64.")
     return key
 
 
-def _subprotocols(request: Request) -> list[str]:
-    return [name.strip() for name in ",".join(request.headers.getlist(_PROTOCOL_HEADER)).split(",")]
+def _subprotocols(head: Head) -> list[str]:
+    return [name.strip() for name in ",".join(head.values_of(_PROTOCOL_HEADER)).split(",")]
 
 
-def socket_authorization(request: Request) -> list[bytes]:
+def socket_authorization(head: Head) -> list[bytes]:
     """Return the tokens among a WebSocket handshake's subprotocols, as values of ``Authorization``.
 
     A browser can set no other header of a handshake, and a token in the URL would end up in logs.
     """
-    if request.scope["path"] != "/v1/socket":
-        return []
-    offered = _subprotocols(request)
+    offered = _subprotocols(head)
     tokens = [name.removeprefix(TOKEN_SUBPROTOCOL) for name in offered if name.startswith(TOKEN_SUBPROTOCOL)]
     return [f"Bearer {token}".encode("latin-1") for token in tokens]
 
 
 def _selected_subprotocol(request: Request) -> dict[str, str]:
-    if SUBPROTOCOL in _subprotocols(request):
+    if SUBPROTOCOL in _subprotocols(request.head):
         return {_PROTOCOL_HEADER: SUBPROTOCOL}
-    if socket_authorization(request):  # a browser fails unless one is selected, and the token must not be echoed
+    if socket_authorization(request.head):  # a browser fails unless one is selected, and the token must not be echoed
         raise invalid([(_PROTOCOL_HEADER, f"offer the subprotocol {SUBPROTOCOL!r} together with the token")])
     return {}
 
@@ -366,39 +369,39 @@ def _checked_id(field: str, text: str, expected: str) -> int:
     return parsed
 
 
-def _only_chat(request: Request) -> int:
-    text = request.query_params.get("chat")
+def _only_chat(query: Query) -> int:
+    text = query.get("chat")
     return 0 if text is None else _checked_id("chat", text, "chat id")
 
 
-def _wait(request: Request) -> int:
-    return _integers(request, wait=(0, 0, limits.SYNC_WAIT_MAX_S))[0]
+def _wait(query: Query) -> int:
+    return _integers(query, wait=(0, 0, limits.SYNC_WAIT_MAX_S))[0]
 
 
-def _is_true(name: str, request: Request) -> bool:
-    text = request.query_params.get(name, "false")
+def _is_true(name: str, query: Query) -> bool:
+    text = query.get(name, "false")
     if text not in ("true", "false"):
         raise invalid([(name, f"{text[:64]!r} is neither true nor false")])
     return text == "true"
 
 
-def _wants_invitations(request: Request) -> bool:
-    wants = _is_true("invitations", request)
-    if wants and "chat" in request.query_params:
+def _wants_invitations(query: Query) -> bool:
+    wants = _is_true("invitations", query)
+    if wants and "chat" in query:
         raise invalid([("invitations", "send either chat or invitations=true")])
     return wants
 
 
-def _name_page(request: Request) -> tuple[str, str, int]:
-    texts = {name: request.query_params.get(name, "") for name in ("prefix", "after")}
+def _name_page(query: Query) -> tuple[str, str, int]:
+    texts = {name: query.get(name, "") for name in ("prefix", "after")}
     most = limits.USERNAME_MAX_CHARACTERS
     errors = [(name, f"a username has at most {most} characters") for name, text in texts.items() if len(text) > most]
-    (limit,) = _integers(request, *errors, limit=_LIMIT_RANGE)
+    (limit,) = _integers(query, *errors, limit=_LIMIT_RANGE)
     return texts["prefix"].lower(), texts["after"], limit
 
 
-def _numbers(name: str, noun: str, request: Request) -> tuple[int, ...] | None:
-    text = request.query_params.get(name)
+def _numbers(name: str, noun: str, query: Query) -> tuple[int, ...] | None:
+    text = query.get(name)
     if text is None:
         return None
     parts = text.split(",")
@@ -407,8 +410,8 @@ def _numbers(name: str, noun: str, request: Request) -> tuple[int, ...] | None:
     return tuple(_checked_id(name, part, f"{noun}: send comma-separated decimal numbers") for part in parts)
 
 
-def _username(request: Request) -> str | None:
-    text = request.query_params.get("username")
+def _username(query: Query) -> str | None:
+    text = query.get("username")
     if text is None:
         return None
     if len(text) > limits.USERNAME_MAX_CHARACTERS or re.fullmatch(limits.USERNAME_PATTERN, text) is None:
@@ -417,9 +420,9 @@ def _username(request: Request) -> str | None:
     return text
 
 
-def _query(read: Callable[[Request], Any], *more: problems.Kind, **schemas: dict[str, Any]) -> Parameter:
+def _query(read: Callable[[Query], Any], *more: problems.Kind, **schemas: dict[str, Any]) -> Parameter:
     parameters = tuple(_parameter("query", name, schema) for name, schema in schemas.items())
-    return Parameter(read, parameters, (INVALID_REQUEST, *more))
+    return Parameter(read, parameters, (INVALID_REQUEST, *more), is_in_query=True)
 
 
 _ID = ID_PATTERN.strip("^$")
@@ -488,7 +491,10 @@ _SEARCH_TEXT = {
     "description": f"1 to {MAX_WORDS} words of letters and digits; other characters separate words.",
 }
 SearchTerms = Annotated[
-    frozenset[str], Parameter(_words, (_parameter("query", "text", _SEARCH_TEXT, required=True),), (INVALID_REQUEST,))
+    frozenset[str],
+    Parameter(
+        _words, (_parameter("query", "text", _SEARCH_TEXT, required=True),), (INVALID_REQUEST,), is_in_query=True
+    ),
 ]
 """The search terms."""
 
@@ -600,15 +606,3 @@ Username = Annotated[
         username={"type": "string", "maxLength": limits.USERNAME_MAX_CHARACTERS, "pattern": limits.USERNAME_PATTERN},
     ),
 ]
-
-
-def check_query_names(request: Request, known: tuple[str, ...]) -> None:
-    """Raise ``Problem`` (400) for an unknown or repeated query parameter, so that typos are not silently ignored."""
-    seen = set()
-    for name, _ in request.query_params.multi_items():
-        if name not in known:
-            expected = f"expected one of {', '.join(known)}" if known else "this endpoint takes none"
-            raise Problem(problems.UNKNOWN_PARAMETER, f"Unknown parameter {name[:64]!r}; {expected}.")
-        if name in seen:
-            raise Problem(problems.UNKNOWN_PARAMETER, f"The parameter {name!r} appears twice: send it once.")
-        seen.add(name)

@@ -15,21 +15,21 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar
 
+import msgspec
 import trio
 from pydantic import BaseModel, ValidationError
 
 from impl.api.schemas import ID_PATTERN, TXN_PATTERN
 from impl.http import limits, problems
+from impl.http.application import Channel
+from impl.http.parser import Head
 from impl.http.problems import Problem, invalid
 
 if TYPE_CHECKING:
     from pydantic_core import ErrorDetails
-    from starlette.datastructures import Headers
-    from starlette.requests import Request
 
 Body = TypeVar("Body", bound=BaseModel)
 
-_LENGTH = re.compile(r"[0-9]{1,20}")
 _LONE_SURROGATE = re.compile(r"[\ud800-\udfff]")
 
 BODY_MAX_DEPTH = 3
@@ -61,15 +61,11 @@ COMPRESSIONS = {
 """Magic bytes -> ``Content-Encoding``. No JSON text starts with any of them."""
 
 
-class Disconnected(Exception):
-    """The client disconnected before completing its request, so no response can be sent."""
-
-
-async def require_no_body(request: Request) -> None:
+async def require_no_body(head: Head, channel: Channel) -> None:
     """Raise ``Problem`` (400) if the request has a body. ``{}`` and ``null`` count as no body, because generic clients
     always send one of them. Raises ``Disconnected`` if the client disconnects."""
     try:
-        body = await read_body(request)
+        body = (await read_body(head, channel)).removeprefix(codecs.BOM_UTF8)
     except Problem as problem:  # too large or too slow, so not empty
         raise _unexpected_body(problem.detail, problem.headers) from None
     if body.strip(b" \t\r\n") not in EMPTY_BODIES:
@@ -82,28 +78,24 @@ def _unexpected_body(detail: str, headers: Mapping[str, str] | None = None) -> P
     )
 
 
-async def read_body(request: Request, max_bytes: int = limits.BODY_MAX_BYTES) -> bytes:
-    """Read the body and strip any byte order mark.
+async def read_body(head: Head, channel: Channel, max_bytes: int = limits.BODY_MAX_BYTES) -> bytes:
+    """Read the body.
 
     Raises ``Problem`` (413 beyond ``max_bytes``, 408 after ``BODY_TIMEOUT_S``) and ``Disconnected``.
     """
-    declared = request.headers.get("Content-Length", "")
-    if _LENGTH.fullmatch(declared) and int(declared) > limits.BODY_DRAIN_MAX_BYTES:
-        raise _too_large(max_bytes, f"{int(declared):,} bytes")
+    if (head.length or 0) > limits.BODY_DRAIN_MAX_BYTES:
+        raise _too_large(max_bytes, f"{head.length:,} bytes")
 
     # An oversized body is still drained, up to a limit, or the client would see a reset instead of the 413.
     body = bytearray()
     size_bytes = 0
     with trio.move_on_after(limits.BODY_TIMEOUT_S) as scope:
         while True:
-            message = await request.receive()
-            if message["type"] == "http.disconnect":
-                raise Disconnected
-            piece = message.get("body", b"")
+            piece, has_more = await channel.receive_body()
             size_bytes += len(piece)
             if size_bytes <= max_bytes:
                 body += piece
-            if not message.get("more_body", False) or size_bytes > limits.BODY_DRAIN_MAX_BYTES:
+            if not has_more or size_bytes > limits.BODY_DRAIN_MAX_BYTES:
                 break
 
     if scope.cancelled_caught:
@@ -114,7 +106,7 @@ async def read_body(request: Request, max_bytes: int = limits.BODY_MAX_BYTES) ->
         )
     if size_bytes > max_bytes:
         raise _too_large(max_bytes, "more")
-    return bytes(body).removeprefix(codecs.BOM_UTF8)  # as RFC 8259, section 8.1, allows
+    return bytes(body)
 
 
 def _too_large(max_bytes: int, size: str) -> Problem:
@@ -126,17 +118,18 @@ def _too_large(max_bytes: int, size: str) -> Problem:
     )
 
 
-def parse_body(request: Request, body: bytes, model: type[Body]) -> Body:
+def parse_body(head: Head, body: bytes, model: type[Body]) -> Body:
     """Validate the request's body against ``model``. Raises ``Problem`` (400 or 422)."""
     try:
-        parsed = model.model_validate_json(body)
-        _reject_duplicate_keys(body)
+        parsed: Body = model.__pydantic_validator__.validate_json(body)  # twice as fast as the public API
+        if body.count(b":") > 1:
+            _reject_duplicate_keys(body)
         return parsed
     except ValidationError as error:
         details = error.errors(include_url=False)
 
     if details[0]["type"] == "json_invalid":
-        reason = _encoding_error(body, request.headers) if body else None
+        reason = _encoding_error(body, head) if body else None
         if reason is not None:
             raise Problem(problems.MALFORMED_JSON, f"The body is not JSON: {reason}.")
         raise _malformed_json(body, model, str(details[0]["ctx"]["error"]))
@@ -160,6 +153,12 @@ def _is_own_error(detail: ErrorDetails) -> bool:
 def _reject_duplicate_keys(body: bytes) -> None:
     """Raise ``Problem`` (400) if a JSON object repeats a key, because parsers drop all but one of its values (RFC 8259,
     section 4)."""
+    # A key that is dropped takes its colon with it, and only an escape can add one. Counting is the faster test.
+    try:
+        if rb"\u003" not in body and msgspec.json.encode(msgspec.json.decode(body)).count(b":") == body.count(b":"):
+            return
+    except msgspec.MsgspecError:
+        pass  # such as NaN
 
     def check(pairs: list[tuple[str, Any]]) -> None:
         if len(dict(pairs)) < len(pairs):
@@ -224,13 +223,13 @@ def _lone_surrogates(value: Any, field: str = "", levels: int = BODY_MAX_DEPTH) 
             yield from _lone_surrogates(item, f"{field}.{at}", levels - 1)
 
 
-def _encoding_error(body: bytes, headers: Headers) -> str | None:
+def _encoding_error(body: bytes, head: Head) -> str | None:
     """Describe the encoding error in an unparsable body, or return None if it is valid UTF-8.
 
     The bytes take precedence over the headers: ``charset`` has no meaning for JSON (RFC 8259, section 8.1), and many
     clients send a wrong one.
     """
-    declared = headers.get("Content-Encoding", "identity").strip().lower()
+    declared = head.value_of("Content-Encoding", "identity").strip().lower()
     compression = next((name for start, name in COMPRESSIONS.items() if body.startswith(start)), declared)
     if compression != "identity":
         return f"it is compressed ({compression[:64]}): send it uncompressed, without Content-Encoding"
@@ -242,7 +241,7 @@ def _encoding_error(body: bytes, headers: Headers) -> str | None:
     try:
         body.decode("utf-8")
     except UnicodeDecodeError as error:
-        media_type = headers.get("Content-Type", "")
+        media_type = head.value_of("Content-Type", "")
         note = f" (Content-Type: {media_type[:64]})" if "charset" in media_type.lower() else ""
         return f"its byte {error.start + 1:,}, 0x{body[error.start]:02X}, is not UTF-8{note}: send it in UTF-8"
     return None

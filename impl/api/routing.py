@@ -3,31 +3,30 @@
     @Operation("PUT", "/v1/chats/{chat}/messages/{txn_id:path}", status=201, problems=(problems.NOT_A_MEMBER,))
     async def send(self, actor: Caller, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage) -> schemas.Sent:
 
-Each argument is either ``body``, a model, or a ``Parameter`` (``impl.api.parameters``). The return type is the response
-model or a union of them; a method that encodes its own response returns ``Annotated[bytes, Model]``. The first line of
-the docstring is the summary, and the rest the description. The router and the OpenAPI document are both built from
-these declarations, so every route is documented. Every route also has a cost (``impl.api.costs``), which the router
-enforces.
+Each argument is a ``Parameter`` (``impl.api.parameters``), except that the last may be ``body``, a model. The return
+type is the response model or a union of them; a method that encodes its own response returns
+``Annotated[bytes, Model]``. The first line of the docstring is the summary, and the rest the description. The
+dispatcher and the OpenAPI document both follow these declarations, so every route is documented. Every route also has a
+cost (``impl.api.costs``), which the dispatcher enforces.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import KW_ONLY, dataclass
-from functools import cached_property
+from dataclasses import KW_ONLY, dataclass, field
 from inspect import cleandoc
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_args, get_type_hints
+from typing import Any, NamedTuple, TypeVar, get_args, get_type_hints
 
 from pydantic import BaseModel
 
 from impl.api import costs
+from impl.api.common_headers import caching_headers
 from impl.api.cross_site import SAFE_METHODS
 from impl.http import problems as kinds
+from impl.http.header_formats import USER_HEADER
 from impl.http.limits import BODY_MAX_BYTES
 from impl.http.problems import NO_STORE, Kind
-
-if TYPE_CHECKING:
-    from starlette.requests import Request
+from impl.http.responses import header_lines
 
 Endpoint = TypeVar("Endpoint", bound=Callable[..., Any])
 
@@ -50,51 +49,100 @@ _USUAL_COST = costs.Cost(False, -1)
 class Parameter(NamedTuple):
     """A request parameter: its parser, its OpenAPI description and the problems it can cause."""
 
-    read: Callable[[Request], Any]  # raises ``Problem``
+    read: Callable[[Any], Any]  # takes the ``Request``, and raises ``Problem``
     parameters: tuple[dict[str, Any], ...]  # OpenAPI parameter objects
     problems: tuple[Kind, ...]
+    is_in_query: bool = False  # then ``read`` takes only the query, and requests share its immutable result
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False, slots=True)
 class Operation:
     """A decorator that declares a method as an API operation. The instance then holds the operation's metadata."""
 
     method: str
-    path: str  # Starlette syntax, which allows convertors: {txn_id:path}
+    path: str  # a parameter is a whole segment; one like {txn_id:path} takes all the rest
     _: KW_ONLY
     status: int = 200  # on success
     problems: tuple[Kind, ...] = ()  # decorating adds those that the declaration implies
     media_type: str = "application/json"  # on success; only JSON has a model
     body_max_bytes: int = BODY_MAX_BYTES
-    to_json: Callable[[bytes], bytes] = bytes  # converts a body of another format
+    to_json: Callable[[bytes], bytes] | None = None  # converts a body of another format
     is_webhook: bool = False  # the token is in the path
     is_public: bool = False  # needs no authentication
     admin_only: bool = False  # requires an administrator, once one exists
     is_deprecated: bool = False
     cache_control: str = NO_STORE  # on success
     cost: costs.Cost = _USUAL_COST  # by default that of a write, a list or another read
+    is_batch: bool = False  # its cost is estimated from the messages in its body
+    is_weighed_by_limit: bool = False  # its weight is that of a full ``page``, and a smaller page weighs less
+
+    # These follow from the declaration.
+    endpoint: str = field(init=False)
+    function: Callable[..., Any] = field(init=False)
+    group: Callable[..., Any] = field(init=False)  # the class that has ``function``
+    summary: str = field(init=False)
+    description: str = field(init=False)
+    request: type[BaseModel] | None = field(init=False)
+    responses: tuple[type[BaseModel], ...] = field(init=False)
+    arguments: dict[str, Parameter] = field(init=False)
+    parameters: list[dict[str, Any]] = field(init=False)  # OpenAPI objects, ordered by location: path, header, query
+    query_names: tuple[str, ...] = field(init=False)
+    segments: list[str] = field(init=False)  # of the path
+    positions: dict[str, int] = field(init=False)  # of the path's parameters among the segments
+    has_open_end: bool = field(init=False)  # the path's last parameter may contain slashes
+    has_etag: bool = field(init=False)  # see ``impl.http.etags``
+    is_socket: bool = field(init=False)
+    has_special_access: bool = field(init=False)  # ``Authorization`` alone does not decide who may call it
+    takes_user: bool = field(init=False)
+    caching_lines: bytes = field(init=False)
+    header_lines: bytes = field(init=False)  # of a successful response
+
+    def __repr__(self) -> str:
+        return f"Operation({self.method!r}, {self.path!r})"
 
     def __call__(self, endpoint: Endpoint) -> Endpoint:
         """Complete the declaration from the method's signature and docstring, and attach it to the method."""
         hints = get_type_hints(endpoint, include_extras=True)
         result = hints.pop("return")
         self.endpoint = endpoint.__name__
-        self.function: Callable[..., Any] = endpoint
+        self.function = endpoint
         self.summary, _, self.description = cleandoc(endpoint.__doc__ or "").partition("\n\n")
-        self.request: type[BaseModel] | None = hints.pop("body", None)
+        assert "body" not in list(hints)[:-1], "the body must be the last argument"
+        self.request = hints.pop("body", None)
 
         self.arguments = {
             name: next(argument for argument in get_args(hint) if isinstance(argument, Parameter))
             for name, hint in hints.items()
         }
         self.responses = tuple(model for model in get_args(result) or (result,) if issubclass(model, BaseModel))
-        self.has_etag = self.method == "GET" and (result is bytes or bool(self.responses))  # see ``impl.http.etags``
+        self.has_etag = self.method == "GET" and (result is bytes or bool(self.responses))
+        self._prepare_requests()
+        self._prepare_responses()
 
         if self.cost is _USUAL_COST:
             self.cost = self._usual_cost()
         self.problems = self._possible_problems()
         endpoint.operation = self  # type: ignore[attr-defined]
         return endpoint
+
+    def _prepare_requests(self) -> None:
+        parameters = [parameter for argument in self.arguments.values() for parameter in argument.parameters]
+        self.parameters = sorted(parameters, key=lambda parameter: ("path", "header", "query").index(parameter["in"]))
+        self.query_names = tuple(parameter["name"] for parameter in self.parameters if parameter["in"] == "query")
+        self.takes_user = any(parameter["name"] == USER_HEADER for parameter in parameters)
+        self.is_socket = self.status == 101
+        self.has_special_access = self.is_webhook or self.is_socket or self.admin_only
+
+        self.has_open_end = self.path.endswith(":path}")
+        self.segments = self.path.replace(":path}", "}").split("/")
+        self.positions = {name[1:-1]: index for index, name in enumerate(self.segments) if name.startswith("{")}
+
+    def _prepare_responses(self) -> None:
+        content_type = self.media_type
+        if content_type.startswith("text/"):
+            content_type += "; charset=utf-8"
+        self.caching_lines = header_lines(caching_headers(self.cache_control))
+        self.header_lines = b"content-type: %b\r\n%b" % (content_type.encode("ascii"), self.caching_lines)
 
     def _usual_cost(self) -> costs.Cost:
         if self.method not in SAFE_METHODS:
@@ -122,17 +170,6 @@ class Operation:
         if self.cost.units:
             possible.add(kinds.TOO_MANY_WRITES if self.cost.is_write else kinds.TOO_MANY_REQUESTS)
         return tuple(kind for kind in kinds.KINDS if kind in possible)
-
-    @cached_property
-    def parameters(self) -> list[dict[str, Any]]:
-        """The OpenAPI parameter objects, ordered by location: path, header, query."""
-        parameters = [parameter for argument in self.arguments.values() for parameter in argument.parameters]
-        return sorted(parameters, key=lambda parameter: ("path", "header", "query").index(parameter["in"]))
-
-    @cached_property
-    def query_names(self) -> tuple[str, ...]:
-        """The names of the allowed query parameters."""
-        return tuple(parameter["name"] for parameter in self.parameters if parameter["in"] == "query")
 
 
 def operations_of(*groups: type) -> tuple[Operation, ...]:

@@ -16,13 +16,13 @@ import signal
 import sqlite3
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import structlog
 import trio
 
+from impl.api.app import create_app
 from impl.api.auth.sessions import Authenticator
-from impl.api.fast_path import FastPath, request_ids
+from impl.api.metrics import metrics_of
 from impl.api.quotas import Quotas
 from impl.chat.node.node import ChatNode
 from impl.chat.store.database import StateUnusable
@@ -31,7 +31,7 @@ from impl.chat.store.snapshots import SnapshotUnusable
 from impl.cli.bootstrap import format_if_empty
 from impl.cli.ownership import keeping_owner
 from impl.cli.path_limits import check_paths, long_path_problem
-from impl.http.asgi import LazyApplication
+from impl.http.application import Application
 from impl.http.counters import HttpCounters
 from impl.http.https import Https
 from impl.http.server import CannotListen, serve
@@ -49,9 +49,7 @@ from impl.storage.errors import DiskFull, SnapshotMissing, StorageError, Storage
 from impl.transport.peer_tls import PeerSecurity, peer_security
 from impl.transport.tcp import AddressUnusable, TcpNetwork
 from impl.transport.tls.certificates import CertificateFiles, CertificateUnusable
-
-if TYPE_CHECKING:
-    from starlette.applications import Starlette
+from impl.ui.web import static_files
 
 log = structlog.get_logger()
 
@@ -167,11 +165,9 @@ def make_application(
     counters: HttpCounters,
     quotas: Quotas | None = None,
     environment: Environment | None = None,
-) -> Starlette:
+) -> Application:
     """Create a node's HTTP application, including metrics."""
-    from impl.api.app import create_app  # deferred: these two are a fifth of a node's imports
-    from impl.api.metrics import metrics_of
-
+    static_files.assets()  # reads the files, which a request should not wait for
     environment = environment or Environment()
     return create_app(
         node,
@@ -199,33 +195,17 @@ class NodeServer:
         self.network = node.raft.tcp_network(self._peer_security)
         self.counters = HttpCounters()
         timeout_s = environment.limits.request_timeout_s
-        self.authenticator = authenticator = Authenticator(node, request_timeout_s=timeout_s, limits=environment.limits)
-        self.quotas = quotas = Quotas(config.user_writes_per_s, environment.limits)
-        self._app = LazyApplication(
-            partial(
-                make_application,
-                node,
-                authenticator,
-                self.network,
-                self.counters,
-                quotas=quotas,
-                environment=environment,
-            )
-        )
-        make_id = request_ids(environment.entropy)
-        self.fast_path = FastPath(
-            node, request_timeout_s=timeout_s, make_id=make_id, authenticator=authenticator, quotas=quotas
-        )
+        self.authenticator = Authenticator(node, request_timeout_s=timeout_s, limits=environment.limits)
+        self.quotas = Quotas(config.user_writes_per_s, environment.limits)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve until canceled or until a signal arrives. Reports to ``task_status`` once both ports are listening;
-        the caller then awaits ``build_application``."""
+        """Serve until canceled or until a signal arrives. Reports to ``task_status`` once both ports listen."""
         node = self.node
+        app = make_application(node, self.authenticator, self.network, self.counters, self.quotas, self._environment)
         shutdown = trio.Event()
         serve_http = partial(
             serve,
             limits=node.raft.limits,
-            fast_path=self.fast_path,
             https=self.https,
             proxies=node.config.proxies,
             open_files=self._environment.open_files,
@@ -240,7 +220,7 @@ class NodeServer:
             if self._peer_security is not None or self.https is not None:
                 await nursery.start(watch_certificates, self._environment, self._peer_security, self.https)
             async with trio.open_nursery() as front:
-                await front.start(serve_http, self._app, node.config.http)
+                await front.start(serve_http, app, node.config.http)
                 with self._environment.signals(signal.SIGTERM, signal.SIGINT) as signals:
                     task_status.started()
                     await anext(aiter(signals))
@@ -248,10 +228,6 @@ class NodeServer:
                     await node.hand_over(hand_over_timeout_s(node.config))
                 shutdown.set()
             nursery.cancel_scope.cancel()
-
-    async def build_application(self) -> None:
-        """Build the routes that the fast path does not serve. Their requests wait until then."""
-        await self._app.build(self._environment.thread_pool(1))
 
 
 async def run_node(config: NodeConfig, environment: Environment, node_class: type[ChatNode] = ChatNode) -> None:
@@ -262,8 +238,6 @@ async def run_node(config: NodeConfig, environment: Environment, node_class: typ
         await nursery.start(server.run)
         _print_ready(config)
         warn_if_waiting(server.node)
-        await server.build_application()
-        gc.freeze()
 
 
 def _print_ready(config: NodeConfig) -> None:

@@ -4,18 +4,20 @@ To prevent request smuggling, every ambiguity is rejected, even where RFC 9112 a
 length with ``Transfer-Encoding``, any coding but ``chunked``, a bare CR or LF, line folding, and a space before a
 colon. ``test_parser`` compares the results with h11.
 
-h11 takes 170 us per request and this module 5 to 12. httptools takes 7, but treats the body of an upgrade request (such
+h11 takes 170 us per request and this module 2 to 12. httptools takes 7, but treats the body of an upgrade request (such
 as the first from Java's client) as the next request, and rejects unknown methods, which should get a 405.
+
+A client repeats its headers, except for a few values such as ``Content-Length``. Those are cut out, and the rest is
+parsed once and cached.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from functools import lru_cache
+from typing import Any
 
 from impl.http import problems
-from impl.http.limits import BATCH_MAX_BYTES
 
 LINE_MAX_BYTES = 1024
 """The maximum length of a chunk-size or trailer line."""
@@ -23,8 +25,8 @@ LINE_MAX_BYTES = 1024
 HEAD_CACHE_SIZE = 1024
 """Size of the cache of parsed header blocks. Clients often repeat the same headers."""
 
-CACHED_HEAD_MAX_BYTES = 1024
-"""The largest header block that is cached. Parsing expands it up to 16 times, so the cache takes at most 16 MiB."""
+CACHED_HEAD_MAX_BYTES = 1280
+"""The largest header block that is cached. Parsing expands it up to 16 times, so the cache takes at most 20 MiB."""
 
 LINE_CACHE_SIZE = 1024
 """Size of the cache of single header lines, for when only one header changes. At 16 KiB each, it takes 32 MiB."""
@@ -35,11 +37,19 @@ TEXT = bytes(code for code in range(256) if code == 0x09 or 0x20 <= code != 0x7F
 SINGLE_VALUED = (b"host", b"content-length", b"transfer-encoding")
 """Routing and framing headers that must not be repeated, except for identical ``Content-Length`` values."""
 
+PER_REQUEST_HEADERS = (b"Content-Length", b"Idempotency-Key", b"If-None-Match", b"X-Request-Id", b"Traceparent")
+"""The headers whose values change from one request of a client to the next."""
+
+LENGTH_MAX_DIGITS = 20
+
+# Other spellings stay in the cached block, which is as correct.
+_PER_REQUEST_NAMES = b"|".join([*PER_REQUEST_HEADERS, *map(bytes.lower, PER_REQUEST_HEADERS), b"X-Request-ID"])
+_PER_REQUEST_LINE = re.compile(rb"\r\n(%b): ([\x21-\x7e]++)(?=\r\n|\Z)" % _PER_REQUEST_NAMES)
+
 _TOKEN = rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+"
-_REQUEST_LINE = re.compile(rb"(" + _TOKEN + rb") ([\x21-\x7e]+) HTTP/1\.([0-9])")
+_REQUEST_LINE = re.compile(rf"({_TOKEN.decode()}) (?! )([!->@-~]*+)\??([!-~]*+) HTTP/1\.([0-9])")
 _HEADER = re.compile(rb"(" + _TOKEN + rb"):([\t\x20-\x7e\x80-\xff]*)")
 _HOST = re.compile(rb"[^\x00-\x20/?#@\\\x7f-\xff]*")
-_LENGTH = re.compile(rb"[0-9]{1,20}")
 _CHUNK_SIZE = re.compile(rb"([0-9A-Fa-f]{1,16})[ \t]*(?:;.*)?")
 
 
@@ -58,14 +68,19 @@ class Malformed(Exception):
 class Fields:
     """The parsed headers of a request, and the body length, keep-alive and ``Expect`` settings that they imply."""
 
-    __slots__ = ("headers", "length", "keeps_alive", "expects_continue", "fast_path_cache")
+    __slots__ = ("headers", "length", "keeps_alive", "expects_continue", "gaps", "length_gap", "summary")
 
     def __init__(self, lines: bytes, minor_version: int) -> None:
         """Parse a block of header lines. Raises ``Malformed``."""
         self.headers = list(map(_header, lines.split(b"\r\n"))) if lines else []
         """In order of arrival, with lowercase names and stripped values. Shared between requests; do not modify."""
-        self.fast_path_cache: object = None
-        """A cache in which the fast path stores its interpretation of these headers."""
+        self.gaps: list[int] = []
+        """The positions of the headers whose values are placeholders. ``Head`` has each request's own values."""
+        self.length_gap: int | None = None
+        """Which of the gaps is ``Content-Length``, if any."""
+        self.summary: Any = None
+        """A cache in which the application stores its interpretation of these headers."""
+
         named = dict(self.headers)
         if len(named) < len(self.headers):
             named = self._combined()
@@ -96,7 +111,28 @@ class Fields:
         return named
 
 
-_fields = lru_cache(HEAD_CACHE_SIZE)(Fields)
+@lru_cache(HEAD_CACHE_SIZE)
+def _shared_fields(minor_version: int, lines: bytes, *pieces: bytes) -> Fields | None:
+    """Parse a header block without its per-request values, or return None if it must be parsed with them.
+
+    The block begins with ``lines``. In ``pieces``, the name of each gap is followed by the lines up to the next one.
+    """
+    gaps = []
+    for name, following in zip(pieces[::2], pieces[1::2], strict=True):
+        gaps.append(lines.count(b"\r\n") + 1)
+        lines += b"\r\n%b: 0%b" % (name, following)
+    try:
+        fields = Fields(lines, minor_version)
+    except Malformed:
+        return None
+    if len(fields.headers) <= lines.count(b"\r\n"):
+        return None  # Content-Length is repeated, and its real values may differ
+
+    fields.gaps = gaps
+    for gap, position in enumerate(gaps):
+        if fields.headers[position][0] == b"content-length":
+            fields.length_gap = gap
+    return fields
 
 
 @lru_cache(LINE_CACHE_SIZE)
@@ -121,37 +157,75 @@ def _length(named: dict[bytes, bytes]) -> int | None:
         if codings != [b"chunked"]:
             raise Malformed("this server supports no transfer coding but chunked", problems.UNKNOWN_CODING)
         return None
-    if length is None:
-        return 0
-    if not _LENGTH.fullmatch(length):
-        raise Malformed("Content-Length must be a number of at most 20 digits")
-    return int(length)
+    return 0 if length is None else _parse_length(length)
+
+
+def _parse_length(text: bytes) -> int:
+    if not text.isdigit() or len(text) > LENGTH_MAX_DIGITS:
+        raise Malformed(f"Content-Length must be a number of at most {LENGTH_MAX_DIGITS} digits")
+    return int(text)
 
 
 class Head:
     """The request line and headers."""
 
-    __slots__ = ("method", "target", "minor_version", "fields", "has_ended")
+    __slots__ = ("method", "path", "query", "minor_version", "fields", "length", "_values")
 
-    def __init__(self, data: bytes, has_ended: Callable[[], bool] = lambda: False) -> None:
-        """Parse a request head, given without its final empty line. Raises ``Malformed``.
+    method: str
+    path: str  # still percent-encoded, like the query
+    query: str
+    fields: Fields
+    length: int | None  # of the body in bytes; None if it is chunked
+    _values: list[bytes]  # for the gaps of ``fields``
 
-        ``has_ended`` returns whether the client has closed the connection.
-        """
-        self.has_ended = has_ended
+    def __init__(self, data: bytes) -> None:
+        """Parse a request head, given without its final empty line. Raises ``Malformed``."""
         line, _, lines = data.partition(b"\r\n")
-        found = _REQUEST_LINE.fullmatch(line)
+        found = _REQUEST_LINE.fullmatch(line.decode("latin-1"))
         if found is None:
             raise Malformed("the request line must be METHOD /path HTTP/1.1")
-        method, self.target, minor_version = found.groups()
-        self.method = method.decode("ascii")
-        self.minor_version = int(minor_version)
-        self.fields = (_fields if len(lines) <= CACHED_HEAD_MAX_BYTES else Fields)(lines, self.minor_version)
+        self.method, self.path, self.query, digit = found.groups()
+        self.minor_version = 1 if digit == "1" else int(digit)
+
+        fields = None
+        if len(lines) <= CACHED_HEAD_MAX_BYTES:
+            pieces = _PER_REQUEST_LINE.split(lines)  # lines, name, value, lines, ...
+            self._values = pieces[2::3]
+            del pieces[2::3]
+            fields = _shared_fields(self.minor_version, *pieces)
+        if fields is None:
+            fields = Fields(lines, self.minor_version)
+            self._values = []
+        self.fields = fields
+
+        self.length = fields.length
+        if fields.length_gap is not None:
+            self.length = _parse_length(self._values[fields.length_gap])
+
+    @property
+    def target(self) -> bytes:
+        return (f"{self.path}?{self.query}" if self.query else self.path).encode()
+
+    @property
+    def headers(self) -> list[tuple[bytes, bytes]]:
+        """All headers in order of arrival, with lowercase names and stripped values."""
+        headers = self.fields.headers.copy()
+        for position, value in zip(self.fields.gaps, self._values, strict=True):
+            headers[position] = headers[position][0], value
+        return headers
+
+    def values_of(self, header: str) -> list[str]:
+        """Return all values of a header."""
+        wanted = header.lower().encode("ascii")
+        return [value.decode("latin-1") for name, value in self.headers if name == wanted]
+
+    def value_of(self, header: str, default: str = "") -> str:
+        """Return the first value of a header."""
+        return next(iter(self.values_of(header)), default)
 
     def new_body(self) -> Body:
         """Return an empty body parser for this request."""
-        length = self.fields.length
-        return ChunkedBody() if length is None else Body(length)
+        return ChunkedBody() if self.length is None else Body(self.length)
 
 
 def is_text(data: bytes, line_breaks: int) -> bool:
@@ -183,11 +257,6 @@ class Body:
         """The number of bytes that have arrived, including the lines between chunks."""
         self.is_complete = not length
         self._left = length  # bytes to come, of the body or of the chunk
-
-    @property
-    def is_buffered(self) -> bool:
-        """Whether ``buffer`` holds the complete body."""
-        return self.is_complete and len(self.buffer) <= BATCH_MAX_BYTES
 
     def take(self) -> bytes:
         """Remove and return the data that has arrived since the last call."""

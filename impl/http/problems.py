@@ -1,6 +1,6 @@
 """RFC 9457 problem details, the only error format of the HTTP API.
 
-Code raises ``Problem``, and ``impl.api.app`` turns it into a response. A ``Kind`` holds the status, URN and title, from
+Code raises ``Problem``, and the dispatcher turns it into a response. A ``Kind`` holds the status, URN and title, from
 which the API documentation is generated. The raising code adds only ``detail`` (what to do next) and extension members.
 """
 
@@ -8,13 +8,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from impl.http import header_formats
 from impl.http.limits import RETRY_AFTER_S
-
-if TYPE_CHECKING:
-    from starlette.responses import Response
 
 
 class Kind(NamedTuple):
@@ -101,7 +98,6 @@ HEADERS: Mapping[int, Mapping[str, str]] = {
 INTERNAL_DETAIL = "This is a bug in the node; see its log."
 
 NO_STORE = "no-store"
-NO_CACHE = {"Cache-Control": NO_STORE}
 """The default for every response: caches must not store it (RFC 9111, section 5.2.2.5)."""
 
 
@@ -126,16 +122,6 @@ class Problem(Exception):
         """Return the problem as JSON, escaped to ASCII because ``detail`` may quote arbitrary client input."""
         known = {"type": self.kind.type, "title": self.kind.title, "status": self.kind.status, "detail": self.detail}
         return json.dumps(known | self.members).encode("ascii")
-
-    def response(self) -> Response:
-        from starlette.responses import Response  # imported lazily: the fast path does not need it
-
-        return Response(
-            self.body(),
-            status_code=self.kind.status,
-            headers=self.headers,
-            media_type=header_formats.PROBLEM_MEDIA_TYPE,
-        )
 
 
 def unauthenticated(detail: str) -> Problem:

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
-from typing import NamedTuple
+
+import msgspec
 
 from impl.http import header_formats, problems
-from impl.http.parser import Head
 from impl.http.problems import Problem
 
 WITHOUT_BODY = (204, 304)
@@ -26,18 +26,13 @@ Headers = tuple[tuple[bytes, bytes], ...]
 _PROBLEM_LINES = b"content-type: %b\r\ncache-control: no-store\r\n" % header_formats.PROBLEM_MEDIA_TYPE.encode("ascii")
 
 
-class CompleteResponse(NamedTuple):
+class CompleteResponse(msgspec.Struct, gc=False):
     """A complete response. The server adds ``Content-Length``, ``Date`` and ``Connection``."""
 
     status: int
     headers: bytes
     """Header lines, each ending in CRLF."""
     body: bytes
-
-
-FastPathHandler = Callable[[Head, bytes], Awaitable[CompleteResponse | None]]
-"""Handles frequent requests without ASGI: takes a head and a complete body of at most ``BATCH_MAX_BYTES``, and returns
-a response. If it returns ``None``, the application gets the request, so the handler must then have had no effect."""
 
 
 def encoded(named: Iterable[tuple[str, str]]) -> Headers:

@@ -4,7 +4,6 @@
 - The request is charged its price, to its own client, and counts as in flight while it runs.
 - The node is called as the caller and in its session, with the requested consistency and the time that remains.
 - A token is trusted no longer than the cache allows, and its use is recorded once an hour.
-- A request with the extension ``is_plain`` takes the fast path, unless its token must be looked up.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from harness.chat.replay.api_model import CHECKED_PASSWORDS, NEW_PASSWORDS, WRIT
 from harness.simulation.checks import request_costs as costs
 from harness.simulation.checks.api_contract import parameter_names
 from harness.simulation.checks.quotas import ROUNDING_S, Allowance, QuotaCheck
-from harness.simulation.checks.request_work import Admission, Call, Charge, Fallback, Obstacle, RequestWork, Step
+from harness.simulation.checks.request_work import Admission, Call, Charge, Obstacle, RequestWork, Step
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.faults.service_errors import InjectedBug
@@ -117,10 +116,6 @@ class HttpLayerCheck:
 
         if question.operation.admin_only and question.operation.method != "GET" and response.is_success:
             yield from (("service-call", text) for text in _authorization_errors(served))
-
-        is_plain = question.request.extensions.get("is_plain") and response.is_success and not served.lookups
-        if is_plain and any(isinstance(step, Fallback) for step in served.steps):
-            yield "fast-path", "leaves a request in its plain form to the application, which takes ten times as long"
 
         yield from (("request-cost", text) for text in self._cost_errors(served))
         if served.calls and not question.request.extensions.get("is_invalid"):

@@ -74,9 +74,8 @@ def write_units(q: Question, calls: Sequence[Call]) -> tuple[float, float]:
     size = len(q.request.content) // KIB
     units = price.units
     match q.operation.endpoint:
-        case "send":  # a plain message need not pay for the size of its encoding
+        case "send":
             units = message_cost(q.body["text"])
-            return units, max(units, size)
         case "send_many":
             units = sum(message_cost(message["text"]) for message in q.body["messages"])
         case "post_to_webhook":

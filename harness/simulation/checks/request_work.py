@@ -14,7 +14,7 @@ from typing import Any, TypeAlias
 
 from trio.lowlevel import Task, current_task
 
-from harness.simulation.checks.node.watch import Original, intercept
+from harness.simulation.checks.node.watch import intercept
 from harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, SimulatedCluster
 from harness.simulation.faults.service_errors import disturbed
 from harness.simulation.runtime.network import Socket
@@ -68,14 +68,7 @@ class Obstacle:
     reason: str
 
 
-@dataclass(eq=False, kw_only=True)
-class Fallback:
-    """The fast path has left the request to the application."""
-
-    time_s: float
-
-
-Step: TypeAlias = Call | Admission | Charge | Obstacle | Fallback
+Step: TypeAlias = Call | Admission | Charge | Obstacle
 
 
 class RequestWork:
@@ -109,13 +102,6 @@ class RequestWork:
             intercept(node, method, partial(self._call, process))
         intercept(node, "overload", self._overload)
         intercept(node, "supports_schema", self._supports_schema)
-        intercept(process.server, "fast_path", self._offer)
-
-    async def _offer(self, fast_path: Original, *request: object) -> Any:
-        response = await fast_path(*request)
-        if response is None:
-            self.add(Fallback(time_s=self._clock.now))
-        return response
 
     async def _call(
         self, process: NodeProcess, method: Callable[..., Awaitable[Any]], request: Any, **options: Any

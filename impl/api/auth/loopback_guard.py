@@ -2,7 +2,7 @@
 
 A development cluster may trust the ``Telegraft-User`` header only while all clients are local
 (``impl.chat.node.auth_bootstrap``). The node knows its own address and its configured proxies, and detects other
-proxies by the headers they add. Both the application and the fast path apply this check.
+proxies by the headers they add.
 """
 
 from __future__ import annotations

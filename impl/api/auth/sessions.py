@@ -11,12 +11,10 @@ reads could miss the end of a session, so they are upgraded to linearizable read
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Coroutine, Sequence
 from contextlib import suppress
 from hmac import compare_digest
-from typing import NamedTuple, cast
-
-import trio
+from typing import Any, NamedTuple, cast
 
 from impl.api.error_mapping import rejection
 from impl.api.quotas import quota_key
@@ -25,7 +23,6 @@ from impl.chat.commands import (
     FindSession,
     FoundMessages,
     MayOperate,
-    Query,
     QueryInSession,
     Rejected,
     Reply,
@@ -33,7 +30,6 @@ from impl.chat.commands import (
     UseSession,
     Write,
     WriteInSession,
-    in_session,
     is_write,
 )
 from impl.chat.rules.accounts import USE_STEP_MS
@@ -44,6 +40,7 @@ from impl.http.header_formats import read_token
 from impl.http.problems import Problem, unauthenticated
 from impl.node import reasons
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
+from impl.runtime.event_loop import current_time
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 _BEARER = re.compile(rb"[Bb][Ee][Aa][Rr][Ee][Rr] +([\x21-\x7e]{1,200})")
@@ -79,13 +76,13 @@ class Authenticator:
             raise unauthenticated("Send one header 'Authorization: Bearer <token>'; POST /v1/sessions creates a token.")
 
         value = authorization[0]
-        caller = self.cached(value)
+        caller = self.cached(authorization)
         if caller is not None:
             return caller
 
         caller = await self._authenticate(bearer[1].decode("ascii"))
         self._cache.pop(value, None)  # so that it becomes the newest entry
-        self._cache[value] = caller, trio.current_time() + self._limits.token_cache_ttl_s
+        self._cache[value] = caller, current_time() + self._limits.token_cache_ttl_s
         if len(self._cache) > self._limits.token_cache_size:
             oldest = next(iter(self._cache))
             del self._cache[oldest]
@@ -101,10 +98,10 @@ class Authenticator:
             raise unauthenticated("This token is not a webhook's: create one with the scope webhook (POST /v1/tokens).")
         return caller
 
-    def cached(self, authorization: bytes) -> Caller | None:
-        """Return the cached caller for a header value, or None if it is missing or expired."""
-        caller, until = self._cache.get(authorization, (None, 0.0))
-        return caller if until > trio.current_time() else None
+    def cached(self, authorization: Sequence[bytes]) -> Caller | None:
+        """Return the cached caller for the values of ``Authorization``, or None if it is missing or expired."""
+        caller, until = self._cache.get(authorization[0], (None, 0.0))
+        return caller if until > current_time() and len(authorization) == 1 else None
 
     async def check_operator(self, caller: Caller | None, *, changes: bool) -> None:
         """Raise ``Problem`` (401 or 403) unless the caller may view or change the cluster.
@@ -171,13 +168,15 @@ class SessionService:
         self.session_id = session_id
         self._service = service
 
-    async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
+    def execute(
+        self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable"
+    ) -> Coroutine[Any, Any, Reply]:
         if consistency == "stale":  # an older state may not know that the session has ended
             consistency = "linearizable"
-        return await self._service.execute(self._wrap(command), timeout_s=timeout_s, consistency=consistency)
+        return self._service.execute(self._wrap(command), timeout_s=timeout_s, consistency=consistency)
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
-        wrapped = [self._wrap_write(command) for command in commands]
+        wrapped = cast("list[Write]", list(map(self._wrap, commands)))
         return await execute_many(self._service, wrapped, timeout_s=timeout_s)
 
     async def search(self, question: SearchQuery, *, timeout_s: float) -> FoundMessages:
@@ -186,15 +185,10 @@ class SessionService:
     def status(self) -> NodeStatus:
         return self._service.status()
 
-    def _wrap(self, command: Command) -> Command:
-        if is_write(command):
-            return self._wrap_write(command)
-        _, inner = in_session(cast("Query", command))
-        return QueryInSession(self.session_id, inner)
-
-    def _wrap_write(self, command: Write) -> WriteInSession:
-        _, inner = in_session(command)
-        return WriteInSession(self.session_id, inner)
+    def _wrap(self, command: Any) -> Command:
+        """Put a command that has no session into this one."""
+        wrapper = WriteInSession if is_write(command) else QueryInSession
+        return wrapper(self.session_id, command)
 
 
 def session_id_of(service: ChatService) -> int:

@@ -1,5 +1,4 @@
-"""The base class of the endpoint groups, and helpers for replies and pagination. Must not import the web framework,
-because the fast path uses it."""
+"""The base class of the endpoint groups, and helpers for replies and pagination."""
 
 from __future__ import annotations
 
@@ -16,6 +15,7 @@ from impl.api.auth.passwords import NORMALIZED_SINCE, Passwords
 from impl.api.costs import FREE, JOB_STEP, Cost
 from impl.api.quotas import Quotas, Turn
 from impl.api.rate_limiter import RateLimiter
+from impl.api.routing import operations_of
 from impl.chat.commands import RULES_V7, Command, DoneInPart, ForgetTexts, Page, Reply
 from impl.chat.service import ChatService
 from impl.chat.subscriptions.dispatcher import Dispatcher
@@ -64,6 +64,10 @@ class Context:
 class EndpointGroup:
     """A group of related endpoints. For a request with a token, ``service`` is bound to the caller's session."""
 
+    def __init_subclass__(cls) -> None:
+        for operation in operations_of(cls):
+            operation.group = cls
+
     def __init__(self, service: ChatService, context: Context, turn: Turn | None = None) -> None:
         """``turn`` has admitted the request. The time that it waited counts toward the request's timeout."""
         self._service = service
@@ -98,6 +102,8 @@ class EndpointGroup:
     ) -> Expected:
         """Execute a command whose reply must have the expected type. Raises ``Problem`` for a rejection."""
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
+        if isinstance(reply, expected):
+            return reply
         if type(reply) is DoneInPart:
             reply = await self._finish(command, reply)
         return expect(command, reply, expected)
@@ -126,8 +132,11 @@ class EndpointGroup:
 
         ``empty`` is the response with its only list left empty. The encoded ``items`` are spliced into that list.
         """
-        steps = in_steps(items, self._context.environment.limits.encode_batch)
-        pieces = [b",".join(map(encode, step)) async for step in steps]
+        batch = self._context.environment.limits.encode_batch
+        if len(items) < batch:
+            pieces = list(map(encode, items))
+        else:
+            pieces = [b",".join(map(encode, step)) async for step in in_steps(items, batch)]
         before, after = empty.model_dump_json().encode().split(b"[]")
         return b"".join((before, b"[", b",".join(pieces), b"]", after))
 

@@ -92,9 +92,8 @@ class ChatEndpoints(EndpointGroup):
 
         extended = commands.Page(page.after, page.limit + 1)
         reply = await self._execute(commands.ListOwnChats(actor, extended), commands.OwnChats, consistency)
-        items = tuple(map(schemas.own_chat, reply.items[: page.limit]))
-        cursor = items[-1].chat_id if len(reply.items) > page.limit else None
-        return schemas.ChatPage(items=items, as_of=reply.as_of, next=cursor).model_dump_json().encode()
+        cursor = str(reply.items[page.limit - 1].chat_id) if len(reply.items) > page.limit else None
+        return schemas.own_chat_page(reply.items[: page.limit], reply.as_of, cursor)
 
     @Operation(
         "POST", "/v1/chats", status=201, problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.UNKNOWN_CHAT)
@@ -266,7 +265,13 @@ class ChatEndpoints(EndpointGroup):
             chat_id=str(command.chat_id), seq=posted.seq, message_id=message_id, as_of=posted.as_of
         )
 
-    @Operation("GET", "/v1/chats/{chat}/messages", problems=(problems.NOT_A_MEMBER,), cost=costs.MESSAGE_PAGE)
+    @Operation(
+        "GET",
+        "/v1/chats/{chat}/messages",
+        problems=(problems.NOT_A_MEMBER,),
+        cost=costs.MESSAGE_PAGE,
+        is_weighed_by_limit=True,
+    )
     async def read(
         self,
         actor: Caller,
@@ -321,6 +326,7 @@ class ChatEndpoints(EndpointGroup):
         "/v1/chats/{chat}/messages/{txn_id:path}",
         status=201,
         problems=(problems.NOT_A_MEMBER, problems.NOT_THE_AUTHOR, problems.NO_SUCH_MESSAGE),
+        cost=costs.MESSAGE,
     )
     async def send(
         self, actor: Caller, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage
@@ -332,9 +338,14 @@ class ChatEndpoints(EndpointGroup):
             rule = "is required for the kinds reply, edit and react, and not allowed otherwise"
             raise problems.invalid([("about", rule)])
 
-        self._turn.raise_to(costs.text_cost(body.text))
-        command: commands.Send | commands.SendAbout = commands.Send(actor, chat, txn_id, body.text)
-        if body.about is not None:
+        cost = costs.text_cost(body.text)
+        if cost > self._turn.units:
+            self._turn.raise_to(cost)
+
+        command: commands.Send | commands.SendAbout
+        if body.about is None:
+            command = commands.Send(actor, chat, txn_id, body.text)
+        else:
             try:
                 remark = schemas.checked_reaction(body.text) if body.kind == "react" else body.text
             except ValueError as error:
@@ -352,7 +363,7 @@ class ChatEndpoints(EndpointGroup):
         """
         return await self.delete_message(actor, chat, seq, txn_id)
 
-    @Operation("POST", "/v1/messages", body_max_bytes=BATCH_MAX_BYTES)
+    @Operation("POST", "/v1/messages", body_max_bytes=BATCH_MAX_BYTES, is_batch=True)
     async def send_many(self, actor: Caller, body: schemas.NewMessages) -> Annotated[bytes, schemas.SentBatch]:
         """Send a batch of messages, each with its own transaction id and outcome; 503 if none was executed."""
         chats = list(map(int, map(attrgetter("chat_id"), body.messages)))

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import structlog
-from starlette.responses import Response
-from starlette.types import Receive, Scope, Send
 
 from impl.api import costs, schemas
 from impl.api.endpoints.base import EndpointGroup
 from impl.api.parameters import Fresh
 from impl.api.routing import Operation
 from impl.http import header_formats, problems
+from impl.http.application import Receive, Response, Scope, Send
 from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_TIMEOUT_S
 from impl.http.problems import Problem
 from impl.http.responses import encoded
@@ -101,7 +100,7 @@ class _Download(Response):
     """Streams a snapshot file. ``Content-Length`` lets the client detect truncation."""
 
     def __init__(self, service: ClusterService, piece_bytes: int, *, fresh: bool) -> None:
-        super().__init__(media_type="application/octet-stream")
+        super().__init__(200, {"Content-Type": "application/octet-stream"})
         self._service = service
         self._piece_bytes = piece_bytes
         self._fresh = fresh
@@ -109,7 +108,6 @@ class _Download(Response):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async with self._service.backup(fresh=self._fresh, timeout_s=SNAPSHOT_TIMEOUT_S) as snapshot:
             headers = {
-                "Content-Type": "application/octet-stream",
                 "Content-Length": str(snapshot.view.size_bytes),
                 header_formats.SNAPSHOT_INDEX_HEADER: str(snapshot.view.index),
                 header_formats.SNAPSHOT_CONFIRMED_HEADER: "true" if snapshot.view.is_confirmed else "false",
@@ -117,7 +115,8 @@ class _Download(Response):
             }
             # Read the first piece before sending the headers, so that a failure can still be reported as a 503.
             piece = await snapshot.read(0, self._piece_bytes)
-            await send({"type": "http.response.start", "status": 200, "headers": list(encoded(headers.items()))})
+            self.headers += encoded(headers.items())
+            await self.start(send)
             if scope["method"] == "HEAD":
                 await send({"type": "http.response.body", "body": b"", "more_body": False})
                 return

@@ -15,8 +15,6 @@ from functools import partial
 from typing import Final
 
 import trio
-from starlette.responses import Response
-from starlette.types import Receive, Scope, Send
 
 from impl.api import costs, error_mapping, schemas
 from impl.api.auth.sessions import session_id_of
@@ -25,6 +23,7 @@ from impl.api.parameters import Caller, ChatId
 from impl.api.routing import Operation
 from impl.chat import commands
 from impl.http import problems
+from impl.http.application import Receive, Response, Scope, Send
 from impl.http.limits import PAGE_DEFAULT_ITEMS, RETRY_AFTER_S
 from impl.http.problems import Problem
 from impl.node.service import NotDone
@@ -124,12 +123,11 @@ class _Export(Response):
 
     def __init__(self, name: str, produce: Callable[[Write], Awaitable[None]], charge: Callable[[bytes], None]) -> None:
         headers = {
-            "Cache-Control": problems.NO_STORE,
+            "Content-Type": MEDIA_TYPE,
             "Content-Disposition": f'attachment; filename="telegraft-{name}.jsonl"',
             "X-Accel-Buffering": "no",  # or nginx would copy the export to its disk
         }
-        super().__init__(headers=headers, media_type=MEDIA_TYPE)
-        del self.headers["content-length"]
+        super().__init__(200, headers)
         self._produce = produce
         self._charge = charge
 
@@ -147,7 +145,7 @@ class _Export(Response):
             self._charge(body)
             await send({"type": "http.response.body", "body": body, "more_body": not is_last})
 
-        await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+        await self.start(send)
         try:
             await self._produce(write)
         except (Problem, NotDone) as error:  # the server aborts a response that is left unfinished

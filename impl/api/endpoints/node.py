@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from starlette.responses import Response
-
 from impl.api import costs, schemas
 from impl.api.endpoints.base import EndpointGroup
 from impl.api.routing import Operation
 from impl.http import problems
+from impl.http.application import Response
 from impl.http.problems import Problem
 
-METRICS_MEDIA_TYPE = "text/plain; version=0.0.4"
+METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 """The text format of Prometheus."""
 
 NO_LEADER = "The node knows no leader: it is starting, or cut off from the majority of its peers."
@@ -47,7 +46,7 @@ class NodeEndpoints(EndpointGroup):
         """Get this node's metrics in Prometheus format."""
         if self._context.metrics is None:
             raise Problem(problems.NOT_FOUND, "This server has no metrics.")
-        return Response(self._context.metrics(), media_type=METRICS_MEDIA_TYPE)
+        return Response(200, {"Content-Type": METRICS_MEDIA_TYPE}, self._context.metrics())
 
     @Operation("GET", "/livez", is_public=True, cost=costs.FREE)
     async def livez(self) -> schemas.Health:

@@ -18,14 +18,20 @@ from impl.http import problems
 
 
 class UserViewEndpoints(EndpointGroup):
-    @Operation("PUT", "/v1/chats/{chat}/marker", problems=(problems.NOT_A_MEMBER, problems.NO_SUCH_MESSAGE))
-    async def move_marker(self, actor: Caller, chat: ChatId, body: schemas.NewMarker) -> schemas.Marker:
+    @Operation(
+        "PUT", "/v1/chats/{chat}/marker", problems=(problems.NOT_A_MEMBER, problems.NO_SUCH_MESSAGE), cost=costs.MESSAGE
+    )
+    async def move_marker(
+        self, actor: Caller, chat: ChatId, body: schemas.NewMarker
+    ) -> Annotated[bytes, schemas.Marker]:
         """Mark a chat as read up to a message. The marker never moves backward."""
         reply = await self._execute(commands.MoveMarker(actor, chat, body.read), commands.MarkerMoved)
-        return schemas.Marker(read=reply.read, as_of=reply.as_of)
+        return schemas.marker(reply)
 
     @Operation("GET", "/v1/chats/{chat}", problems=(problems.NOT_A_MEMBER,))
-    async def chat(self, actor: Caller, chat: ChatId, consistency: ConsistencyParameter) -> schemas.OwnChat:
+    async def chat(
+        self, actor: Caller, chat: ChatId, consistency: ConsistencyParameter
+    ) -> Annotated[bytes, schemas.OwnChat]:
         """Get one of the caller's chats, with unread counts."""
         return schemas.own_chat(await self._execute(commands.FindOwnChat(actor, chat), commands.OwnChat, consistency))
 

@@ -13,13 +13,10 @@ from typing import Any
 import msgspec
 
 from impl.api.schemas.responses import (
-    Activity,
     Cluster,
     ClusterHealth,
     Invitation,
-    ListedChat,
     MemberState,
-    OwnChat,
     ReactionEntry,
     SessionItem,
     Status,
@@ -27,7 +24,7 @@ from impl.api.schemas.responses import (
 )
 from impl.chat import commands
 from impl.chat.snowflake import unix_ms
-from impl.chat.text import CLEANERS
+from impl.chat.text import CLEANERS, clean_line, clean_paragraph
 from impl.node.service import ClusterView, MemberView, NodeStatus, cluster_status
 
 MESSAGE_CACHE_SIZE = 1024
@@ -41,70 +38,103 @@ identity is the key."""
 CACHED_PAGE_MAX_BYTES = 64 * 1024
 """The largest page to cache, which limits the cache to 16 MiB."""
 
+TIMELINE_CACHE_SIZE = 2048
+"""Size of the cache of encoded timeline items, since members open the same chats."""
+
+CACHED_ITEM_MAX_BYTES = 1024
+"""The largest timeline item to cache, which limits the cache to about 10 MiB."""
+
 TIMESTAMP_CACHE_SIZE = 1024
 """Size of the cache of formatted timestamps. The messages on a page often share a few seconds."""
 
 _json = msgspec.json.Encoder().encode
 
+_timeline_items: dict[commands.TimelineItem, bytes] = {}
+
 _pages: dict[int, tuple[commands.Messages, bytes]] = {}
 """Keyed by ``id()`` of the message tuple. The entry keeps the tuple alive, so its id cannot be reused."""
 
 
-def listed(chat: commands.ChatSummary | commands.OwnChat) -> dict[str, Any]:
-    """Return a chat's fields as keyword arguments for the response model ``ListedChat``."""
-    other = str(chat.user_id) if chat.user_id else None
-    return {
-        "chat_id": str(chat.chat_id),
-        "name": chat.name,
-        "as_of": chat.as_of,
-        "topic": chat.topic,
-        "user_id": other,
-    }
+def _listed(chat: commands.ChatSummary | commands.OwnChat) -> dict[str, Any]:
+    """Return a chat's fields in the schema ``ListedChat``. Earlier releases stored any text as a name or a topic."""
+    fields = {"chat_id": str(chat.chat_id), "name": clean_line(chat.name), "as_of": chat.as_of}
+    if chat.topic and (topic := clean_paragraph(chat.topic)):
+        fields["topic"] = topic
+    if chat.user_id:
+        fields["user_id"] = str(chat.user_id)
+    return fields
 
 
 def listed_chat(chat: commands.ChatSummary) -> bytes:
     """Encode one chat of a complete list as JSON (schema ``ListedChat``)."""
-    return ListedChat(**listed(chat)).model_dump_json().encode()
+    return _json(_listed(chat))
 
 
 def listed_id(user_id: int) -> bytes:
     return b'"%d"' % user_id
 
 
-def own_chat(chat: commands.OwnChat) -> OwnChat:
-    return OwnChat(
-        **listed(chat),
-        read=chat.read,
-        unread=chat.unread,
-        mentions=chat.mentions,
-        private=chat.private,
-        muted=chat.muted,
-        last_activity=_activity(chat.last_activity) if chat.last_activity else None,
-    )
+def own_chat(chat: commands.OwnChat) -> bytes:
+    """Encode a chat as JSON (schema ``OwnChat``)."""
+    fields = _listed(chat)
+    fields["read"] = chat.read
+    fields["unread"] = chat.unread
+    fields["mentions"] = chat.mentions
+    fields["private"] = chat.private
+    fields["muted"] = chat.muted
+    if newest := chat.last_activity:
+        time = sent_at(newest.message_id, newest.id_ahead_ms)
+        fields["last_activity"] = _Activity(newest.seq, str(newest.message_id), time, newest.id_ahead_ms)
+    return _json(fields)
 
 
-def _activity(newest: commands.Activity) -> Activity:
-    time = sent_at(newest.message_id, newest.id_ahead_ms)
-    return Activity(seq=newest.seq, message_id=str(newest.message_id), sent_at=time, id_ahead_ms=newest.id_ahead_ms)
+class _Activity(msgspec.Struct, omit_defaults=True, gc=False):
+    seq: int
+    message_id: str
+    sent_at: str
+    id_ahead_ms: int = 0
+
+
+def own_chat_page(chats: Iterable[commands.OwnChat], as_of: int, cursor: str | None) -> bytes:
+    """Encode a page of chats as JSON (schema ``ChatPage``)."""
+    return b'{"items":[%b],"as_of":%d,"next":%b}' % (b",".join(map(own_chat, chats)), as_of, _json(cursor))
+
+
+def marker(reply: commands.MarkerMoved) -> bytes:
+    """Encode a read marker as JSON (schema ``Marker``)."""
+    return b'{"read":%d,"as_of":%d}' % (reply.read, reply.as_of)
 
 
 def timeline_item(item: commands.TimelineItem) -> bytes:
     """Encode one item of a timeline as JSON (schema ``TimelineItem``)."""
+    encoded = _timeline_items.get(item)
+    if encoded is None:
+        encoded = _encode_timeline_item(item)
+        if len(encoded) <= CACHED_ITEM_MAX_BYTES:
+            if len(_timeline_items) >= TIMELINE_CACHE_SIZE:
+                _timeline_items.clear()
+            _timeline_items[item] = encoded
+    return encoded
+
+
+def _encode_timeline_item(item: commands.TimelineItem) -> bytes:
     fields = msgspec.structs.asdict(item)
     fields["message_id"] = str(item.message_id)
     fields["author"] = str(item.author)
     fields["sent_at"] = sent_at(item.message_id, item.id_ahead_ms)
-    fields["reactions"] = [
-        msgspec.structs.asdict(reaction) | {"users": [*map(str, reaction.users)]} for reaction in item.reactions
-    ]
 
+    if item.reactions:
+        fields["reactions"] = [
+            msgspec.structs.asdict(reaction) | {"users": [*map(str, reaction.users)]} for reaction in item.reactions
+        ]
     if item.kind in CLEANERS:  # earlier releases stored any text
         fields["text"] = CLEANERS[item.kind](item.text)
     if item.quote is not None:
         fields["quote"] = msgspec.structs.asdict(item.quote) | {"author": str(item.quote.author)}
-    for optional in ("about", "id_ahead_ms"):
-        if not fields[optional]:
-            del fields[optional]
+    if not item.about:
+        del fields["about"]
+    if not item.id_ahead_ms:
+        del fields["id_ahead_ms"]
     return _json(fields)
 
 

@@ -11,14 +11,12 @@ document.
 from __future__ import annotations
 
 import json
-from types import SimpleNamespace
 from typing import NamedTuple
 
 from pydantic import TypeAdapter, ValidationError
-from starlette.routing import Match, Route
 
 from impl.api import schemas
-from impl.api.openapi import OPERATIONS
+from impl.api.dispatcher import ROUTES
 from impl.http import header_formats
 from impl.http.problems import HEADERS, KINDS
 
@@ -83,17 +81,13 @@ async def call(app, method, path, body=b"", *, user="7", headers=None, receive=N
         b"".join(message.get("body", b"") for message in sent[1:]),
     )
     if method != "HEAD":
-        check_described(operation_of(app, scope), answer)
+        check_described(operation_of(scope), answer)
     return answer
 
 
-def operation_of(app, scope):
+def operation_of(scope):
     """The row of the table for a request, None where there is none."""
-    for route in app.router.routes:
-        if isinstance(route, Route) and route.matches(scope)[0] is Match.FULL:
-            matching = (o for o in OPERATIONS if o.path == route.path and o.method == scope["method"])
-            return next(matching, None)
-    return None
+    return ROUTES.find(scope["path"].split("/")).operations.get(scope["method"])
 
 
 def check_described(operation, answer):
@@ -138,9 +132,3 @@ def _check_problem(operation, answer):
             raise NotDescribed(f"{answer.status} for something that is no operation")
     elif kinds[0] not in operation.problems:
         raise NotDescribed(f"{operation.endpoint} is not described to answer {problem.type}")
-
-
-def head_of(method, target, headers):
-    """The head of a request as a fast path gets it, also of one that the server would refuse."""
-    fields = SimpleNamespace(headers=headers, fast_path_cache=None)
-    return SimpleNamespace(method=method, target=target, fields=fields, has_ended=lambda: False)

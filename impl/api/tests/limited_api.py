@@ -2,7 +2,6 @@
 
 from impl.api.quotas import Quotas
 from impl.api.rate_limiter import RateLimiter
-from impl.api.tests.asgi import head_of
 from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES
 from impl.runtime.config import DEFAULT_WRITES_PER_S
 
@@ -15,10 +14,3 @@ def limited(burst, refill_s, *, reads=(0, 0.0)):
     quotas.writes.rate = RateLimiter(burst, refill_s, TOO_MANY_WRITES)
     quotas.reads.rate = RateLimiter(*reads, TOO_MANY_REQUESTS)
     return quotas
-
-
-async def via_fast_path(fast_path, user, method="PUT", target=SEND, body=TEXT):
-    answer = await fast_path(
-        head_of(method, target.encode(), [(b"host", b"a"), (b"telegraft-user", user.encode())]), body
-    )
-    return answer.status, answer.headers

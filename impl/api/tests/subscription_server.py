@@ -7,7 +7,6 @@ from functools import partial
 import trio
 
 from impl.api.app import create_app
-from impl.api.fast_path import FastPath
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
 from impl.chat.subscriptions.dispatcher import Dispatcher
@@ -105,7 +104,7 @@ async def subscription_server(limits=DEFAULT_LIMITS, quotas=None):
         nursery.start_soon(service.subscriptions.run)
         nursery.start_soon(service.subscriptions.presence.run)
         nursery.start_soon(service.subscriptions.keep_alive, lambda: True)
-        options = {"shutdown": shutdown, "limits": limits, "fast_path": FastPath(service, quotas=quotas)}
+        options = {"shutdown": shutdown, "limits": limits}
         await nursery.start(partial(serve_on, create_app(service, quotas=quotas), [net], **options))
         yield service, lambda *pair: net.connect(*pair)[0]
         nursery.cancel_scope.cancel()

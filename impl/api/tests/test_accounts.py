@@ -7,9 +7,7 @@ from impl.api import rate_limiter
 from impl.api.app import create_app
 from impl.api.auth import passwords, sessions
 from impl.api.auth.password_strength import guessable_pieces
-from impl.api.auth.sessions import Authenticator
-from impl.api.fast_path import FastPath
-from impl.api.tests.asgi import call, head_of
+from impl.api.tests.asgi import call
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.commands import is_write
 from impl.chat.rules import erasure
@@ -137,20 +135,16 @@ async def test_a_read_succeeds_although_the_use_of_its_session_cannot_be_recorde
     assert len(refused) == 1
 
 
-async def test_fast_path_accepts_tokens_cached_by_the_application(service, ann, app):
-    authenticator = Authenticator(service, request_timeout_s=1.0)
-    app, fast_path = create_app(service, authenticator=authenticator), FastPath(service, authenticator=authenticator)
+async def test_a_cached_token_fails_once_another_node_has_ended_its_session(service, ann, app):
     token = await log_in(app)
     chat = (await ask(create_app(service), token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]
 
-    def send(txn_id, *more):
-        headers = (b"authorization", f"Bearer {token}".encode()), *more
-        return fast_path(head_of("PUT", f"/v1/chats/{chat}/messages/{txn_id}".encode(), headers), b'{"text":"x"}')
+    def send(txn_id, user=None):
+        headers = {"Authorization": f"Bearer {token}"}
+        return call(app, "PUT", f"/v1/chats/{chat}/messages/{txn_id}", b'{"text":"x"}', user=user, headers=headers)
 
-    assert await send("t") is None
-    assert (await ask(app, token, "PUT", f"/v1/chats/{chat}/messages/t", b'{"text":"x"}')).status == 201
     assert (await send("u")).status == 201
-    assert (await send("v", (b"telegraft-user", b"99"))).status == 201  # the token counts
+    assert (await send("v", "99")).status == 201  # the token counts
     await ask(create_app(service), token, "DELETE", f"/v1/sessions/{token.split('_')[1]}")
     answer = await send("w")
     assert (answer.status, b"session has ended" in answer.body) == (401, True)

@@ -339,7 +339,6 @@ async def running_node(folder, environment, **options):
     event_loop.install()
     async with trio.open_nursery() as nursery:
         await nursery.start(server.run)
-        await server.build_application()
         await server.node.raft.driver.leader_known.wait()
         yield server.node
         nursery.cancel_scope.cancel()

@@ -1,4 +1,4 @@
-"""Rules of RFC 9110, 9112 and 6455, checked through the real server, fast path and application."""
+"""Rules of RFC 9110, 9112 and 6455, checked through the real server and application."""
 
 import json
 

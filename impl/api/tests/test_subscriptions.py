@@ -98,13 +98,13 @@ async def test_an_idle_stream_is_kept_alive_and_ends_with_the_node(autojump_cloc
 
 async def test_stalled_reader_does_not_block_other_subscribers(autojump_clock):
     async with subscription_server(Limits(send_timeout_s=7.0)) as (service, connect):
-        slow, fast_path = Events(connect()), Events(connect())
-        for events in (slow, fast_path):
+        slow, fast = Events(connect()), Events(connect())
+        for events in (slow, fast):
             await events.listen("/v1/events", service.bob)
         texts = [f"{number} {'x' * 4000}" for number in range(30)]
         await service.say(*texts)
-        assert (await fast_path.next())[0] == "position"
-        assert await fast_path.texts(30) == texts
+        assert (await fast.next())[0] == "position"
+        assert await fast.texts(30) == texts
 
 
 async def test_a_subscriber_far_behind_is_notified_of_a_gap(autojump_clock):

@@ -6,12 +6,11 @@ import pytest
 import trio
 
 from impl.api.app import create_app
-from impl.api.fast_path import FastPath
 from impl.api.openapi import OPERATIONS
 from impl.api.quotas import Quotas
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster, FakeService
-from impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited, via_fast_path
+from impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited
 from impl.api.tests.minimal_requests import minimal_request
 from impl.api.tests.subscription_server import SubscribableService, message
 from impl.chat import commands
@@ -24,30 +23,28 @@ from impl.runtime.config import DEFAULT_WRITES_PER_S
 LIMITED = [operation for operation in OPERATIONS if {TOO_MANY_WRITES, TOO_MANY_REQUESTS} & {*operation.problems}]
 
 
-async def test_both_paths_share_one_limit_per_user(autojump_clock):
+async def test_each_user_has_one_limit_for_writes(autojump_clock):
     service, quotas = FakeService(), limited(2, 2.0)
-    app, fast_path = create_app(service, quotas=quotas), FastPath(service, quotas=quotas)
+    app = create_app(service, quotas=quotas)
     assert (await call(app, "PUT", SEND, TEXT, user=ANN)).status == 201
-    assert (await via_fast_path(fast_path, ANN))[0] == 201
+    assert (await call(app, "PUT", SEND, TEXT, user=ANN))[0] == 201
     answer = await call(app, "PUT", SEND, TEXT, user=ANN)
     assert (answer.status, answer.headers["retry-after"]) == (429, "2")
-    status, headers = await via_fast_path(fast_path, ANN)
-    assert (status, b"retry-after: 2\r\n" in headers.lower()) == (429, True)
     assert len(service.commands) == 2
-    assert (await via_fast_path(fast_path, BOB))[0] == 201
-    assert (await via_fast_path(fast_path, ANN, "GET", "/v1/chats/9/messages", b""))[0] == 200
+    assert (await call(app, "PUT", SEND, TEXT, user=BOB))[0] == 201
+    assert (await call(app, "GET", "/v1/chats/9/messages", b""))[0] == 200
     autojump_clock.jump(2.0)
-    assert (await via_fast_path(fast_path, ANN))[0] == 201
+    assert (await call(app, "PUT", SEND, TEXT, user=ANN))[0] == 201
 
 
 async def test_each_message_of_a_batch_counts(autojump_clock):
     service = FakeService()
-    fast_path = FastPath(service, quotas=limited(3, 1.0))
+    app = create_app(service, quotas=limited(3, 1.0))
     body = b'{"messages":[%b]}' % b",".join([b'{"chat_id":"9","txn_id":"t","text":"a"}'] * 2)
-    assert (await via_fast_path(fast_path, ANN, "POST", "/v1/messages", body))[0] == 200
-    assert (await via_fast_path(fast_path, ANN, "POST", "/v1/messages", body))[0] == 429
+    assert (await call(app, "POST", "/v1/messages", body))[0] == 200
+    assert (await call(app, "POST", "/v1/messages", body))[0] == 429
     assert len(service.commands) == 2
-    assert (await via_fast_path(fast_path, ANN))[0] == 201
+    assert (await call(app, "PUT", SEND, TEXT, user=ANN))[0] == 201
 
 
 @pytest.mark.long
@@ -82,24 +79,22 @@ async def test_a_full_bucket_admits_a_whole_burst_at_any_time(autojump_clock):
     ("text", "requests"), [("hello @ann", 52), ("x" * 4000, 13), ("@a " * 50, 2)], ids=["short", "long", "mentions"]
 )
 @pytest.mark.parametrize("is_batch", [False, True])
-@pytest.mark.parametrize("is_fast", [False, True])
-async def test_long_texts_and_mentions_cost_more(text, requests, is_batch, is_fast, autojump_clock):
+async def test_long_texts_and_mentions_cost_more(text, requests, is_batch, autojump_clock):
     quotas = limited(52, 60.0)
-    app, fast_path = create_app(FakeService(), quotas=quotas), FastPath(FakeService(), quotas=quotas)
+    app = create_app(FakeService(), quotas=quotas)
     body = {"messages": [{"chat_id": "9", "txn_id": "t", "text": text}]} if is_batch else {"text": text}
     request = (*(("POST", "/v1/messages") if is_batch else ("PUT", SEND)), json.dumps(body).encode())
-    answers = [await (via_fast_path(fast_path, ANN, *request) if is_fast else call(app, *request)) for _ in range(53)]
+    answers = [await call(app, *request) for _ in range(53)]
     assert [answer[0] for answer in answers].index(429) == requests
 
 
-@pytest.mark.parametrize("is_fast", [False, True])
-async def test_a_large_page_delays_the_next_read(is_fast, autojump_clock):
+async def test_a_large_page_delays_the_next_read(autojump_clock):
     page = tuple(commands.Message(n, n, "text", 7, "t", "x" * 4000) for n in range(1, 11))
     service, quotas = FakeService(lambda _: commands.Messages(page, 10)), limited(0, 0.0, reads=(1, 0.01))
-    app, fast_path = create_app(service, quotas=quotas), FastPath(service, quotas=quotas)
+    app = create_app(service, quotas=quotas)
     request = "GET", "/v1/chats/9/messages", b""
     for _ in range(2):
-        assert (await (via_fast_path(fast_path, ANN, *request) if is_fast else call(app, *request)))[0] == 200
+        assert (await call(app, *request))[0] == 200
     assert trio.current_time() == pytest.approx(0.41, abs=0.02)  # 40 KiB at 100 units per second
 
 

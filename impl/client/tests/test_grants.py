@@ -81,7 +81,7 @@ async def test_webhook_posts_to_one_chat_and_reads_nothing_until_revoked():
             await ann.make_token("everywhere", scope="webhook")
 
 
-async def test_webhook_scope_holds_on_a_websocket_and_on_the_fast_path(virtual_clock):
+async def test_webhook_scope_holds_on_a_websocket_and_in_requests(virtual_clock):
     async with subscription_server() as (service, connect):
         other_chat = (await service.do(commands.CreateChat(service.ann, "c", "other"))).chat_id
         secret = "s" * 43

@@ -1,20 +1,19 @@
-"""HTTP routes for the web UI's static files."""
+"""Serves the web UI's static files."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Iterable
 from functools import cache
 from importlib.resources import files
 from typing import NamedTuple
 
-from starlette.requests import Request
-from starlette.responses import Response
-from starlette.routing import Route
-
+from impl.http.application import Response
 from impl.http.etags import etag_of, is_not_modified
 from impl.http.origins import DEFAULT_PORTS, split_url
 from impl.ui.web.emoji_table import emoji_module
+
+ASSET_PREFIX = "/page/"
 
 MEDIA_TYPES = {
     ".html": "text/html; charset=utf-8",
@@ -57,17 +56,27 @@ def assets() -> dict[str, Asset]:
     return found
 
 
-def routes(urls: Callable[[], Iterable[str]]) -> list[Route]:
-    """Return the routes for the web UI's page and assets. ``urls`` returns the node URLs it may connect to."""
+def exists(path: str) -> bool:
+    """Return whether a path is that of the web UI's page or of one of its assets."""
+    return path == "/" or (path.startswith(ASSET_PREFIX) and path.removeprefix(ASSET_PREFIX) in assets())
 
-    async def page(request: Request) -> Response:
-        policy = POLICY.format(urls=" ".join(sorted(set(filter(None, map(_source, urls()))))))
+
+def response(path: str, request_headers: Iterable[tuple[bytes, bytes]], urls: Iterable[str]) -> Response:
+    """Serve a path that ``exists``. The page may connect to the nodes with these URLs. Raises ``Problem`` (412)."""
+    headers = dict(HEADERS)
+    if path == "/":
+        policy = POLICY.format(urls=" ".join(sorted(set(filter(None, map(_source, urls))))))
+        headers["Content-Security-Policy"] = policy
         index = assets()["index.html"]
         # The ETag covers the policy, because browsers keep the cached policy after a 304.
-        tagged = index._replace(etag=etag_of(index.content + policy.encode()))
-        return _answer(request, tagged, {"Content-Security-Policy": policy})
+        asset = index._replace(etag=etag_of(index.content + policy.encode()))
+    else:
+        asset = assets()[path.removeprefix(ASSET_PREFIX)]
 
-    return [Route("/", page), *(Route(f"/page/{name}", _of(asset)) for name, asset in assets().items())]
+    headers["ETag"] = asset.etag.decode("ascii")
+    if is_not_modified(request_headers, asset.etag):
+        return Response(304, headers)
+    return Response(200, headers | {"Content-Type": asset.media_type}, asset.content)
 
 
 def _source(url: str) -> str:
@@ -82,17 +91,3 @@ def _source(url: str) -> str:
     for label in [] if ":" in split.hostname else split.hostname.split("."):
         labels = [*labels, label] if _LABEL.fullmatch(label) or (labels and not label) else ["*"]
     return f"{split.scheme}://{'.'.join(labels) or '*'}" + (f":{split.port}" if split.port else "")
-
-
-def _of(asset: Asset) -> Callable[[Request], Awaitable[Response]]:
-    async def answer(request: Request) -> Response:
-        return _answer(request, asset, {})
-
-    return answer
-
-
-def _answer(request: Request, asset: Asset, others: dict[str, str]) -> Response:
-    headers = {**HEADERS, **others, "ETag": asset.etag.decode("ascii")}
-    if is_not_modified(request.scope["headers"], asset.etag):
-        return Response(status_code=304, headers=headers)
-    return Response(asset.content, media_type=asset.media_type, headers=headers)

@@ -15,11 +15,11 @@ from harness.simulation.workloads.api.caller import event_of, run_actions
 from impl.api import costs, cross_site, error_mapping
 from impl.api.auth import password_strength
 from impl.api.auth.sessions import Authenticator, SessionService
+from impl.api.dispatcher import RequestDispatcher
 from impl.api.endpoints.accounts import AccountEndpoints
 from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.endpoints.exports import ExportEndpoints
-from impl.api.fast_path import FastPath
-from impl.api.quotas import Quota
+from impl.api.quotas import Quota, Turn
 from impl.api.rate_limiter import RateLimiter
 from impl.api.slack import mrkdwn
 from impl.api.websocket import WebSocket
@@ -66,14 +66,14 @@ HTTP_BUGS = {
     "quota: lost wake-up": (pressure.write_too_much, Quota.leave, ".wake(True)", ""),
     "quota: no debt": (pressure.read_too_much, RateLimiter.take, "on_credit or ", ""),
     "http-refusal: early Retry-After": (pressure.write_too_much, RateLimiter.problem, "math.ceil", "math.floor"),
-    "http-refusal: abandoned read": (pressure.read_too_much, FastPath._read, "head.has_ended()", "False"),
+    "http-refusal: abandoned read": (pressure.read_too_much, Turn.enter, "self.has_ended()", "False"),
     "http-refusal: other reason": (pressure.fail_at_each_step, error_mapping.problem_of, ": error.reason}", ": 'a'}"),
     "request-cost: free mentions": (pressure.write_too_much, costs.text_cost, " + mentions // 2", ""),
     "service-call: stale token": (routes.use_tokens, SessionService.execute, '== "stale"', "is None"),
     "service-call: open at first": (routes.read_lists, ChatEndpoints.create_chat, "private=private", ""),
     "service-call: private twice": (routes.read_lists, ChatEndpoints.create_chat, "as_of == 1", "True"),
     "service-call: cursor": (routes.change_chat, AccountEndpoints.forget_own_messages, "actor, 0", "actor, 1"),
-    "token-cache: no expiry": (pressure.read_too_much, Authenticator.cached, "trio.current_time()", "0"),
+    "token-cache: no expiry": (pressure.read_too_much, Authenticator.cached, "current_time()", "0"),
     "login-throttle: no reset": (logins.guess_at_account, RateLimiter.reset, ".pop(", ".get("),
     "invalid-request: username in a reset": (
         logins.choose_passwords,
@@ -88,8 +88,12 @@ HTTP_BUGS = {
         "- 20",
     ),
     "invalid-request: DNS rebinding": (variants.call_from_browsers, cross_site._check_origin, "not is_safe", "False"),
-    "equal-responses: header": (routes.vary_frequent_requests, FastPath.__call__, "_JSON +", "_JSON + b'a: b\\r\\n' +"),
-    "fast-path: never taken": (routes.vary_frequent_requests, FastPath.__call__, "headers.is_unusual", "True"),
+    "equal-responses: header": (
+        routes.vary_frequent_requests,
+        RequestDispatcher.respond,
+        "verdict.cors_lines",
+        "b'a: b\\r\\n' * summary.has_request_id",
+    ),
     "export: no retry": (pressure.interrupt_exports, ExportEndpoints._page, "= PAGE_RETRIES", "= 0"),
     "websocket: no pong": (frames.send_frames, WebSocket._take_frame, "Opcode.PING", "None"),
     "markdown: within a word": (markdown.parse_markdown, emphasis._opens, "starts_word and ", ""),

@@ -123,7 +123,7 @@ async def read_long_chat(caller: Caller) -> None:
 
 
 async def vary_frequent_requests(caller: Caller) -> None:
-    """Apply every variant to the requests for which a node may have a faster path, and to an export."""
+    """Apply every variant to the most frequent requests, and to an export."""
     random = caller.random
     members = (await caller.new_user(), await caller.new_user(logs_in=True))
     chat_id = await caller.new_chat(*members)
@@ -144,7 +144,7 @@ async def vary_frequent_requests(caller: Caller) -> None:
     for user, text in zip(members, TEXTS, strict=False):
         browsing = Draft(user, "GET", read, headers=(("Sec-Fetch-Site", "same-origin"), ("If-None-Match", '"a"')))
         for draft in (caller.message(user, chat_id, text), caller.batch(user, chat_id, [text] * 2), browsing):
-            await caller.send(draft.extended(is_plain=True))
+            await caller.send(draft)
 
     costly = ("a" * 1023, "a" * 1024, "@a " * random.randint(90, 400), "`@a` @b " + "a" * random.randint(100, 900))
     for text in (*TEXTS[2:], *costly):

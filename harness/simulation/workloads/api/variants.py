@@ -34,7 +34,7 @@ def _head_of(response: httpx2.Response) -> tuple[int, list[tuple[str, str]]]:
 
 
 def _spellings(caller: Caller, draft: Draft) -> Iterator[Draft]:
-    """Yield requests that mean the same as ``draft``. Most are unusual enough to take another path through a node."""
+    """Yield requests that mean the same as ``draft``."""
     yield draft.with_headers(("Accept", "*/*"), ("Accept", "application/json"), (REQUEST_ID_HEADER, "r" * 128))
     yield draft.with_headers((REQUEST_ID_HEADER, caller.new_name()), ("Range", "bytes=0-1"))
     yield draft.with_headers((REQUEST_ID_HEADER, caller.random.choice(("r" * 129, "two words"))))

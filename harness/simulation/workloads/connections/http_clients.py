@@ -28,7 +28,6 @@ from harness.simulation.workloads.connections.http_site import (
 )
 from harness.simulation.workloads.connections.testbed import PROMPT_S, Suite, host_of
 from harness.simulation.workloads.connections.wire import Wire, dial
-from impl.http.connection import FAST_PATH_BODY_TIMEOUT_S
 from impl.http.connection_limiter import SLOT_TIMEOUT_S
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.server import SWEEP_PAUSE_S, AddressInUse, CannotListen
@@ -134,7 +133,7 @@ async def _send_malformed(site: Site, *, data: bytes, status: int) -> None:
 
 
 async def _send_slowly(site: Site, *, is_late: bool) -> None:
-    """Wait for 100 Continue, and for about as long as the fast path does. The second body is malformed."""
+    """Wait for 100 Continue, and then pause. The second body is malformed."""
     site.bed.note("a client is slow to send its bodies")
     wire = await site.connect()
     expect = b"Expect: 100-continue\r\n"
@@ -143,7 +142,7 @@ async def _send_slowly(site: Site, *, is_late: bool) -> None:
         head, separator, body = request.data.partition(b"\r\n\r\n")
         wire.send(head + separator)
         await _expect_answered(site, wire, [Request(b"", Response(100, b""))])
-        await trio.sleep(site.bed.around(FAST_PATH_BODY_TIMEOUT_S, is_longer=is_late))
+        await trio.sleep(site.bed.around(LIMITS.send_timeout_s, is_longer=is_late))
         wire.send(body)
         await _expect_answered(site, wire, [request], ends=request is malformed)
 

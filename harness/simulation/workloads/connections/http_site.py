@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 import zlib
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import trio
 
@@ -13,6 +13,7 @@ from harness.simulation.cluster.tls import AUTHORITY, client_context, use_fixed_
 from harness.simulation.runtime.certificates import Certificate
 from harness.simulation.workloads.connections.testbed import PROMPT_S, Bed, InjectedFailure, Program, host_of
 from harness.simulation.workloads.connections.wire import Wire, dial
+from impl.http.application import Application, ASGIApp, Channel, Receive, Scope, Send
 from impl.http.asgi import HANDOVER
 from impl.http.counters import HttpCounters
 from impl.http.https import Https
@@ -21,9 +22,6 @@ from impl.http.responses import CompleteResponse
 from impl.http.server import serve
 from impl.runtime.limits import Limits
 from impl.transport.tls.certificates import CertificateFiles
-
-if TYPE_CHECKING:
-    from starlette.types import Receive, Scope, Send
 
 ADDRESS = (host_of(1), 8000)
 NAME = "site.invalid"
@@ -83,7 +81,7 @@ async def _fail_in_stream(*_: object) -> None:
     raise InjectedFailure
 
 
-class Site:
+class Site(Application):
     """A server and its clients. The path of a request says how the application treats it."""
 
     def __init__(self, bed: Bed, tls_version: ssl.TLSVersion | None) -> None:
@@ -110,30 +108,35 @@ class Site:
         self.shutdown = trio.Event()
         run = partial(
             serve,
-            self._application,
+            self,
             f"{ADDRESS[0]}:{ADDRESS[1]}",
             shutdown=self.shutdown,
             limits=LIMITS,
             open_files=2**20,
             counters=self.counters,
-            fast_path=self._fast_path,
             https=self.https,
             proxies=[PROXY],
             wall_clock_s=self.bed.clock.current_time,
         )
         self.program.start(run)
 
-    async def _fast_path(self, head: Head, body: bytes) -> CompleteResponse | None:
-        if head.target.startswith(b"/fast-error?"):
+    async def respond(self, head: Head, channel: Channel) -> CompleteResponse | ASGIApp:
+        if head.path == "/fast-error":
             raise InjectedFailure
-        if not head.target.startswith(b"/fast?"):
-            return None
+        if head.path != "/fast":
+            return self._application
+
+        body = channel.content or b""
+        has_more = channel.content is None
+        while has_more:
+            piece, has_more = await channel.receive_body()
+            body += piece
         self.executed.append(receipt(head.target, body))
         return CompleteResponse(200, b"", self.executed[-1])
 
     async def _application(self, scope: Scope, receive: Receive, send: Send) -> None:
         path = scope["path"]
-        if path in ("/error", "/fast-error"):
+        if path == "/error":
             raise InjectedFailure
 
         body = b""

@@ -1,4 +1,4 @@
-"""The middleware: common response headers, including for concurrent requests."""
+"""The common response headers, including for concurrent requests."""
 
 import pytest
 import trio
@@ -6,7 +6,7 @@ from msgspec import structs
 from structlog.testing import capture_logs
 
 from impl.api.app import create_app
-from impl.api.middleware import ApiMiddleware
+from impl.api.common_headers import CommonHeaders
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster, FakeService, default_reply
 from impl.node.service import NotDone, OutcomeUnknown
@@ -50,22 +50,9 @@ async def test_no_failure_may_be_stored(error):
     assert (answer.headers["cache-control"], answer.headers["vary"]) == ("no-store", "Authorization, Telegraft-User")
 
 
-async def test_endpoint_can_override_the_cache_headers():
-    async def cacheable(scope, receive, send):
-        headers = [(b"Cache-Control", b"max-age=60"), (b"vary", b"accept")]
-        await send({"type": "http.response.start", "status": 200, "headers": headers})
-
-    sent = []
-
-    async def receive():
-        return {"type": "http.disconnect"}
-
-    async def send(message):
-        sent.append(message)
-
-    edge = ApiMiddleware(cacheable, service=FakeService(), make_id=lambda: "r")
-    await edge({"type": "http", "method": "GET", "path": "/", "headers": []}, receive, send)
-    stated = [(name, value) for name, value in sent[0]["headers"] if name.lower() in (b"cache-control", b"vary")]
+def test_endpoint_can_override_the_cache_headers():
+    headers = CommonHeaders(FakeService()).extend([(b"Cache-Control", b"max-age=60"), (b"vary", b"accept")], b"r")
+    stated = [(name, value) for name, value in headers if name.lower() in (b"cache-control", b"vary")]
     assert stated == [(b"Cache-Control", b"max-age=60"), (b"vary", b"accept")]
 
 

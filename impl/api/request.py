@@ -1,0 +1,57 @@
+"""A request as the parameters of an operation read it (``impl.api.parameters``)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from impl.api.auth.loopback_guard import is_forwarded
+from impl.api.cross_site import site_headers
+from impl.api.quotas import quota_key
+from impl.api.schemas import parse_id
+from impl.http.etags import IF_MATCH, IF_NONE_MATCH
+from impl.http.header_formats import REQUEST_ID_HEADER, USER_HEADER
+
+if TYPE_CHECKING:
+    from impl.api.auth.sessions import Caller
+    from impl.http.application import Channel
+    from impl.http.parser import Head
+
+_USER = USER_HEADER.lower().encode("ascii")
+_REQUEST_ID = REQUEST_ID_HEADER.lower().encode("ascii")
+
+
+class HeaderSummary:
+    """What every request needs to know of its headers. All requests with the same ``Fields`` share it, so it depends
+    neither on the node's state nor on the values of ``impl.http.parser.PER_REQUEST_HEADERS``."""
+
+    __slots__ = ("authorization", "user_id", "quota_key", "site", "is_forwarded", "has_conditions", "has_request_id")
+
+    def __init__(self, headers: Sequence[tuple[bytes, bytes]]) -> None:
+        names = dict(headers).keys()
+        self.is_forwarded = is_forwarded(names)
+        self.has_conditions = IF_MATCH in names or IF_NONE_MATCH in names
+        self.has_request_id = _REQUEST_ID in names
+        self.site = site_headers(headers)
+        self.authorization = [value for name, value in headers if name == b"authorization"]
+
+        users = [value for name, value in headers if name == _USER]
+        self.user_id = parse_id(users[0].decode("latin-1")) if len(users) == 1 else None
+        """The user that the request names, if it has exactly one valid ``Telegraft-User``."""
+        self.quota_key = None if self.user_id is None else quota_key(self.user_id, has_token=False)
+
+
+class Request(msgspec.Struct):
+    """An authenticated request for an operation."""
+
+    head: Head
+    channel: Channel
+    summary: HeaderSummary
+    caller: Caller | None  # of its token
+    segments: list[str]  # of the decoded path
+    positions: Mapping[str, int]  # of the path's parameters among the segments
+    query: Mapping[str, str]
+    proxies: frozenset[str]  # whose ``X-Forwarded-For`` is trusted
+    make_id: Callable[[], str]  # generates a transaction id
