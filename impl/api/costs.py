@@ -27,7 +27,7 @@ class Cost(NamedTuple):
 
     is_write: bool  # which of the caller's two quotas it uses
     units: int  # counted against the rate limit
-    weight: int = 8  # counted as work in flight; routing and validation alone are worth this much
+    weight: int = 8  # counted as work in flight
     per_session: bool = False  # each login has a quota of its own, which a stolen token cannot exhaust
     per_kib: int = 1  # units for each ``BYTES_PER_UNIT`` of a read's response
 
@@ -36,6 +36,7 @@ FREE = Cost(False, 0)
 """For health checks, which must never be rejected."""
 
 WRITE = Cost(True, 1)
+MESSAGE = Cost(True, 1, 1)  # also a read marker
 WEBHOOK = Cost(True, 20, 32)  # translating its body costs more than the write
 JOB = Cost(True, 20, 32)  # its first step
 REVOCATION = Cost(True, 40, 32, per_session=True)

@@ -189,7 +189,7 @@ class Quota:
 
 
 class Quotas:
-    """The quotas of one node, shared by the application, the fast path and WebSockets."""
+    """The quotas of one node, shared by requests and WebSockets."""
 
     def __init__(self, writes_per_s: int = 0, limits: Limits = DEFAULT_LIMITS) -> None:
         """Create the write and read quotas for a limit of ``writes_per_s`` per user, where 0 means unlimited.
@@ -221,6 +221,8 @@ def _limiter(per_s: float, burst_s: float, kind: Kind) -> RateLimiter:
 class Turn:
     """An async context manager that admits one request, or one step of it. Entering raises as ``Quota.enter`` does."""
 
+    __slots__ = ("client", "has_ended", "units", "waited_s", "_quotas", "_quota", "_weight", "_timeout_s")
+
     def __init__(
         self,
         quotas: Quotas,
@@ -237,31 +239,36 @@ class Turn:
         """
         self.client = client
         self.has_ended = has_ended
-        self._is_write = cost.is_write
-        self.units = max(cost.units, units)
+        self.units = units if units > cost.units else cost.units
         self.waited_s = 0.0
-
+        self._quotas = quotas
         self._quota = quotas.writes if cost.is_write else quotas.reads
-        self._max_weight = quotas.max_entry_cost  # a request has one log entry in flight at a time
-        self._weight = 0  # a free request needs no turn
-        if cost.units:
-            self._weight = min(max(cost.weight, units), self._max_weight)
-        self._timeout_s = timeout_s or quotas.wait_s
+        self._timeout_s = timeout_s
 
-    async def __aenter__(self) -> Self:
+        weight = units if units > cost.weight else cost.weight
+        if weight > quotas.max_entry_cost:  # a request has one log entry in flight at a time
+            weight = quotas.max_entry_cost
+        self._weight = weight if cost.units else 0  # a free request needs no turn
+
+    def try_enter(self) -> bool:
+        """Admit the request if it need not wait, and return whether it was admitted. Then call ``release``."""
+        return not self._weight or self._quota.try_enter(self.client, self.units, self._weight)
+
+    async def enter(self) -> None:
         """Wait until the quota admits the request. Raises ``NotDone`` for a read whose client has given up."""
-        if not self._weight or self._quota.try_enter(self.client, self.units, self._weight):
-            return self
-
-        self.waited_s = await self._quota.enter(self.client, self.units, self._weight, self._timeout_s)
-        is_abandoned_read = self.waited_s >= LONG_WAIT_S and not self._is_write and self.has_ended()
+        timeout_s = self._timeout_s or self._quotas.wait_s
+        self.waited_s = await self._quota.enter(self.client, self.units, self._weight, timeout_s)
+        is_abandoned_read = self.waited_s >= LONG_WAIT_S and self._quota is self._quotas.reads and self.has_ended()
         if is_abandoned_read:
             raise self._quota.abandon(self.client, self.units, self._weight)
+
+    async def __aenter__(self) -> Self:
+        if not self.try_enter():
+            await self.enter()
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        if self._weight:
-            self._quota.leave(self.client, self._weight)
+        self.release()
 
     def charge(self, units: int) -> None:
         """Charge more units to the client's rate limit, or refund them if negative. A free request stays free."""
@@ -272,12 +279,13 @@ class Turn:
     def raise_to(self, units: int) -> None:
         """Increase the request's cost and weight to ``units``, once its real cost is known. Neither is ever lowered."""
         self.charge(max(units - self.units, 0))
-        weight = min(units, self._max_weight)
+        weight = min(units, self._quotas.max_entry_cost)
         if 0 < self._weight < weight:
             self._quota.leave(self.client, self._weight - weight)  # a negative weight adds to the work in flight
             self._weight = weight
 
     def release(self) -> None:
-        """Stop counting the request as in flight, before it begins a long wait or has each step admitted separately."""
-        self._quota.leave(self.client, self._weight)
+        """Stop counting the request as in flight: at its end, before a long wait, or to admit each step separately."""
+        if self._weight:
+            self._quota.leave(self.client, self._weight)
         self._weight = 0

@@ -39,7 +39,8 @@ def leadership_of(service: ChatService) -> Callable[[], Leadership]:
 
     def in_status() -> Leadership:
         status = service.status()
-        return Leadership(status.node_id, status.term, status.leader_id, status.leader_url)
+        urls = (status.url, status.leader_url, *status.peers.values())
+        return Leadership(status.node_id, status.term, status.leader_id, status.leader_url, urls)
 
     method: Callable[[], Leadership] = getattr(service, "leadership", in_status)
     return method

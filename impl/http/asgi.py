@@ -1,4 +1,4 @@
-"""Adapt HTTP connections to an ASGI application.
+"""Run an ASGI application, such as a streamed response, on an HTTP connection.
 
 The application runs in the connection's task. ``send`` writes each piece of the response immediately, the first
 together with the head. For a long-lived stream, the application can return early and leave the rest to a callback
@@ -9,20 +9,18 @@ only writes need not poll ``receive``.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import unquote
 
 import structlog
 import trio
 
-from impl.http.connection import SWITCHING, Connection, RequestHandler
-from impl.http.parser import Body, Head, Malformed, is_text
+from impl.http.application import ASGIApp, Disconnected, Message
+from impl.http.connection import SWITCHING, Connection
+from impl.http.parser import Head, Malformed, is_text
 from impl.http.redaction import redacted_target
 from impl.http.responses import CHUNKED_LINE, LAST_CHUNK, WITHOUT_BODY, chunk, header_lines, internal_error, length_line
 from impl.http.stream import ClientStream
-
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 log = structlog.get_logger("telegraft.http")
 
@@ -30,10 +28,6 @@ DISCONNECT: Message = {"type": "http.disconnect"}
 
 HANDOVER = "telegraft.handover"
 """The name of the ASGI extension for ``Handover``."""
-
-HAS_ENDED = "telegraft.has_ended"
-"""The name of the ASGI extension that provides ``ClientStream.has_ended``, which unlike ``receive`` reads nothing."""
-
 
 StreamHandler = Callable[[ClientStream, bytes], Awaitable[None]]
 """A callback that takes the client stream and the response head, which it must send first. If the head has
@@ -53,13 +47,8 @@ class Handover:
         return self._connection.convert_to_stream()
 
 
-def asgi_handler(app: ASGIApp) -> RequestHandler:
-    """Return a request handler that calls ``app``."""
-
-    async def respond(connection: Connection, head: Head, body: Body) -> None:
-        await AsgiCall(connection, head, body).run(app)
-
-    return respond
+def run_asgi(connection: Connection, head: Head, app: ASGIApp) -> Awaitable[None]:
+    return AsgiCall(connection, head).run(app)
 
 
 class InvalidResponse(Exception):
@@ -69,10 +58,9 @@ class InvalidResponse(Exception):
 class AsgiCall:
     """Runs the ASGI application for one request, and implements its ``receive`` and ``send`` callbacks."""
 
-    def __init__(self, connection: Connection, head: Head, body: Body) -> None:
+    def __init__(self, connection: Connection, head: Head) -> None:
         self._connection = connection
         self._head = head
-        self._body = body
         self._body_taken = False
         self._malformed = False  # whether the request body is malformed
         self._is_disconnected = False
@@ -109,7 +97,6 @@ class AsgiCall:
         await self._connection.send_response(self._head, internal_error())
 
     def _scope(self) -> dict[str, Any]:
-        path, _, query = self._head.target.partition(b"?")
         client, server = self._connection.stream.addresses
         return {
             "type": "http",
@@ -117,33 +104,29 @@ class AsgiCall:
             "http_version": f"1.{self._head.minor_version}",
             "method": self._head.method,
             "scheme": self._connection.stream.scheme,
-            "path": unquote(path.decode("ascii")),
-            "raw_path": path,
-            "query_string": query,
+            "path": unquote(self._head.path),
+            "raw_path": self._head.path.encode("ascii"),
+            "query_string": self._head.query.encode("ascii"),
             "root_path": "",
-            "headers": list(self._head.fields.headers),
+            "headers": self._head.headers,
             "client": client,
             "server": server,
-            "extensions": {HANDOVER: self._handover, HAS_ENDED: self._connection.stream.has_ended},
+            "extensions": {HANDOVER: self._handover},
         }
 
     async def _receive(self) -> Message:
         """Implement ASGI ``receive``: return the request body (in pieces if large), then wait for a disconnect."""
         try:
             if not self._body_taken:
-                await self._connection.read_body(self._body)
-                self._body_taken = self._body.is_complete
-                return {
-                    "type": "http.request",
-                    "body": self._body.take(),
-                    "more_body": not self._body.is_complete,
-                }
+                piece, has_more = await self._connection.receive_body()
+                self._body_taken = not has_more
+                return {"type": "http.request", "body": piece, "more_body": has_more}
             if not self._is_done:
                 await self._connection.wait_for_disconnect()
                 self._is_disconnected = True
         except Malformed:
             self._malformed = True
-        except trio.BrokenResourceError:
+        except Disconnected:
             self._is_disconnected = True
         return DISCONNECT
 
@@ -199,7 +182,7 @@ class AsgiCall:
 
         framed = self._framed(piece, more)
         self._has_begun = True
-        await self._connection.stream.send(self._connection.begin_response(self._head, status, head) + framed)
+        await self._connection.stream.send(self._connection.begin_response(self._head, status, head, framed))
 
     def _framed(self, piece: bytes, more: bool) -> bytes:
         """Return a piece of the response body in its transfer encoding. Raises ``InvalidResponse``."""
@@ -212,27 +195,3 @@ class AsgiCall:
             if self._bytes_left < 0 or (self._bytes_left and not more):
                 raise InvalidResponse("the body length does not match Content-Length")
         return piece
-
-
-class LazyApplication:
-    """An ASGI application that is built in a thread while the node already serves; requests wait for ``build``.
-
-    Starlette, the schemas and the metrics library are a fifth of a node's imports, and the fast path needs none of
-    them.
-    """
-
-    def __init__(self, make: Callable[[], ASGIApp]) -> None:
-        self._make = make
-        self._app: ASGIApp | None = None
-        self._is_built = trio.Event()
-
-    async def build(self, in_thread: Callable[[Callable[[], ASGIApp]], Awaitable[ASGIApp]]) -> None:
-        """Build the application by passing ``make`` to ``in_thread``. Its exceptions propagate."""
-        self._app = await in_thread(self._make)
-        self._is_built.set()
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if self._app is None:  # a needless wait would move every request into one unbounded batch of trio's
-            await self._is_built.wait()
-        assert self._app is not None
-        await self._app(scope, receive, send)

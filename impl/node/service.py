@@ -120,6 +120,7 @@ class Leadership(NamedTuple):
     term: int
     leader_id: int  # 0 if unknown
     leader_url: str  # the leader's HTTP address; empty if unknown
+    urls: tuple[str, ...] = ()  # the HTTP addresses of this node and of the members
 
 
 class MemberHealth(msgspec.Struct, frozen=True):

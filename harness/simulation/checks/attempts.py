@@ -321,7 +321,7 @@ class AttemptChecker:
         sock = attempt.socket
         process = self._cluster.machines[attempt.node_id].process
         is_connection_idle = sock is not None and _is_quiet(sock) and _is_quiet(sock.peer)
-        if is_connection_idle and process and process.has_application:
+        if is_connection_idle and process and process.is_serving:
             waited_s += POLL_S
         else:
             waited_s = 0.0

@@ -25,9 +25,6 @@ from impl.runtime.limits import Limits
 
 STEPS_PER_SAMPLE = 16
 
-MAX_FAST_PATH_WEIGHT = 65
-"""The weight of the largest page, which is more than that of any message."""
-
 QUOTA_PROBLEM = re.compile(rb"too-many-(writes|requests)")
 
 MAX_RESENDS_PER_S = 500
@@ -102,7 +99,7 @@ def _server_sizes(server: NodeServer, limits: Limits) -> Iterable[Size]:
     yield "cached tokens", server.authenticator.cached_tokens, limits.token_cache_size
 
     # The last request to be admitted may exceed the limit.
-    excess = max(server.quotas.max_entry_cost, MAX_FAST_PATH_WEIGHT) - 1
+    excess = server.quotas.max_entry_cost - 1
     for quota in (server.quotas.writes, server.quotas.reads):
         if math.isfinite(quota.max_in_flight):
             yield "cost in flight", quota.statistics().greatest_in_flight, int(quota.max_in_flight) + excess

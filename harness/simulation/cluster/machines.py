@@ -81,8 +81,8 @@ class NodeProcess(Process):
         """Its view of the machine's disk."""
         self.server: NodeServer | None = None
         """None until the data directory is recovered."""
-        self.has_application = False
-        """Whether all routes are built. Requests for them wait until then."""
+        self.is_serving = False
+        """Whether both of its ports have begun to listen."""
         self.nursery: trio.Nursery | None = None
         """That of the node's own tasks, while its driver runs and is checked."""
         self.signals = SimulatedSignals()
@@ -280,8 +280,7 @@ class Machine:
 
         async with trio.open_nursery() as nursery:
             await nursery.start(server.run)
-            await server.build_application()
-            process.has_application = True
+            process.is_serving = True
 
     def terminate(self) -> None:
         """Send SIGTERM, on which a node shuts down gracefully. A process that has no handler for it dies."""

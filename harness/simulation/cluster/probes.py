@@ -264,7 +264,7 @@ def all_probes() -> Sequence[tuple[Probe, list[Operation]]]:
     for operation in OPERATIONS:
         for probe in _probes_of(operation):
             # Parameters are validated by common code, so operations can share those probes. Bodies are specific to
-            # an operation, and reads have their own validation in the fast path.
+            # an operation, and the parameters of a page also decide its weight.
             is_shared = probe.where != "body" and operation.endpoint != "read"
             key = repr(probe)  # the probe itself may contain an unhashable value
             if not is_shared:

@@ -7,8 +7,6 @@ from functools import partial
 from typing import Annotated, TypeVar
 
 import trio
-from starlette.responses import Response
-from starlette.types import Receive, Scope, Send
 
 from impl.api import costs, error_mapping, schemas
 from impl.api.auth.sessions import session_id_of
@@ -35,6 +33,7 @@ from impl.chat.commands import CatchUp, ListMembers, Missed, Rejected, Reply
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
 from impl.http import problems
+from impl.http.application import Receive, Response, Scope, Send
 from impl.http.asgi import HANDOVER, StreamHandler
 from impl.http.header_formats import ID_MAX
 from impl.http.problems import Problem
@@ -201,8 +200,7 @@ class _Stream(Response):
     """A response that sends its headers, then hands the connection to ``run``, which must close the subscriber."""
 
     def __init__(self, subscriber: Subscriber, run: StreamHandler, status: int, headers: Mapping[str, str]) -> None:
-        super().__init__(status_code=status, headers=headers)
-        del self.headers["content-length"]
+        super().__init__(status, headers)
         self._subscriber = subscriber
         self._run = run
 
@@ -217,7 +215,7 @@ class _Stream(Response):
             refusal = "This server does not support streams" if handover is None else handover.prepare()
             if refusal:
                 raise NotDone(reasons.OVERLOADED, f"{refusal}: use GET /v1/sync, or try another node")
-            await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
+            await self.start(send)
         except BaseException:
             self._subscriber.close()  # ``run`` will not be called
             raise

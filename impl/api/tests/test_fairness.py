@@ -10,11 +10,10 @@ from trio.testing import wait_all_tasks_blocked
 from harness.chat.workloads.websocket_client import Socket
 from impl.api.app import create_app
 from impl.api.costs import BACKUP, CATCH_UP_STEP, JOB_STEP, READ, text_cost
-from impl.api.fast_path import FastPath
 from impl.api.quotas import LONG_WAIT_S, REJECTION_PAUSE_S, Quotas
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService, default_reply
-from impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited, via_fast_path
+from impl.api.tests.limited_api import ANN, BOB, SEND, TEXT, limited
 from impl.api.tests.subscription_server import Events, heard, subscription_server
 from impl.chat.commands import Done, DoneInPart
 from impl.http.tests.memory_net import PlainClient, request_bytes
@@ -57,13 +56,12 @@ class Log(FakeService):
     ],
     ids=["sends", "mentions", "batches", "batches of mentions", "pages"],
 )
-@pytest.mark.parametrize("is_fast", [False, True])
-async def test_few_of_a_users_requests_are_ahead_of_another_users(request_, most, is_fast, autojump_clock):
+async def test_few_of_a_users_requests_are_ahead_of_another_users(request_, most, autojump_clock):
     service, quotas, statuses = Log(), Quotas(RATE), []
-    app, fast_path = create_app(service, quotas=quotas), FastPath(service, quotas=quotas)
+    app = create_app(service, quotas=quotas)
 
     async def ask(user):
-        answer = await (via_fast_path(fast_path, user, *request_) if is_fast else call(app, *request_, user=user))
+        answer = await call(app, *request_, user=user)
         statuses.append(answer[0])
 
     autojump_clock.autojump_threshold = float("inf")
@@ -102,16 +100,16 @@ async def test_the_wait_for_a_turn_counts_toward_the_timeout(autojump_clock):
     service = FakeService(takes_s=1.0)
     quotas = Quotas(RATE, replace(LIMITS, max_cost_in_flight=1))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(via_fast_path, FastPath(service, quotas=quotas), ANN)
+        nursery.start_soon(call, create_app(service, quotas=quotas), "PUT", SEND, TEXT)
         nursery.start_soon(call, create_app(service, quotas=quotas), "PUT", SEND, TEXT)
     assert service.timeouts_s == [4.0, 3.0]
 
 
 async def test_rejections_are_paced_and_their_bodies_are_not_parsed(autojump_clock):
-    fast_path, statuses = FastPath(Log(), quotas=limited(0, 1.0)), []
+    app, statuses = create_app(Log(), quotas=limited(0, 1.0)), []
 
     async def ask():
-        statuses.append((await via_fast_path(fast_path, ANN, "POST", "/v1/messages", batch(100)[:-1]))[0])
+        statuses.append((await call(app, "POST", "/v1/messages", batch(100)[:-1]))[0])
 
     async with trio.open_nursery() as nursery:
         for _ in range(20):

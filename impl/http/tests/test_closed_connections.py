@@ -8,8 +8,9 @@ from trio.testing import wait_all_tasks_blocked
 
 from impl.http.https import Https
 from impl.http.responses import CompleteResponse
+from impl.http.tests.applications import Responding
 from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.real_sockets import connect, flood, serve
+from impl.http.tests.real_sockets import connect, serve
 from impl.http.tests.tls import encrypted
 from impl.runtime.limits import Limits
 from impl.transport.tls.tests.authority import files
@@ -25,9 +26,7 @@ class SlowServer:
 
     async def start(self, nursery, **options):
         limits = Limits(address_connections_max=1)
-        return await nursery.start(
-            partial(serve, flood, "127.0.0.1:0", fast_path=self._respond, limits=limits, **options)
-        )
+        return await nursery.start(partial(serve, Responding(self._respond), "127.0.0.1:0", limits=limits, **options))
 
     async def _respond(self, head, body):
         if head.method == "PUT":

@@ -1,4 +1,4 @@
-"""One in-memory connection: the fast path, request bodies, streaming and invalid responses."""
+"""One in-memory connection: complete responses, request bodies, streaming and invalid responses."""
 
 from contextlib import asynccontextmanager
 from itertools import pairwise
@@ -9,12 +9,12 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from impl.http.connection import FAST_PATH_BODY_TIMEOUT_S
 from impl.http.counters import HttpCounters
 from impl.http.limits import BATCH_MAX_BYTES, BODY_DRAIN_MAX_BYTES
 from impl.http.responses import CompleteResponse
 from impl.http.server import serve_on
 from impl.http.stream import LINGER_TIMEOUT_S, READ_BYTES
+from impl.http.tests.applications import Responding
 from impl.http.tests.assertions import assert_only_get_has_a_body
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 from impl.runtime.limits import Limits
@@ -40,21 +40,22 @@ async def echo(scope, receive, send):
     await send({"type": "http.response.body", "body": body})
 
 
-# --- the fast path -----------------------------------------------------------------------------------------------
+# --- complete responses ------------------------------------------------------------------------------------------
 
 
-async def fast_path(head, body):
-    """Answers what it is asked, and leaves the rest to the application."""
-    if head.target == b"/slow-way":
-        return None
+async def complete(head, body):
     if head.target == b"/bug":
         raise RuntimeError("a bug")
     return CompleteResponse(201, b"X-Quick: %b\r\n" % dict(head.fields.headers)[b"host"], head.method.encode() + body)
 
 
-async def test_the_fast_path_comes_before_the_application(autojump_clock):
+def mixed(asgi):
+    return Responding(complete, ["/", "/bug"], asgi)
+
+
+async def test_complete_and_streamed_responses_alternate_on_one_connection(autojump_clock):
     counters = HttpCounters()
-    async with serving(echo, fast_path=fast_path, counters=counters) as connect:
+    async with serving(mixed(echo), counters=counters) as connect:
         client = connect()
         answer = await client.ask(request_bytes("PUT", "/", b"hello"))
         assert (answer.status, answer.headers["x-quick"], answer.body) == (201, "test", b"PUThello")
@@ -68,24 +69,21 @@ async def test_the_fast_path_comes_before_the_application(autojump_clock):
     assert counters.statistics().responses == {201: 2, 200: 1, 500: 1}
 
 
-@pytest.mark.parametrize(
-    ("pause_s", "expected"), [(FAST_PATH_BODY_TIMEOUT_S / 2, b"PUThello"), (FAST_PATH_BODY_TIMEOUT_S * 2, b"PUT hello")]
-)
-async def test_the_fast_path_waits_a_moment_for_a_body(pause_s, expected, autojump_clock):
+async def test_a_body_that_arrives_late_is_awaited(autojump_clock):
     whole = request_bytes("PUT", "/", b"hello")
-    async with serving(echo, fast_path=fast_path) as connect:
+    async with serving(mixed(echo)) as connect:
         client = connect()
         await client.stream.send_all(whole[:-3])
-        await trio.sleep(pause_s)
-        assert (await client.ask(whole[-3:])).body == expected
+        await trio.sleep(2)
+        assert (await client.ask(whole[-3:])).body == b"PUThello"
 
 
-async def test_oversized_body_bypasses_the_fast_path(autojump_clock):
-    async with serving(echo, fast_path=fast_path) as connect:
+async def test_a_body_larger_than_the_buffer_arrives_complete(autojump_clock):
+    async with serving(mixed(echo)) as connect:
         for coding in ({}, {"Transfer_Encoding": "chunked"}):
             body = b"x" * (BATCH_MAX_BYTES + 1)
             sent = b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body) if coding else body
-            assert (await connect().ask(request_bytes("PUT", "/", sent, **coding))).body == b"PUT " + body
+            assert (await connect().ask(request_bytes("PUT", "/", sent, **coding))).body == b"PUT" + body
 
 
 # --- requests and their bodies -----------------------------------------------------------------------------------
@@ -100,8 +98,8 @@ async def test_pipelined_requests_are_answered_in_order(autojump_clock):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("options", [{}, {"fast_path": fast_path}], ids=["application", "fast path"])
-async def test_each_connection_gets_its_own_answers_however_its_requests_are_cut(options, autojump_clock):
+@pytest.mark.parametrize("is_mixed", [False, True])
+async def test_each_connection_gets_its_own_answers_however_its_requests_are_cut(is_mixed, autojump_clock):
     async def slow_echo(scope, receive, send):
         await trio.sleep(0.01)
         await echo(scope, receive, send)
@@ -127,7 +125,7 @@ async def test_each_connection_gets_its_own_answers_however_its_requests_are_cut
             await stream.send_all(piece)
             await trio.sleep(0.02)
 
-    async with serving(slow_echo, **options) as connect, trio.open_nursery() as nursery:
+    async with serving(mixed(slow_echo) if is_mixed else slow_echo) as connect, trio.open_nursery() as nursery:
         for seed in range(20):
             nursery.start_soon(talk, connect(), Random(seed))
 
@@ -170,8 +168,8 @@ async def test_a_large_body_reaches_an_application_complete(autojump_clock):
 
     body = bytes(range(256)) * 3 * 2048
     assert len(body) > BATCH_MAX_BYTES
-    for options in ({}, {"fast_path": fast_path}):
-        async with serving(reading, **options) as connect:
+    for app in (reading, Responding(complete, ["/other"], reading)):
+        async with serving(app) as connect:
             client = connect()
             for repeated in (1, 2):
                 assert (await client.ask(request_bytes("PUT", "/", body * repeated))).body == body * repeated
@@ -234,8 +232,8 @@ async def test_each_answer_has_the_date_of_its_second(autojump_clock):
 
 
 async def test_a_response_to_head_has_no_body(autojump_clock):
-    for options in ({}, {"fast_path": fast_path}):
-        async with serving(echo, **options) as connect:
+    for app in (echo, mixed(echo)):
+        async with serving(app) as connect:
             stream = connect().stream
             await stream.send_all(request_bytes("HEAD", "/"))
             answer = bytes(await stream.receive_some())

@@ -5,9 +5,8 @@ import json
 import pytest
 
 from impl.api.app import create_app
-from impl.api.fast_path import FastPath
 from impl.api.openapi import OPERATIONS, PATH
-from impl.api.tests.asgi import call, head_of
+from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService
 from impl.api.tests.in_memory_service import InMemoryService
 
@@ -32,7 +31,6 @@ class Cluster:
     def __init__(self):
         service = InMemoryService()
         self._app = create_app(service)
-        self._quick = FastPath(service)
         self.named = {}
 
     async def found(self):
@@ -51,14 +49,9 @@ class Cluster:
         return await call(self._app, method, path, content, user=self.named.get(by), headers=headers)
 
     async def polled(self, path, etag=""):
-        """Status, tag and body, from the application and the fast path alike."""
+        """Status, tag and body."""
         path = path.format(**self.named)
         answer = await self.ask("GET", path, headers={"If-None-Match": etag} if etag else None)
-        headers = [(b"telegraft-user", self.named["ann"].encode()), (b"if-none-match", etag.encode())]
-        fast_path = await self._quick(head_of("GET", path.encode(), headers), b"")
-        if fast_path is not None:
-            assert (fast_path.status, fast_path.body) == (answer.status, answer.body)
-            assert f"etag: {answer.headers['etag']}\r\n".encode() in fast_path.headers
         return answer.status, answer.headers["etag"], answer.body
 
 

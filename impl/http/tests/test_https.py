@@ -15,6 +15,7 @@ from impl.http.counters import HttpCounters
 from impl.http.https import Https
 from impl.http.responses import CompleteResponse
 from impl.http.server import parse_bind, serve, serve_on
+from impl.http.tests.applications import Responding
 from impl.http.tests.assertions import assert_only_get_has_a_body
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 from impl.http.tests.tls import client_context, encrypted
@@ -129,14 +130,12 @@ async def test_a_server_stops_in_order(tmp_path, autojump_clock):
 async def test_a_response_that_the_kernel_has_no_room_for_arrives_complete(tmp_path):
     content = bytes(range(256)) * 16 * 1024
 
-    async def fast_path(head, body):
+    async def handler(head, body):
         return CompleteResponse(200, b"", body + content)
 
     https = Https(files(tmp_path, "localhost"), allow_plain=False)
     async with trio.open_nursery() as nursery:
-        address = await nursery.start(
-            partial(serve, create_app(FakeService()), "127.0.0.1:0", fast_path=fast_path, https=https)
-        )
+        address = await nursery.start(partial(serve, Responding(handler), "127.0.0.1:0", https=https))
         async with encrypted(await trio.open_tcp_stream(*parse_bind(address))) as stream:
             client = PlainClient(stream)
             for body in (b"short", b"of several records" * 2000):
@@ -173,14 +172,12 @@ async def test_non_tls_bytes_close_the_connection(tmp_path, autojump_clock):
 @pytest.mark.long
 @pytest.mark.parametrize("allow_plain", [False, True])
 async def test_plain_http_on_the_https_port_is_rejected_unless_allowed(tmp_path, allow_plain):
-    async def fast_path(head, body):
+    async def handler(head, body):
         return CompleteResponse(200, b"", b"")
 
     https = Https(files(tmp_path, "localhost"), allow_plain=allow_plain)
     async with trio.open_nursery() as nursery:
-        address = await nursery.start(
-            partial(serve, create_app(FakeService()), "127.0.0.1:0", fast_path=fast_path, https=https)
-        )
+        address = await nursery.start(partial(serve, Responding(handler), "127.0.0.1:0", https=https))
         async with await trio.open_tcp_stream(*parse_bind(address)) as plain:
             client = PlainClient(plain)
             answer = await client.ask(STATUS)

@@ -27,7 +27,7 @@ def read(data):
     head = Head(data[:end])
     body = head.new_body()
     rest = body.add(data[end + 4 :])
-    return (head.method, head.target, head.fields.headers, bytes(body.buffer), rest) if body.is_complete else None
+    return (head.method, head.target, head.headers, bytes(body.buffer), rest) if body.is_complete else None
 
 
 def read_by_h11(data):
@@ -139,6 +139,9 @@ def test_accepted_request_is_parsed_as_h11_parses_it(seed):
         b"Host: a\r\nContent-Length: 3, 3",
         b"Host: a\r\nTransfer-Encoding: gzip, chunked",
         b"Host: a\r\nTransfer-Encoding: chunked\r\nTransfer-Encoding: chunked",
+        b"Host: a\r\nContent-Length: 3\r\nContent-Length:0",
+        b"Content-Length: 0\r\nHost: a\r\nContent-Length: 3",
+        b"Host: a\r\nIdempotency-Key: b\rY: c",
         b"Host: a\r\nHost: a",
         b"Host: a\r\nX: b\r\n c",
         b"Host: a\r\nX : b",
@@ -162,6 +165,14 @@ def test_repeated_equal_content_length_is_accepted():
     assert read(b"PUT / HTTP/1.1\r\nHost: a\r\n" + 2 * length + b"\r\nabc" + NEXT) == read(
         b"PUT / HTTP/1.1\r\nHost: a\r\n" + length + b"\r\nabc" + NEXT
     )
+
+
+def test_heads_that_differ_in_per_request_values_share_their_fields_but_not_the_values():
+    template = b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\nidempotency-key: k%d\r\nX: y"
+    first, second = [Head(template % (number, number)) for number in (7, 12)]
+    assert first.fields is second.fields
+    assert (first.length, first.values_of("Idempotency-Key")) == (7, ["k7"])
+    assert (second.length, second.values_of("Idempotency-Key")) == (12, ["k12"])
 
 
 def test_long_headers_are_not_remembered():

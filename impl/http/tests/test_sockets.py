@@ -17,6 +17,7 @@ from impl.http import server
 from impl.http.responses import CompleteResponse
 from impl.http.server import AddressInUse, CannotListen, parse_bind
 from impl.http.stream import ClientStream
+from impl.http.tests.applications import Responding
 from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.http.tests.real_sockets import connect, flood, serve
 from impl.node.futures import Futures, Tokens
@@ -83,11 +84,11 @@ async def test_a_client_that_stops_reading_does_not_keep_the_server_from_stoppin
 async def test_a_response_that_the_kernel_has_no_room_for_arrives_complete():
     content = bytes(range(256)) * 16 * 1024
 
-    async def fast_path(head, body):
+    async def handler(head, body):
         return CompleteResponse(200, b"", content)
 
     async with trio.open_nursery() as nursery:
-        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
+        address = await nursery.start(partial(serve, Responding(handler), "127.0.0.1:0"))
         async with await connect(address) as stream:
             client = PlainClient(stream)
             for _ in range(2):
@@ -98,12 +99,12 @@ async def test_a_response_that_the_kernel_has_no_room_for_arrives_complete():
 async def test_a_client_that_does_not_wait_for_answers_does_not_hold_up_the_others():
     asked = []
 
-    async def fast_path(head, body):
+    async def handler(head, body):
         asked.append(head.method)
         return CompleteResponse(200, b"", b"")
 
     async with trio.open_nursery() as nursery:
-        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
+        address = await nursery.start(partial(serve, Responding(handler), "127.0.0.1:0"))
         async with await connect(address) as hasty, await connect(address) as other:
             for stream in (hasty, other):
                 await PlainClient(stream).ask(request_bytes("GET", "/"))
@@ -119,19 +120,19 @@ def deferred_responses():
     """A fast path whose requests wait, and the slots into which their answers are put."""
     slots, waiting = Futures(Tokens()), []
 
-    async def fast_path(head, body):
+    async def handler(head, body):
         with slots.open() as slot:
             waiting.append(slot)
             return CompleteResponse(200, b"", await slot.wait())
 
-    return fast_path, waiting
+    return handler, waiting
 
 
 async def test_early_data_or_disconnect_wakes_no_task():
-    fast_path, waiting = deferred_responses()
+    handler, waiting = deferred_responses()
 
     async with trio.open_nursery() as nursery:
-        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
+        address = await nursery.start(partial(serve, Responding(handler), "127.0.0.1:0"))
         async with await connect(address) as stream:
             client = PlainClient(stream)
             await stream.send_all(request_bytes("GET", "/"))
@@ -148,7 +149,7 @@ async def test_early_data_or_disconnect_wakes_no_task():
 
 async def test_requests_wake_no_task_of_their_connection():
     """Whether they come one after another, or 20 clients send theirs together."""
-    fast_path, waiting = deferred_responses()
+    handler, waiting = deferred_responses()
 
     class Turns(trio.abc.Instrument):
         count = 0
@@ -157,7 +158,7 @@ async def test_requests_wake_no_task_of_their_connection():
             self.count += task.name.startswith("impl.")
 
     async with trio.open_nursery() as nursery, AsyncExitStack() as streams:
-        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
+        address = await nursery.start(partial(serve, Responding(handler), "127.0.0.1:0"))
         clients = [PlainClient(await streams.enter_async_context(await connect(address))) for _ in range(20)]
         for turn in range(3):
             turns = Turns()
@@ -200,7 +201,7 @@ async def test_an_application_can_ask_whether_its_client_has_left():
 async def test_a_client_that_reads_quickly_does_not_hold_up_the_others():
     """The kernel takes every piece of its response at once."""
     async with trio.open_nursery() as nursery:
-        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=live))
+        address = await nursery.start(partial(serve, Responding(live, ["/livez"], flood), "127.0.0.1:0"))
         async with await connect(address) as greedy, await connect(address) as other:
             await greedy.send_all(request_bytes("GET", "/"))
             nursery.start_soon(read_to_the_end, greedy)
@@ -210,7 +211,7 @@ async def test_a_client_that_reads_quickly_does_not_hold_up_the_others():
 
 
 async def live(head, body):
-    return CompleteResponse(200, b"", b"") if head.target == b"/livez" else None
+    return CompleteResponse(200, b"", b"")
 
 
 async def test_abort_closes_a_socket_that_rejects_options(monkeypatch):

@@ -1,6 +1,6 @@
 """Conveniences for tests that drive a ``SimulatedCluster`` step by step. They need the ``virtual_clock`` fixture.
 
-The tests call the nodes directly, so the HTTP application is not built. Disks take no time unless a test slows them.
+The tests call the nodes directly. Disks take no time unless a test slows them.
 """
 
 from __future__ import annotations
@@ -130,16 +130,21 @@ class ScriptedCluster(SimulatedCluster):
     def _prepare(self, process):
         network = process.server.network
         deliver = network._deliver
+        run = process.server.run
 
         async def deliver_or_drop(message):
             if (message.source, message.target) not in self.dropped:
                 await deliver(message)
 
-        async def report_start():
-            self._serving[process.node_id] = process
-            self._starting[process][0].send_nowait(outcome.Value(process.node))
+        async def run_and_report(task_status):
+            async with trio.open_nursery() as nursery:
+                await nursery.start(run)
+                task_status.started()
+                self._serving[process.node_id] = process
+                self._starting[process][0].send_nowait(outcome.Value(process.node))
 
-        network._deliver, process.server.build_application = deliver_or_drop, report_start
+        network._deliver = deliver_or_drop
+        process.server.run = run_and_report
 
     def _report_exit(self, process, error):
         if error is not None and process.server is not None:

@@ -17,11 +17,10 @@ from harness.simulation.cluster.machines import SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
-from impl.api import error_mapping, schemas
+from impl.api import dispatcher, error_mapping, schemas
 from impl.api.auth import sessions
 from impl.api.auth.passwords import Passwords
 from impl.api.endpoints import user_views
-from impl.api.fast_path import FastPath
 from impl.chat import commands
 from impl.chat.node.node import ChatNode
 from impl.chat.node.stamps import Stamper
@@ -166,6 +165,10 @@ async def send_only_the_first(original, client, sends, _):
     return await original(client, sends[:1], request) * len(sends)
 
 
+def replace_text(original, head, body, model):
+    return original(head, b'{"text":"x"}' if model is schemas.NewMessage else body, model)
+
+
 BUGS_OF_ONE_NODE = {
     "apply-order": wrap(Node, "_applied", lambda original, *arguments: [original(*arguments) for _ in range(2)]),
     "specified-reply": wrap(
@@ -185,7 +188,7 @@ BUGS_OF_ONE_NODE = {
     "uncommitted-write: refusal": wrap(Passwords, "is_right", lambda *_: always(False)),
     "uncommitted-write: early": BUGS["early-ack"].replaces[0],
     "unrequested-write: password": wrap(Passwords, "is_right", lambda *_: always(True)),
-    "unrequested-write: text": wrap(FastPath, "_send", lambda original, *given: original(*given[:-1], b'{"text":"x"}')),
+    "unrequested-write: text": wrap(dispatcher, "parse_body", replace_text),
     "unrequested-write: session": wrap(sessions.SessionService, "_wrap", lambda original, self, command: command),
     "invalid-request": wrap(sessions, "compare_digest", lambda *_: True),
     "false-not-done": BUGS["definite-failure-of-a-write-in-the-log"].replaces[0],

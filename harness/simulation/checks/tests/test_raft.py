@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.core.seed_search import seeds_from
-from impl.api.fast_path import FastPath
+from impl.api import schemas
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.connection import Connection
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES, Node
@@ -80,7 +80,7 @@ def test_different_final_states_fail_the_run():
 
 
 def test_exception_in_a_request_fails_the_run():
-    assert failure(bugs=[wrap(FastPath, "_send", lambda *_: 1 / 0)], voters=1) == "exception"
+    assert failure(bugs=[wrap(schemas, "sent", lambda *_: 1 / 0)], voters=1) == "exception"
 
 
 @pytest.mark.parametrize(("owner", "name"), [(TcpNetwork, "_accept"), (Connection, "_encoded")])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import re
+from urllib.parse import parse_qsl
 
 import pytest
 
@@ -10,7 +10,7 @@ from harness.simulation.checks.api_contract import conforms
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.probes import RULES, all_probes
 from harness.simulation.cluster.run import run_plan
-from impl.api import app, parameters, request_body
+from impl.api import binding, dispatcher, parameters, request_body
 from impl.api.common_headers import CommonHeaders
 from impl.api.openapi import OPERATIONS
 from impl.http.problems import Problem
@@ -46,22 +46,19 @@ def test_values_are_compared_with_schemas(value, is_valid):
     assert conforms(value, {"$ref": "#/components/schemas/NewToken"}) == is_valid
 
 
-def allow_trailing_newline(original, route, *given):
-    original(route, *given)
-    route.path_regex = re.compile(route.path_regex.pattern.removesuffix(r"\Z") + "$")
-
-
 def omit_cache_control(original, *given):
-    return [header for header in original(*given) if header[0].lower() != b"cache-control"]
+    return original(*given).replace(b"cache-control: no-store\r\n", b"")
 
 
 BUGS = {
-    "invalid-request: parameter": wrap(app, "check_query_names", lambda *_: None),
+    "invalid-request: parameter": wrap(
+        binding, "parse_query", lambda original, query, known: dict(parse_qsl(query, True))
+    ),
     "invalid-request: duplicate key": wrap(request_body, "_reject_duplicate_keys", lambda *_: None),
-    "invalid-request: path": wrap(app.ExactRoute, "__init__", allow_trailing_newline),
+    "invalid-request: path": wrap(dispatcher, "unquote", lambda original, path: original(path).removesuffix("\n")),
     "leader-headers: no URL": wrap(Node, "leadership", lambda original, self: original(self)._replace(leader_url="")),
     "valid-request": wrap(parameters, "words_in", lambda original, text: original(text + " more")),
-    "declared-response: header": wrap(CommonHeaders, "extend", omit_cache_control),
+    "declared-response: header": wrap(CommonHeaders, "lines", omit_cache_control),
     "declared-response: body": wrap(Problem, "body", lambda original, self: original(self).replace(b"title", b"name")),
 }
 

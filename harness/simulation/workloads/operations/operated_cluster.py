@@ -182,14 +182,6 @@ class OperatedMachine(Machine):
 
     async def open(self, method: str, path: str, **arguments: Any) -> httpx2.Response:
         """Send an HTTP request on a new connection, and return the response with its body unread."""
-        process = self.process
-        assert process is not None
-        assert process.server is not None
-        if not process.has_application:
-            with process.entered():
-                await process.server.build_application()
-            process.has_application = True
-
         request = httpx2.Request(method, self.url + path, extensions={"timeout": {"read": RECOVERY_S}}, **arguments)
         request.headers["Connection"] = "close"
         with self.cluster.operator.entered():

@@ -7,13 +7,11 @@ from structlog.testing import capture_logs
 from harness.simulation.cluster import machines
 from impl.api.app import create_app
 from impl.api.auth.loopback_guard import PROXY_HEADERS
-from impl.api.fast_path import FastPath
 from impl.api.tests.asgi import call
 from impl.chat.commands import CreateUser, LogIn, Register, SetAdministrator
 from impl.chat.node.auth_bootstrap import EXPOSED_REMEDY
 from impl.chat.secrets import digest_of
 from impl.http.header_formats import token_of
-from impl.http.parser import Head
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.storage.identity import read_identity_file
 from impl.storage.initialization import format_directory
@@ -61,13 +59,10 @@ async def status_of(node, path="/v1/users/me", *, user=None, **headers):
     return (await call(app, "GET", path, user=None if user is None else str(user), headers=headers)).status
 
 
-async def quick_answer(node, user, *headers):
-    """The status that the quick way answers to a look into a chat that is not there; None: it leaves that to the
-    application."""
-    lines = [b"GET /v1/chats/1/messages HTTP/1.1", b"Host: a", b"Telegraft-User: %d" % user]
-    lines += [b"%b: %b" % header for header in headers]
-    answer = await FastPath(node)(Head(b"\r\n".join(lines)), b"")
-    return answer and answer.status
+async def status_of_page(node, user, *headers):
+    """The status of a read in a chat that does not exist."""
+    named = {name.decode(): value.decode() for name, value in headers}
+    return await status_of(node, "/v1/chats/1/messages", user=user, **named)
 
 
 @pytest.mark.parametrize("place", [OPEN_ADDRESS, BEHIND_A_PROXY])
@@ -78,7 +73,7 @@ async def test_reachable_cluster_serves_no_user_without_login(tmp_path, virtual_
         session = (await ask(node, LogIn(ann, "hash", digest_of("s" * 43), ""))).session_id
         token = f"Bearer {token_of(session, 's' * 43)}"
         assert await status_of(node, user=ann) == await status_of(node, BACKUP) == 200
-        assert await quick_answer(node, ann) == 404
+        assert await status_of_page(node, ann) == 404
 
         with capture_logs() as logs:
             node = await cluster.move(place)
@@ -87,7 +82,7 @@ async def test_reachable_cluster_serves_no_user_without_login(tmp_path, virtual_
         assert node.status().refuses_users == "reachable"
         assert await status_of(node, user=ann) == await status_of(node, BACKUP) == 403
         assert await status_of(node, Authorization=token) == 403  # any user could make itself an administrator
-        assert await quick_answer(node, ann) is None
+        assert await status_of_page(node, ann) == 403
         assert await status_of(node, "/v1/status") == 200
         assert await status_of(node, "/readyz") == 503
 
@@ -106,7 +101,7 @@ async def test_proxied_request_is_not_trusted(tmp_path, virtual_clock):
         ann = (await ask(node, CreateUser("t", "ann"))).user_id
         for name in PROXY_HEADERS:
             assert await status_of(node, user=ann, **{name.decode(): "10.0.0.7"}) == 403
-            assert await quick_answer(node, ann, (name, b"10.0.0.7")) is None
+            assert await status_of_page(node, ann, (name, b"10.0.0.7")) == 403
         assert await status_of(node, user=ann) == 200
 
 
@@ -114,7 +109,7 @@ async def test_older_cluster_keeps_serving_on_any_address(tmp_path, virtual_cloc
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         ann = (await ask(await cluster.leader(), CreateUser("t", "ann"))).user_id
         node = await cluster.move(OPEN_ADDRESS)
-        assert (await status_of(node, user=ann), await quick_answer(node, ann, (b"via", b"1.1 a"))) == (200, 404)
+        assert (await status_of(node, user=ann), await status_of_page(node, ann, (b"via", b"1.1 a"))) == (200, 404)
 
 
 async def test_a_node_that_joins_learns_that_its_cluster_has_accounts(tmp_path, virtual_clock):
@@ -155,13 +150,13 @@ async def test_node_that_lost_its_database_serves_no_user(tmp_path, virtual_cloc
         node = await cluster.start(2)
         answers = []
 
-        async def ask_quickly():
-            answers.append(await quick_answer(node, ann))
+        async def read_page():
+            answers.append(await status_of_page(node, ann))
 
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(ask_quickly)
+            nursery.start_soon(read_page)
             assert await status_of(node, path, user=ann) == 403
-        assert answers == [None]
+        assert answers == [403]
 
 
 async def test_a_token_does_not_get_the_state_from_a_node_that_is_joining(tmp_path, virtual_clock, long_wait):
