@@ -26,10 +26,11 @@ CHAT_VERSIONS: Final = {
     5: ChatVersions(database=7, snapshot=6, commands=6),  # bans, invitations, muted chats, reset codes
     6: ChatVersions(database=8, snapshot=7, commands=7),  # offered claims, clock corrections, narrow token scopes
     7: ChatVersions(database=8, snapshot=7, commands=7),  # unchanged
+    8: ChatVersions(database=8, snapshot=7, commands=7),  # the time of the last scrub, which earlier releases ignore
 }
 """By format."""
 
-FORMAT: Final = 7
+FORMAT: Final = 8
 """The format of this release."""
 
 FORMAT_6: Final = 6

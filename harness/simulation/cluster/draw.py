@@ -14,7 +14,7 @@ from harness.randomness import substream
 from harness.simulation.cluster.client_mix import draw_key_value_clients
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
-from harness.simulation.themes import api, connections, disks, general, operations, raft, storage, storm
+from harness.simulation.themes import aimed, api, connections, disks, general, operations, raft, storage, storm
 from harness.simulation.themes.state import draw_database, draw_replicas, draw_rules
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
@@ -55,7 +55,9 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
 CYCLE = tuple(THEMES)
 """The theme of a seed, by its remainder."""
 
-PLUGIN_CYCLE = ("calm", "mixed", "mixed", "mixed", "storm", "mixed")
+ALL_THEMES = THEMES | {"aimed": aimed.draw_aimed}
+
+PLUGIN_CYCLE = ("calm", "aimed", "mixed", "mixed", "storm", "mixed")
 """Likewise for a plug-in. The other themes need the chat's clients, or hardly use the state machine."""
 
 
@@ -67,7 +69,7 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str
     cycle = PLUGIN_CYCLE if state_machine else CYCLE
     turn, remainder = divmod(seed, len(cycle))
     theme = cycle[remainder]
-    plan = replace(THEMES[theme](seed, turn), bug=bug, theme=theme)
+    plan = replace(ALL_THEMES[theme](seed, turn), bug=bug, theme=theme)
     if not state_machine:
         return plan
 

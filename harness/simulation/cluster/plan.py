@@ -45,7 +45,7 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     seed: int
     """Seeds the clients' choices and the nodes' entropy."""
     theme: str = ""
-    """The key of ``draw.THEMES`` that drew the plan. It has no effect on the run."""
+    """The key of ``draw.ALL_THEMES`` that drew the plan. It has no effect on the run."""
     variant: int = 0
     """The number under which a guided campaign derived the plan from another, or 0. It has no effect on the run."""
     timing_seed: int = 0

@@ -92,3 +92,11 @@ def test_a_program_that_cannot_be_simulated_is_named(tmp_path):
     assert "none cannot be simulated: its process cannot be run: No such file" in program_problem(tmp_path / "none")
     assert "its process exited with status 3" in program_problem(changed(tmp_path, "run(apply, query)", "exit(3)"))
     assert 'refuses {"get":"k"}' in program_problem(changed(tmp_path, '{"get":', '{"read":'))
+
+
+@pytest.mark.slow
+def test_first_seed_aims_faults_at_the_moments_that_general_plans_seldom_reach():
+    outcome = run_plan(draw_plan(1, state_machine=str(KV)))
+    assert outcome.failure is None
+    for moment in ("forward", "backlog", "snapshot-write", "snapshot-install"):
+        assert outcome.coverage[f"aimed: {moment}"]

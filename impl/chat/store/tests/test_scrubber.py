@@ -138,6 +138,24 @@ def test_reader_delays_the_pass_and_keeps_its_view(chat):
     assert chat.remains() == set()
 
 
+def test_wal_stays_small_while_readers_keep_a_pass_from_advancing(chat, monkeypatch):
+    monkeypatch.setattr(scrubber, "MAX_WAIT_MS", 1)
+    assert not chat.step()
+    for _ in range(40):
+        chat.send(1)
+        with closing(chat.machine.open_reader()):
+            assert not chat.step()
+    assert chat.machine.statistics().wal_bytes < 40 * 4096
+    chat.scrub()
+    assert chat.stale_pages() == []
+
+
+def test_count_of_syncs_from_the_first_release_is_not_taken_for_a_recent_pass(chat):
+    chat.machine.database.conn.executescript("UPDATE origin SET syncs = 1000000")
+    day_ms = 86_400_000
+    assert not chat.machine.scrub(365 * day_ms, 12 * day_ms)
+
+
 def test_crash_in_the_middle_of_any_write_keeps_the_state(chat, tmp_path, monkeypatch):
     write = RealFile.write
     copies = []
