@@ -320,7 +320,12 @@ class ChatNode:
 
         if not isinstance(command, BatchEntry):
             # The entry records the work limit and the version of the rules, so that all nodes apply it identically.
-            if type(command) is not Send and self._versions.supports(STEPS_SINCE):
+            # Neither affects a write that could have shared its entry.
+            if (
+                type(command) is not Send
+                and not batch_entry.shared_bytes(command)
+                and self._versions.supports(STEPS_SINCE)
+            ):
                 command = with_step_limit(command, self.raft.limits.step_units, self._versions.rules_version())
             return encode_command(stamped(command, proposed_id))
 

@@ -9,6 +9,8 @@ import pytest
 import trio
 
 from impl.chat.commands import (
+    ABOUT,
+    SCHEMA_VERSION,
     EndSession,
     Join,
     Leave,
@@ -21,8 +23,9 @@ from impl.chat.commands import (
     SendAbout,
     WriteInSession,
     encode_command,
+    with_step_limit,
 )
-from impl.chat.commands.batch_entry import BatchEntry, count_writes, encode_batch
+from impl.chat.commands.batch_entry import BatchEntry, can_batch, count_writes, encode_batch, shared_bytes
 from impl.chat.node.node import MAX_ENTRY_BYTES
 from impl.chat.state_machine import writes_of
 from impl.node.service import NotDone, OutcomeUnknown
@@ -216,6 +219,14 @@ async def test_each_write_of_a_lost_entry_is_repeated_only_if_that_is_safe(tmp_p
         assert burst.outcomes[1] == "unknown"
         statistics = chat.leader.statistics().writes
         assert (statistics.overtaken, statistics.shared_entries) == (2, 0)
+
+
+def test_writes_that_may_share_an_entry_need_no_step_limit_rules_version_or_newer_schema():
+    writes = [Send(1, 2, "t", "x"), MoveMarker(1, 2, 3), *(SendAbout(1, 2, "t", kind, 3, "") for kind in ABOUT)]
+    writes += [WriteInSession(4, write) for write in writes]
+    sharing = [write for write in writes if shared_bytes(write)]
+    assert sharing == [write for write in writes if with_step_limit(write, 5, SCHEMA_VERSION) is write]
+    assert can_batch(sharing)
 
 
 @pytest.mark.parametrize("count", [0, 1, 15, 16, 300, 2**16])
