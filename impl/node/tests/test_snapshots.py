@@ -399,6 +399,7 @@ async def test_a_node_recovers_from_a_power_loss_between_a_received_snapshot_and
         async with trio.open_nursery() as nursery:
             for number in range(200):
                 nursery.start_soon(fails_cleanly, chat, old, f"x{number}")
+                await trio.sleep(0.0001)  # concurrent writes would share an entry
         new = await cluster.leader(among=others)
         await chat.send_many(new, "a", 60)
         assert new.statistics().raft.first_index > old.status().commit_index + 1

@@ -87,6 +87,7 @@ UNCHECKED = {
     "backup_piece_bytes": "the length of a read from the snapshot file",
     "min_watched_deadlines": "a threshold for pruning, not a bound",
     "max_group_bytes": "a group is never stored; the limits on unapplied and uncommitted bytes bound what it holds",
+    "max_inline_entries": "chooses the task that applies a batch; the applier workload checks it",
     "commit_entries": "a threshold that the last batch may exceed",
     "max_items_in_place": "chooses the thread of a query",
     "max_scanned_in_place": "chooses the thread of a query",
