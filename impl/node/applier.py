@@ -183,7 +183,7 @@ class Applier(Generic[M]):
         if is_small_and_urgent and len(entries) > 1:
             is_small_and_urgent = self._batch_length(entries) == len(entries)
         is_first_in_line = not self._entries and not self._counters.waiting_queries
-        if is_small_and_urgent and is_first_in_line and self._is_idle and self._can_run_inline(()):
+        if is_small_and_urgent and is_first_in_line and self._is_idle and self._can_run_inline():
             try:
                 replies = self.machine.apply(entries, commit=False)
             except self.storage_errors:
@@ -222,8 +222,9 @@ class Applier(Generic[M]):
 
         Raises ``NotDone`` if the disk is full, or ``DeadlineExceeded`` at the deadline.
         """
+        is_short = self._application.is_short(query)
         is_up_to_date = index <= self.machine.applied_index and not self._entries
-        if is_up_to_date and self._is_idle and self._can_run_inline((query,)):
+        if is_short and is_up_to_date and self._is_idle and self._can_run_inline():
             try:
                 reply = self.machine.query(query)
             except self.storage_errors:
@@ -232,7 +233,7 @@ class Applier(Generic[M]):
                 self._counters.queries += 1
                 return reply
 
-        heap = self._queries if self._application.is_short(query) else self._long_queries
+        heap = self._queries if is_short else self._long_queries
         # The lowest index is served first, so a stream of queries with index 0 could starve all others.
         index = max(index, self.machine.applied_index)
         self._counters.waiting_queries += 1
@@ -418,7 +419,7 @@ class Applier(Generic[M]):
         """
         queries = _take_due(heap, index_after, count)
         try:
-            if self._can_run_inline([waiting.query for waiting in queries]):
+            if (heap is self._queries or not queries) and self._can_run_inline():
                 replies, query_results = self._apply_and_query(entries, queries)
             else:
                 replies, query_results = await self._run_blocking(self._apply_and_query, entries, queries)
@@ -433,10 +434,10 @@ class Applier(Generic[M]):
         """Whether the applier's background task is idle, so that nothing else is using the state machine."""
         return self._wake.is_awaited
 
-    def _can_run_inline(self, queries: Iterable[Any]) -> bool:
-        """Return whether these queries and a few entries can run on the event loop, with no risk of blocking it."""
+    def _can_run_inline(self) -> bool:
+        """Return whether short queries and a few entries can run on the event loop, with no risk of blocking it."""
         is_disk_healthy = not self._disk_monitor.is_full_for(WRITER) and not self._disk_monitor.may_hang
-        return is_disk_healthy and not self._application.may_block and all(map(self._application.is_short, queries))
+        return is_disk_healthy and not self._application.may_block
 
     async def _replace(self, base: Base) -> None:
         """Replace the state with the stored snapshot at ``base``.
