@@ -42,6 +42,7 @@ from impl.runtime import event_loop
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
 from impl.runtime.config import ConfigError, NodeConfig, is_loopback, load_config
 from impl.runtime.file_limit import RESERVED_FILES, open_file_limit
+from impl.runtime.huge_pages import use_huge_pages_soon
 from impl.runtime.limits import DEFAULT_LIMITS
 from impl.runtime.log_config import configure_logging
 from impl.runtime.output import OUT, report_errors
@@ -238,6 +239,7 @@ async def run_node(config: NodeConfig, environment: Environment, node_class: typ
         await nursery.start(server.run)
         _print_ready(config)
         warn_if_waiting(server.node)
+        use_huge_pages_soon()
 
 
 def _print_ready(config: NodeConfig) -> None:
