@@ -83,7 +83,7 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
 ):
     """It takes 0.4 s for 10 messages, so no more than 60 of 200 are done before others have waited for too long."""
     async with chatting(tmp_path, limits=Limits(**{limit: room})) as chat:
-        chat.leader.raft.applier._can_run_inline = lambda queries: False
+        chat.leader.raft.applier._can_run_inline = lambda: False
         chat.leader.raft.applier._run_blocking = InlineRunner(0.4)
         nodes = [chat.leader] if asked == "leader" else list(chat.cluster.nodes.values())
         refused_before = chat.leader.statistics().writes.refused
@@ -98,7 +98,7 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
 @pytest.mark.long
 async def test_a_leader_with_a_stalled_log_refuses_writes_at_once(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
-        chat.leader.raft.applier._can_run_inline = lambda queries: False
+        chat.leader.raft.applier._can_run_inline = lambda: False
         chat.leader.raft.applier._run_blocking = InlineRunner(10.0)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sent_at_once, chat, [chat.leader], 2, 10, alone)
