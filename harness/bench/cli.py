@@ -227,6 +227,7 @@ def load_command(
         follower µs   A follower's CPU time per request.
         generator µs  The load generator's CPU time per request.
         left ms       The nodes' CPU time from the last response until they are idle. Their µs include it.
+        timers ms     Their mean CPU time for periodic work that became due between turns. No other column includes it.
         errors        Not done (503), unknown (504), refusals, timeouts, late requests, lost connections or deliveries.
 
     Examples:

@@ -176,9 +176,9 @@ class Table(NamedTuple):
             console.width = max(console.width, PIPE_WIDTH)
         table = rich.table.Table(box=None, pad_edge=False)
         for heading in self.headings:
-            table.add_column(
-                heading, justify="left" if heading in TEXT_COLUMNS else "right", no_wrap=heading == "workload"
-            )
+            justify: Literal["left", "right"] = "left" if heading in TEXT_COLUMNS else "right"
+            # A narrow terminal must not cut off digits.
+            table.add_column(heading, justify=justify, no_wrap=heading == "workload", overflow="fold")
         for row in self.rows:
             table.add_row(*row)
         console.print(*([table] if self.rows else []), *self.notes, sep="\n")

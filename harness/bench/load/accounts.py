@@ -85,7 +85,7 @@ class Setup:
         """Create a user and return the id. If the cluster requires login, return the next existing account's id."""
         if self._accounts is not None:
             return next(self._accounts)
-        return int((await self._call("create_user", username=f"load-{self._run}{self._counter}"))["user_id"])
+        return int((await self._call("create_user", username=self._new_name()))["user_id"])
 
     async def shared_accounts(self, number: int) -> list[int]:
         """Return the ids of this many users who are logged in, and whom other workloads may use too."""
@@ -106,8 +106,7 @@ class Setup:
 
     async def register(self) -> tuple[int, Account]:
         """Register a user without logging in, and return the user id and the account."""
-        self._counter += 1
-        account = Account(f"load-{self._run}{self._counter}", new_secret(SystemRandom()))
+        account = Account(self._new_name(), new_secret(SystemRandom()))
         try:
             return (await self._registrar.create_user(account.username, password=account.password)).user_id, account
         except CLIENT_ERRORS as error:
@@ -140,6 +139,10 @@ class Setup:
                     raise BenchmarkError(f"cannot send the messages for the load: {outcome}")
                 seqs.append(outcome.seq)
         return sorted(seqs)
+
+    def _new_name(self) -> str:
+        self._counter += 1
+        return f"load-{self._run}{self._counter}"
 
     async def _call(self, f: str, **request: str) -> Value:
         self._counter += 1

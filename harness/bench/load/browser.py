@@ -68,9 +68,9 @@ class Tab:
         """Return a write with these fields as its JSON body, or without a body."""
         return RawRequest(self.node, self._encode(method_and_path, fields, next(self._txn_ids)), command)
 
-    def post(self, chat: int, fields: object, command: object = None) -> RawRequest:
-        """Return a request that adds a message, reply, edit or reaction to a chat."""
-        txn_id = next(self._txn_ids)
+    def post(self, chat: int, fields: object, command: object = None, txn_id: bytes = b"") -> RawRequest:
+        """Return a request that adds a message, reply, edit or reaction to a chat, by default with a new id."""
+        txn_id = txn_id or next(self._txn_ids)
         data = self._encode(b"PUT /v1/chats/%d/messages/%b" % (chat, txn_id), fields, txn_id)
         return RawRequest(self.node, data, command)
 

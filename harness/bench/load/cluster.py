@@ -19,7 +19,7 @@ import trio
 
 from harness.bench.framework import BenchmarkError, InputError, python, run
 from harness.bench.load.generator import Address
-from harness.bench.load.http1 import tls_context
+from harness.bench.load.tls import tls_context
 from harness.chat.cluster import Cluster, Node, prepare_direct
 from harness.cluster.fault_interface import NodeFailed
 from impl.cli.certificates import Authority

@@ -16,6 +16,7 @@ from time import perf_counter, process_time
 from typing import Final
 
 from harness.bench.load.generator import RECEIVE_BYTES, Address, RawRequest, Stats, run_queue_wait_s
+from harness.bench.load.tls import connect
 from harness.bench.load.workloads import FanOut
 
 MESSAGE: Final = b'\ndata: {"chat_id"'
@@ -139,10 +140,6 @@ class FanOutGenerator:
         return stream
 
     def _connect(self, node: int) -> socket.socket:
-        address = self.addresses[node]
-        connection = socket.create_connection(address, timeout=TIMEOUT_S)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if self.tls is not None:
-            connection = self.tls.wrap_socket(connection, server_hostname=address[0])
+        connection = connect(self.addresses[node], self.tls, TIMEOUT_S)
         self._sockets.append(connection)
         return connection

@@ -28,7 +28,8 @@ from typing import Any, ClassVar, NamedTuple, TypeAlias
 
 from harness.bench.framework import BenchmarkError
 from harness.bench.load.codecs import Codec, EventStreamCodec
-from harness.bench.load.http1 import connect_tls, retry_after_s
+from harness.bench.load.http1 import retry_after_s
+from harness.bench.load.tls import connect
 from harness.run.machine_load import cpu_times_of
 
 Address: TypeAlias = tuple[str, int]
@@ -226,7 +227,7 @@ class Generator:
         tls: ssl.SSLContext | None = None,
     ) -> None:
         self._addresses = [_resolve(address) for address in addresses]
-        self._hosts = [host for host, _ in addresses]
+        self._named_addresses = addresses
         self._tls = tls
         self._workload = workload
         shared: dict[int, _Connection] = {}
@@ -469,19 +470,27 @@ class Generator:
     # --- connections ---------------------------------------------------------------------------------------------
 
     def _open(self, pool: dict[int, _Connection], node: int, codec: Codec) -> _Connection:
-        family, address = self._addresses[node]
-        if self._tls is None:
-            sock = socket.socket(family, socket.SOCK_STREAM)
-        else:
-            sock = connect_tls(self._tls, self._hosts[node], family, address)
+        sock = self._connect(node)
         sock.setblocking(False)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection = pool[node] = _Connection(pool, node, sock, codec)
-        if self._tls is None:
-            with contextlib.suppress(OSError):  # in progress; a failure shows on the first send
-                sock.connect(address)
         self._selector.register(sock, connection.events, connection)
         return connection
+
+    def _connect(self, node: int) -> socket.socket:
+        """Begin to connect, or with TLS, block until that is done. A failure shows on the first send."""
+        family, address = self._addresses[node]
+        if self._tls is not None:
+            try:
+                return connect(self._named_addresses[node], self._tls)
+            except OSError:
+                return socket.socket(family)
+
+        sock = socket.socket(family)
+        sock.setblocking(False)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with contextlib.suppress(OSError):
+            sock.connect(address)
+        return sock
 
     def _close(self, connection: _Connection) -> None:
         self._selector.unregister(connection.socket)

@@ -1,13 +1,8 @@
-"""Minimal HTTP/1.1 and TLS for the load generator: encodes requests and finds the end of each response."""
+"""Minimal HTTP/1.1 for the load generator: encodes requests and finds the end of each response."""
 
 from __future__ import annotations
 
 import re
-import socket
-import ssl
-from typing import Any
-
-from impl.client.connections import client_tls_context
 
 _LENGTH = re.compile(rb"\r\nContent-Length:[ \t]*([0-9]+)", re.IGNORECASE)
 _RETRY_AFTER = re.compile(rb"\r\nRetry-After:[ \t]*([0-9]+)", re.IGNORECASE)
@@ -66,45 +61,3 @@ def message_body(response: bytes) -> bytes:
         parts.append(body[start : start + size])
         at = start + size + 2
     return b"".join(parts)
-
-
-HANDSHAKE_S = 5.0
-"""Timeout for connecting, and for the TLS handshake."""
-
-
-class NonBlockingTlsSocket(ssl.SSLSocket):
-    """A TLS socket that raises a plain socket's errors. A read must have room for a record of 16 KiB, because a
-    selector would not report the rest."""
-
-    def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
-        try:
-            return self.read(buflen)
-        except ssl.SSLWantReadError as error:
-            raise BlockingIOError from error
-
-    def send(self, data: Any, flags: int = 0) -> int:
-        try:
-            return self.write(data)
-        except ssl.SSLWantWriteError as error:
-            raise BlockingIOError from error
-
-
-def tls_context(protocol: str = "http/1.1") -> ssl.SSLContext:
-    """Return the generator's TLS context for an ALPN protocol. Raises ``CertificateUnusable``."""
-    context = client_tls_context()
-    context.sslsocket_class = NonBlockingTlsSocket
-    context.set_alpn_protocols([protocol])
-    return context
-
-
-def connect_tls(tls: ssl.SSLContext, host: str, family: socket.AddressFamily, address: Any) -> socket.socket:
-    """Connect and complete the handshake, blocking. On failure, return a socket whose first write fails."""
-    sock = socket.socket(family, socket.SOCK_STREAM)
-    try:
-        sock.settimeout(HANDSHAKE_S)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        sock.connect(address)
-        return tls.wrap_socket(sock, server_hostname=host)
-    except OSError:
-        sock.close()
-        return socket.socket(family, socket.SOCK_STREAM)

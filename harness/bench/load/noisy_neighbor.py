@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import os
 import random
-import socket
 import sys
 import threading
 import time
@@ -21,7 +20,8 @@ import trio
 from harness.bench.framework import OUTPUT_TAIL, BenchmarkError, launch, python
 from harness.bench.load.cluster import Endpoints, discover
 from harness.bench.load.generator import Generator, RawRequest, Workload
-from harness.bench.load.http1 import HANDSHAKE_S, encode_http
+from harness.bench.load.http1 import encode_http
+from harness.bench.load.tls import connect
 from harness.bench.load.workloads import TEXT, NoisyNeighbor, new_run_id
 from impl.chat.store.mentions import MAX_MENTIONS
 from impl.client.credentials import user_header
@@ -103,9 +103,7 @@ class Noise(Workload):
             with ExitStack() as connections:
                 for path in (f"/v1/sync?since={2**62}&wait={SYNC_WAIT_MAX_S}", "/v1/events?since=0") * (ABANDONED // 2):
                     with suppress(OSError):
-                        sock = connections.enter_context(socket.create_connection(address, HANDSHAKE_S))
-                        if tls is not None:
-                            sock = connections.enter_context(tls.wrap_socket(sock, server_hostname=address[0]))
+                        sock = connections.enter_context(connect(address, tls))
                         sock.sendall(self._encode(node, "GET", path))
                 time.sleep(ABANDON_AFTER_S)
 

@@ -20,7 +20,7 @@ PERCENTILES = ((0.0, "0"), (0.5, "50%"), (0.9, "90%"), (0.99, "99%"), (0.999, "9
 def results_table(report: Report) -> Table:
     """Return the medians of each load, with the verdict, warnings and derived costs as notes."""
     latencies = ("p50 ms", "p90", "p99", "p99.9")
-    cpu_times = ("leader µs", "follower µs", "generator µs", "left ms")
+    cpu_times = ("leader µs", "follower µs", "generator µs", "left ms", "timers ms")
     headings = ("workload", "clients", "per second", *latencies, *cpu_times, "errors")
     rows = [_cells(row, workload_label(row)) for row in report.rows]
     for system, own in report.others.items():
@@ -35,7 +35,7 @@ def results_table(report: Report) -> Table:
 
 def _cells(row: Row, label: str) -> list[str]:
     latencies = row.p50_ms, row.p90_ms, row.p99_ms, row.p999_ms
-    cpu_times = row.leader_cpu_us, row.follower_cpu_us, row.generator_cpu_us, row.leftover_ms
+    cpu_times = row.leader_cpu_us, row.follower_cpu_us, row.generator_cpu_us, row.leftover_ms, row.timers_ms
     errors = row.errors | ({"not sent in time": row.late} if row.late else {})
     listed = ", ".join(f"{count:,} {kind}" for kind, count in errors.items())
     return [label, str(row.clients), f"{row.per_s:,.0f}", *map(format_number, latencies + cpu_times), listed]

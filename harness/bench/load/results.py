@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
-from statistics import median
+from statistics import fmean, median
 
 import msgspec
 
@@ -86,6 +86,7 @@ class LoadRun(msgspec.Struct, frozen=True):
     generator_cpu_us: float | None = None  # per response
     leftover_ms: float | None = None  # CPU time of all nodes after the last response, until they were idle
     net_per_s: float | None = None  # as if the run had lasted until that work was done
+    timers_ms: float | None = None  # CPU time of all nodes from the end of their suspension until they were idle
     deliveries: int = 0  # to the subscribers of ``team``
 
 
@@ -114,6 +115,7 @@ class Row(msgspec.Struct, frozen=True):
     leftover_ms: float | None = None
     net_per_s: float | None = None
     peak_rss_mb: float | None = None  # the highest of any node
+    timers_ms: float | None = None  # the mean, because such work is rare
 
     @property
     def load(self) -> Load:
@@ -227,6 +229,7 @@ def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
     nodes = [node for run in runs for node in run.nodes]
     leaders_us = [node.cpu_us for node in nodes if node.leads]
     followers_us = [node.cpu_us for node in nodes if not node.leads]
+    timers_ms = [run.timers_ms for run in runs if run.timers_ms is not None]
     doubt = next((run.doubt for run in runs if run.doubt), "")
 
     return Row(
@@ -248,6 +251,7 @@ def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
         leftover_ms=_median_if_known(run.leftover_ms for run in runs),
         net_per_s=_median_if_known(run.net_per_s for run in runs),
         peak_rss_mb=max((node.peak_rss_mb for node in nodes if node.peak_rss_mb), default=None),
+        timers_ms=fmean(timers_ms) if timers_ms else None,
     )
 
 

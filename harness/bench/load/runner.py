@@ -4,7 +4,8 @@ Each round runs every load on every system in turn, so a temporary slowdown of t
 counters are read between loads, so that reading them does not disturb a measurement.
 
 Clusters that the benchmark has started are suspended during the turns of the others. A turn begins and ends with idle
-nodes, and the work that a load leaves behind, such as indexing, is charged to that load.
+nodes, and the work that a load leaves behind, such as indexing, is charged to that load. Periodic work that
+becomes due in between is reported, but not charged, because it depends on how long the other turns take.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from time import perf_counter_ns
 from typing import TypeAlias
 
 import trio
+from msgspec.structs import replace
 
 from harness.bench.load import noisy_neighbor
 from harness.bench.load.accounts import (
@@ -74,11 +76,11 @@ def run_loads(
             if load.workload not in system.workloads:
                 continue
             for node in nodes:
-                if node in system.nodes:
-                    node.resume()
-                else:
+                if node not in system.nodes:
                     node.pause()
-            yield system.name, run_load(system, load, seconds, warm_up_s, progress)
+            timers_s = system.wake()
+            run = run_load(system, load, seconds, warm_up_s, progress)
+            yield system.name, run if timers_s is None else replace(run, timers_ms=round(timers_s * 1000, 1))
 
 
 def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progress: Progress) -> LoadRun:

@@ -31,10 +31,11 @@ from harness.bench.load.cluster import (
 )
 from harness.bench.load.codecs import Codec, GrpcCodec
 from harness.bench.load.generator import Address, RawRequest, Workload
-from harness.bench.load.http1 import encode_http, tls_context
+from harness.bench.load.http1 import encode_http
 from harness.bench.load.results import MAIN_SYSTEM, Load, LoadRun, Row, summarize_systems
 from harness.bench.load.systems import System, baseline_system, temporary_system
 from harness.bench.load.targets import throughput_ratio
+from harness.bench.load.tls import tls_context
 from harness.bench.load.workloads import PAGE, TEXT
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.node import HOST, SupervisedNode
@@ -277,6 +278,7 @@ class SystemResult(msgspec.Struct, frozen=True):
     cluster_cpu_us: float | None
     generator_cpu_us: float | None
     leftover_ms: float | None
+    timers_ms: float | None
     peak_rss_mb: float | None
 
 
@@ -347,5 +349,6 @@ def _result(row: Row) -> SystemResult:
         cluster_cpu_us=row.cluster_cpu_us,
         generator_cpu_us=row.generator_cpu_us,
         leftover_ms=row.leftover_ms,
+        timers_ms=row.timers_ms,
         peak_rss_mb=row.peak_rss_mb,
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
 from functools import partial
@@ -27,7 +28,7 @@ from impl.client.client import Client
 IDLE_S = 0.12
 """How long nodes must be idle around a turn: longer than etcd delays a commit of its database."""
 
-_client = partial(Client, timeout_s=CALL_TIMEOUT_S, attempt_timeout_s=CALL_TIMEOUT_S)
+_client = partial(Client, timeout_s=CALL_TIMEOUT_S, attempt_timeout_s=CALL_TIMEOUT_S, follow_leader=False)
 
 
 class System(NamedTuple):
@@ -39,6 +40,19 @@ class System(NamedTuple):
     nodes: Sequence[SupervisedNode] = ()  # in the order of their ids, if the benchmark has started them
     before_run: Callable[[Load, float], None] = lambda load, seconds: None
     flush: Callable[[], None] = lambda: None  # makes the nodes do the work that they have postponed
+
+    def cpu_times_s(self) -> list[float | None]:
+        return [cpu_time_s(node) for node in self.nodes]
+
+    def wake(self) -> float | None:
+        """Resume the nodes, and let them do the periodic work that has become due. Return its CPU time, if known."""
+        if not self.nodes:
+            return None
+        before = self.cpu_times_s()
+        for node in self.nodes:
+            node.resume()
+        after = wait_until_idle(self.cpu_times_s, IDLE_S)
+        return None if None in after else total_s(after) - total_s(before)
 
 
 def telegraft_system(
@@ -76,6 +90,7 @@ class _ChatData:
 
     def __init__(self, endpoints: Endpoints) -> None:
         self._endpoints = endpoints
+        self._urls = deque(endpoints.urls.values())
         self._sessions = Sessions()
         self.workloads: dict[str, ChatWorkload] = {}
 
@@ -87,8 +102,9 @@ class _ChatData:
 
         async with self._setup() as setup:
             self._searcher = await setup.user()
-            for name in dict.fromkeys(load.workload for load in loads):
-                workload = self.workloads[name] = WORKLOADS[name](self._endpoints, new_run_id())
+        for name in dict.fromkeys(load.workload for load in loads):
+            workload = self.workloads[name] = WORKLOADS[name](self._endpoints, new_run_id())
+            async with self._setup() as setup:
                 await workload.prepare(setup, max(load.clients for load in loads if load.workload == name))
 
     async def before_run(self, load: Load, seconds: float) -> None:
@@ -100,7 +116,7 @@ class _ChatData:
         token = self._sessions.tokens.get(self._searcher, "")
 
         async def search(url: str) -> None:
-            async with _client([url], follow_leader=False) as client:
+            async with _client([url]) as client:
                 try:
                     await client.in_session(token, self._searcher).search("absent")
                 except CLIENT_ERRORS as error:
@@ -110,7 +126,8 @@ class _ChatData:
 
     @asynccontextmanager
     async def _setup(self) -> AsyncIterator[Setup]:
-        async with _client(self._endpoints.urls) as client:
+        self._urls.rotate()  # each node limits logins by itself
+        async with _client(list(self._urls)) as client:
             yield Setup([ServiceCaller(client, {})] * CONCURRENCY, new_run_id(), client, self._sessions)
 
 
@@ -137,13 +154,13 @@ class Meter:
 
     def start(self) -> None:
         """Count time from now on."""
-        self._began_cpu_s = self._cpu_times_s()
+        self._began_cpu_s = self._system.cpu_times_s()
         self._began_s = perf_counter()
 
     def stop(self) -> Usage:
         """Wait until the system is idle again, and return what it has used. Raises ``BenchmarkError``."""
         elapsed_s = perf_counter() - self._began_s
-        ended_cpu_s = self._cpu_times_s()
+        ended_cpu_s = self._system.cpu_times_s()
         idle_cpu_s = self._settle()
         before = self._before
         after = self._fetch_counters()
@@ -164,10 +181,7 @@ class Meter:
         if not self._system.nodes:
             return []
         self._system.flush()
-        return wait_until_idle(self._cpu_times_s, IDLE_S)
-
-    def _cpu_times_s(self) -> list[float | None]:
-        return [cpu_time_s(node) for node in self._system.nodes]
+        return wait_until_idle(self._system.cpu_times_s, IDLE_S)
 
     def _fetch_counters(self) -> list[Counters]:
         use_tls = self._endpoints.tls is not None

@@ -1,5 +1,9 @@
 """A load on a node that uses TLS, in a cluster that requires login."""
 
+import socket
+import ssl
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 import trio
 from typer.testing import CliRunner
@@ -11,6 +15,7 @@ from harness.bench.load.runner import (
     run_loads,
 )
 from harness.bench.load.systems import telegraft_system
+from harness.bench.load.tls import TlsSocket
 from harness.chat.cluster import prepare_direct
 from impl.cli.dev_cluster import node_command
 from impl.client.client import Client
@@ -56,3 +61,29 @@ def test_a_load_registers_logs_in_and_uses_tls(url, monkeypatch):
     monkeypatch.delenv(CA_VARIABLE)
     refused = CliRunner().invoke(bench_app, ["load", "--cluster", url])
     assert (refused.exit_code, "certificate was rejected" in refused.output) == (1, True)
+
+
+def test_tls_socket_reads_all_records_at_once_and_resumes_a_partial_write(tmp_path):
+    made = files(tmp_path / "certificates", "127.0.0.1")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(made.certificate, made.key)
+    near, far = socket.socketpair()
+    with ThreadPoolExecutor(1) as pool:
+        accepted = pool.submit(context.wrap_socket, far, server_side=True)
+        trusting = ssl.create_default_context(cafile=made.ca)
+        with TlsSocket(near, trusting, "127.0.0.1") as client, accepted.result() as server:
+            client.setblocking(False)
+            with pytest.raises(BlockingIOError):  # session tickets are no data, and not the end
+                client.recv(4096)
+            server.sendall(b"one")
+            server.sendall(b"two")
+            assert client.recv(4096) == b"onetwo"
+
+            large = bytes(range(256)) * 8192
+            assert client.send(large) == 0
+            client.setblocking(True)
+            pool.submit(client.sendall, large + b"more")
+            with server.makefile("rb") as received:
+                assert received.read(len(large) + 4) == large + b"more"
+            server.close()
+            assert client.recv(4096) == b""
