@@ -13,10 +13,8 @@ from functools import cached_property
 import structlog
 import trio
 
-from impl.transport.stream import LINGER_TIMEOUT_S, READ_BYTES, DirectStream, PlaintextRefusal
+from impl.transport.stream import DirectStream, PlaintextRefusal
 from impl.transport.tls.session import Session
-
-__all__ = ["LINGER_TIMEOUT_S", "READ_BYTES", "Address", "ClientStream"]
 
 log = structlog.get_logger("telegraft.http")
 

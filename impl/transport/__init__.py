@@ -1,1 +1,1 @@
-"""Peer transport: framed messages (``framing``) over TCP (``tcp``), optionally with TLS."""
+"""Peer transport: framed messages (``framing``) over TCP (``tcp``), on the ``stream`` that HTTP uses too."""

@@ -185,7 +185,8 @@ async def test_corrupt_record_ends_the_stream_and_both_sides_learn_why(contexts)
             assert await end.receive() == b""
         with pytest.raises(trio.BrokenResourceError):
             await server.send(b"more")
-    assert faults == {"server": ["decryption failed or bad record mac"], "client": ["bad record mac"]}
+    assert faults["server"] in (["decryption failed or bad record mac"], ["record layer failure"])  # by OpenSSL release
+    assert faults["client"] == ["bad record mac"]
 
 
 async def test_corrupt_record_ends_the_stream_although_the_alert_cannot_be_sent(contexts):
