@@ -24,10 +24,10 @@ from impl.api.tests.subscription_server import SubscribableService
 from impl.chat import commands
 from impl.chat.secrets import digest_of
 from impl.http.server import serve_on
-from impl.http.stream import READ_BYTES
 from impl.http.tests.memory_net import MemoryListener
 from impl.node.environment import Environment
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.transport.stream import READ_BYTES
 
 RECORD = Path(__file__).with_name("recorded_responses.txt")
 
