@@ -175,6 +175,7 @@ def load_auth_mode(state: State) -> AuthMode:
     The result is cached, so a handler that changes the administrators or the claims must reset ``state.cache.auth``.
     """
     if state.cache.auth is None:
+        state.cache.users.clear()  # each says whether it is an administrator
         connection = state.database.conn
         administrators = frozenset(user_id for (user_id,) in connection.execute("SELECT user_id FROM administrators"))
 

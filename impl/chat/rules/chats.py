@@ -458,9 +458,8 @@ def successor_of(state: State, chat_id: int, owner: int) -> int:
     return 0
 
 
-def _pending_successor(state: State, chat_id: int) -> int:
-    """Return the user who inherits the chat if its stored owner's account is closed, and otherwise 0."""
-    owner = owner_of(state, chat_id)
+def _pending_successor(state: State, chat_id: int, owner: int) -> int:
+    """Return the user who inherits the chat if the account of its stored ``owner`` is closed, and otherwise 0."""
     if not owner or user_exists(state, owner):
         return 0
     return successor_of(state, chat_id, owner)
@@ -471,7 +470,7 @@ def settle_succession(state: State, chat_id: int) -> None:
 
     Queries compute the successor each time. Call this before a write that checks roles or changes the members.
     """
-    if successor := _pending_successor(state, chat_id):
+    if successor := _pending_successor(state, chat_id, owner_of(state, chat_id)):
         _give_role(state, chat_id, successor, "owner")
 
 
@@ -506,7 +505,8 @@ def list_roles(state: State, query: commands.ListRoles, membership: Membership) 
 
     If the stored owner's account is closed, the user who inherits the chat is reported as the owner.
     """
-    owner = _pending_successor(state, query.chat_id) or owner_of(state, query.chat_id)
+    stored_owner = owner_of(state, query.chat_id)
+    owner = _pending_successor(state, query.chat_id, stored_owner) or stored_owner
     moderators = state.database.conn.execute(
         """
         SELECT user_id FROM roles WHERE chat_id = ? AND role = 'moderator' AND user_id != ? AND user_id > ?

@@ -70,6 +70,8 @@ def is_on_chat(command: Command) -> TypeGuard[OnChat]:
 
 
 def user_exists(state: State, user_id: int) -> bool:
+    if user_id in state.cache.users:
+        return True
     row = state.database.conn.execute("SELECT 1 FROM users WHERE user_id = ?", (storable(user_id),)).fetchone()
     return row is not None
 

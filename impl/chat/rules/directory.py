@@ -8,11 +8,14 @@ from typing import Any, Final
 from impl.chat import commands
 from impl.chat.rules.context import Handlers, State
 from impl.chat.store.logical_state import bounds_of, storable
+from impl.chat.store.statements import MultiRow
 
 SELECT_USERS: Final = """
     SELECT user_id, username, coalesce(name, ''), coalesce(about, ''), user_id IN administrators
     FROM users LEFT JOIN profiles USING (user_id)
 """
+
+select_by_id: Final = MultiRow(f"{SELECT_USERS} WHERE user_id IN ({{rows}})", 1)
 
 
 def find_user(state: State, query: commands.FindUser) -> commands.Users:
@@ -21,11 +24,12 @@ def find_user(state: State, query: commands.FindUser) -> commands.Users:
 
 def look_up_users(state: State, query: commands.LookUpUsers) -> commands.Users:
     """Return the users with the given ids, in order of id. Unknown ids are omitted."""
-    select = f"{SELECT_USERS} WHERE user_id = ?"
-    rows: list[tuple[Any, ...]] = []
-    for user_id in sorted(set(map(storable, query.user_ids))):
-        rows += state.database.conn.execute(select, (user_id,))
-    return _users(state, rows)
+    users = {user_id: state.cache.users.get(user_id) for user_id in sorted(query.user_ids)}
+    if missing := [(storable(user_id),) for user_id, user in users.items() if user is None]:
+        for user in _users(state, select_by_id(state.database.conn, missing)).items:
+            users[user.user_id] = user
+            state.cache.remember_user(user)
+    return commands.Users(tuple(filter(None, users.values())), state.progress.users)
 
 
 def list_users(state: State, query: commands.ListUsers) -> commands.Users:

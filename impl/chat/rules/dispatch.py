@@ -89,6 +89,13 @@ PAGED: Final = frozenset(
 )
 """Queries that may run on the event loop if they ask for a small page."""
 
+USUALLY_SMALL: Final = frozenset({commands.ListOwnChats, commands.ListRoles, commands.ReadTimeline})
+"""Frequent queries that ask for far more items than they usually get. Their budget decides where they run, because the
+switch to a thread costs more than most of them."""
+
+INSTRUCTIONS_PER_MESSAGE: Final = 30
+"""Converts a budget of SQLite instructions into a rough number of scanned messages."""
+
 OVER_BUDGET: Final = Rejected("over-budget", 0)
 
 
@@ -279,6 +286,9 @@ def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMI
     """Return whether a query is cheap enough to run on the event loop. Unlisted query types are not."""
     request = _request_in(query)
     kind = type(request)
+    if type(query) is WithinBudget and kind in USUALLY_SMALL:
+        return query.instructions <= limits.max_scanned_in_place * INSTRUCTIONS_PER_MESSAGE
+
     if kind in (commands.ReadMessages, commands.ReadTimeline, commands.ReadAround):
         items: int = request.limit
     elif kind is commands.FindTimelineItems:
@@ -287,9 +297,6 @@ def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMI
         items = len(request.user_ids)
     elif kind in PAGED and request.page is not None:
         items = request.page.limit
-    elif kind is commands.ListOwnChats:
-        scanned: int = request.page.limit * user_views.UNREAD_WINDOW
-        return scanned <= limits.max_scanned_in_place
     elif kind is commands.CatchUp:
         # Only a subscriber's first step, which has no cursor. Later steps take turns with other subscribers.
         return request.cursor is None

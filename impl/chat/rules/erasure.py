@@ -129,6 +129,7 @@ def delete_user(state: State, progress: Progress, user_id: int) -> bool:
     accounts.end_sessions_except(state, user_id, 0)
     for table in USER_TABLES:
         connection.execute(f"DELETE FROM {table} WHERE user_id = ?", (user_id,))
+    state.cache.users.pop(user_id, None)
     accounts.demote(state, user_id)
 
     # Direct chats keep their members, but a cached membership would let the closed account post.

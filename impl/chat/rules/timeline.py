@@ -146,25 +146,39 @@ def _timeline_of(
     ``length`` is the sequence number of the chat's last message.
     """
     connection = state.database.conn
-    items = _edited_items(connection, query.chat_id, seqs)
+    items = state.cache.timelines.find(query.chat_id, query.actor, seqs)
+    if len(items) < len(seqs):
+        loaded = _load_items(connection, query.chat_id, query.actor, [seq for seq in seqs if seq not in items])
+        state.cache.remember_items(query.chat_id, query.actor, loaded.values())
+        items |= loaded
+
+    # A client that subscribes from the id of the chat's last message receives exactly the later changes.
+    if length in items:
+        position = items[length].message_id
+    else:
+        select = "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?"
+        (position,) = connection.execute(select, (query.chat_id, length)).fetchone()
+    return Timeline(tuple([items[seq] for seq in seqs]), length, position)
+
+
+def _load_items(connection: sqlite3.Connection, chat_id: int, reader: int, seqs: list[int]) -> dict[int, TimelineItem]:
+    """Load the messages ``seqs`` as the user ``reader`` sees them, keyed by sequence number."""
+    items = _edited_items(connection, chat_id, seqs)
     undeleted = [item for item in items.values() if not item.deleted]
 
     replies = [item for item in undeleted if item.about]
+    originals = items
     if quoted := {reply.about for reply in replies} - items.keys():
-        items |= _edited_items(connection, query.chat_id, quoted)
+        originals = items | _edited_items(connection, chat_id, quoted)
     for reply in replies:
-        original = items[reply.about]
+        original = originals[reply.about]
         quote = Quote(original.seq, original.author, original.text[:QUOTE_CHARACTERS], original.deleted)
         items[reply.seq] = replace(reply, quote=quote)
 
-    for seq, reactions in _reactions_to(connection, query.chat_id, query.actor, undeleted).items():
+    for seq, reactions in _reactions_to(connection, chat_id, reader, undeleted).items():
         has_more = len(reactions) > MAX_REACTIONS
         items[seq] = replace(items[seq], reactions=tuple(reactions[:MAX_REACTIONS]), more_reactions=has_more)
-
-    # A client that subscribes from the id of the chat's last message receives exactly the later changes.
-    select = "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?"
-    (position,) = connection.execute(select, (query.chat_id, length)).fetchone()
-    return Timeline(tuple([items[seq] for seq in seqs]), length, position)
+    return items
 
 
 def _edited_items(connection: sqlite3.Connection, chat_id: int, seqs: Iterable[int]) -> dict[int, TimelineItem]:

@@ -76,6 +76,7 @@ def set_profile(state: State, progress: Progress, command: commands.SetProfile, 
         "INSERT OR REPLACE INTO profiles (user_id, name, about) VALUES (?, ?, ?)",
         (command.actor, command.name, command.about),
     )
+    state.cache.users.pop(command.actor, None)
     update_user_version(state.database.conn)
     return commands.Granted(progress.users)
 

@@ -7,8 +7,8 @@ is only an optimization: each lookup here loads what is missing, and sees the bu
 New messages, markers and responses are written together, even across batches: when the buffer is full, and before a
 commit or any other statement that reads those tables.
 
-Memberships, chat lengths, message pages, active sessions and the login mode are cached across batches. The state
-machine discards the cache on a rollback and when it installs a snapshot.
+Memberships, chat lengths, message pages, timeline items, users, active sessions and the login mode are cached across
+batches. The state machine discards the cache on a rollback and when it installs a snapshot.
 
 Blobs are passed to SQLite as ``bytearray``. For ``bytes``, Python looks for an adapter each time, which takes half as
 long as inserting the row.
@@ -23,15 +23,16 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.chat.commands import CHANGES, Message, Session
+from impl.chat.commands import CHANGES, Message, Session, TimelineItem, User
 from impl.chat.store import derived
 from impl.chat.store.change_log import ChangeLog, MessageRow
 from impl.chat.store.logical_state import storable
 from impl.chat.store.statements import Insert, MultiRow
+from impl.chat.store.timeline_cache import TimelineCache
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 MESSAGE_CHARACTERS: Final = 500
-"""The memory overhead of a cached message, in characters."""
+"""The memory overhead of a cached message, reaction or user, in characters."""
 
 WITHOUT_TEXT: Final = "CASE kind WHEN 'text' THEN '' ELSE substr(text, 1, instr(text, ' ')) END"
 """SQL for the text of a deleted message: only the sequence number that it refers to, if any."""
@@ -114,7 +115,9 @@ class TableCache:
         self.sessions: dict[int, Session] = {}
         self.auth: AuthMode | None = None  # None: not looked up yet
         self.pages: dict[tuple[int, int, int], tuple[Message, ...]] = {}  # by (chat, after, limit)
-        self._pages_characters = 0
+        self.timelines = TimelineCache()
+        self.users: dict[int, User] = {}
+        self._pages_characters = 0  # of the last three
 
         # Loaded for the current batch.
         self.unused_scopes: set[bytes] = set()  # known to have no response, not even an expired one
@@ -167,11 +170,28 @@ class TableCache:
     def remember_page(self, page_key: tuple[int, int, int], messages: tuple[Message, ...]) -> None:
         """Cache a page of messages. It stays valid until a text is deleted, because nothing else changes messages."""
         size = MESSAGE_CHARACTERS + sum([MESSAGE_CHARACTERS + len(message.text) for message in messages])
-        self._pages_characters += size
-        if self._pages_characters > self.limits.max_cached_page_characters:
-            self.pages.clear()
-            self._pages_characters = size
+        self._make_room(size)
         self.pages[page_key] = messages
+
+    def remember_items(self, chat_id: int, reader: int, items: Collection[TimelineItem]) -> None:
+        """Cache items of a chat's timeline, as the user ``reader`` sees them."""
+        size = 0 if chat_id in self.timelines.chats else MESSAGE_CHARACTERS
+        for item in items:
+            size += MESSAGE_CHARACTERS * (1 + len(item.reactions)) + len(item.text)
+            if item.quote is not None:
+                size += MESSAGE_CHARACTERS
+        self._make_room(size)
+        self.timelines.add(chat_id, reader, items)
+
+    def remember_user(self, user: User) -> None:
+        self._make_room(MESSAGE_CHARACTERS + len(user.name) + len(user.about))
+        self.users[user.user_id] = user
+
+    def _make_room(self, characters: int) -> None:
+        """Count the size of a result that is about to be cached. A full cache is emptied first."""
+        if self._pages_characters + characters > self.limits.max_cached_page_characters:
+            self.forget_pages()
+        self._pages_characters += characters
 
     def remember_session(self, session: Session) -> None:
         if len(self.sessions) >= self.limits.max_cached_sessions:
@@ -301,9 +321,11 @@ class TableCache:
         return count
 
     def forget_pages(self) -> None:
-        """Discard the cached pages and messages, after texts were deleted."""
+        """Discard the cached messages, timeline items and users. Call it after texts were deleted."""
         self._targets.clear()
         self.pages.clear()
+        self.timelines.chats.clear()
+        self.users.clear()
         self._pages_characters = 0
 
     # --- the write buffer --------------------------------------------------------------------------------------
@@ -322,6 +344,7 @@ class TableCache:
             insert_messages(self._connection, self._new_messages.values())
             self._new_messages = {}
         if self._to_derive:
+            self.timelines.forget_changed(self._to_derive)
             derived.add(self._connection, self._to_derive)
             self._to_derive = []
         if self._new_markers:

@@ -18,7 +18,7 @@ ROWS_PER_STATEMENT: Final = 32
 class MultiRow:
     """A statement in which ``{rows}`` stands for a ``VALUES`` clause. SQLite names its columns ``column1`` and so on.
 
-    A lookup should join that clause, because ``IN`` would first copy the values into a temporary index.
+    A frequent lookup should join that clause, because ``IN`` would first copy the values into a temporary index.
     """
 
     def __init__(self, template: str, columns: int) -> None:

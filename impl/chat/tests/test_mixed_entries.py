@@ -71,6 +71,8 @@ class Sequential:
         queries = (
             *[commands.ReadMessages(user, chat, seq - 10, 12)] * 3,
             commands.ReadTimeline(user, chat, "around", seq, 6),
+            *[commands.ReadTimeline(user, chat, "after", 0, 100)] * 2,
+            commands.LookUpUsers(user, (*USERS, seq)),
             commands.FindTimelineItems(user, chat, tuple(range(seq - 8, seq))),
             commands.ListOwnChats(user, commands.Page(0, 10)),
             commands.FindSession(SESSIONS[user]),
@@ -156,8 +158,9 @@ def test_mixed_entries_equal_sequential_writes_despite_rollbacks_and_tiny_caches
             assert machine.apply(entries, commit=random.random() < 0.2) == [reply for _, reply in drawn]
             if random.random() < 0.15:
                 machine.database.conn.rollback()  # as SQLite does when the disk is full
-            query = sequential.next_query()
-            assert machine.query(query) == expected.query(query)
+            for query in (sequential.next_query(), sequential.next_query()):
+                expected.cache.forget_pages()
+                assert machine.query(query) == expected.query(query)
 
         assert contents(machine) == contents(expected)
         assert events_of(machine) == events_of(expected)

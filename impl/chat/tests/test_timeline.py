@@ -34,6 +34,7 @@ def open_chat(path=":memory:"):
 
 
 def instructions_of(machine, command):
+    machine.cache.forget_pages()
     steps = []
     machine.database.conn.set_progress_handler(lambda: steps.append(1), 1)
     if commands.is_write(command):
@@ -97,6 +98,21 @@ def test_cost_and_reply_do_not_grow_with_the_history(history, size):
     instructions, reply_bytes = costs_after(history, size)
     assert instructions == costs_after(history, 200)[0]
     assert reply_bytes < 100 * NEWEST.limit
+
+
+def test_repeated_page_loads_only_new_items_and_repeated_users_need_no_statement():
+    with closing(open_chat()) as machine:
+        users = commands.LookUpUsers(ANN, (ANN,))
+        machine.query(users)
+        before = machine.query(NEWEST).items
+        write(machine, commands.Send(ANN, TEA, "plain", "hello"))
+        assert [*map(id, machine.query(NEWEST).items[:-1])] == [*map(id, before)]
+
+        statements = []
+        machine.database.conn.set_trace_callback(statements.append)
+        machine.query(NEWEST)
+        machine.query(users)
+        assert ["FROM change_runs" in statement for statement in statements] == [True]
 
 
 def test_plain_send_runs_no_statement_on_derived_tables():

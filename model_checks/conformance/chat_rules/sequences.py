@@ -11,7 +11,7 @@ from model_checks.conformance.chat_rules.driver import Driver
 from model_checks.conformance.chat_rules.steps import Event
 from spec import chat
 from spec.chat import account_types as account
-from spec.chat import user_views
+from spec.chat import timeline, user_views
 from spec.chat.account_types import InSession
 from spec.chat.plugin import MAX_REPLY_BYTES
 
@@ -130,6 +130,32 @@ def stale_caches(driver: Driver) -> None:
         if chat.user_exists(driver.state.chat, bob):
             driver.do(InSession(root, account.SetAdministrator(ann, bob, False)))
         driver.do(InSession(root, account.SetAdministrator(ann, ann, False)))
+
+
+def stale_results(driver: Driver) -> None:
+    """Have two users read a timeline and the users, so that these are cached, before and after each kind of change."""
+    ann, bob, cat = driver.register("ann", "bob", "cat")
+    sessions = {user: driver.log_in(user) for user in (ann, bob, cat)}
+    chat_id = driver.create_chat(ann, bob)
+    seq = driver.send(ann, chat_id)
+    changes: list[Any] = [
+        user_views.SetProfile(bob, "Bob", ""),
+        chat.SendAbout(ann, chat_id, driver.unique(), "edit", seq, "tea"),
+        chat.SendAbout(bob, chat_id, driver.unique(), "reply", seq, "yes"),
+        chat.SendAbout(bob, chat_id, driver.unique(), "react", seq, "+1"),
+        chat.SendAbout(ann, chat_id, driver.unique(), "react", seq, "+1"),
+        chat.SendAbout(ann, chat_id, driver.unique(), "edit", seq, "milk"),
+        chat.SendAbout(bob, chat_id, driver.unique(), "delete", seq + 3, ""),
+        account.ForgetTexts(ann, ann, 0),
+        user_views.SetProfile(bob, "Robert", ""),
+        account.SetAdministrator(ann, ann, True),
+        account.CloseAccount(ann, cat, ""),
+    ]
+    for change in changes:
+        driver.do(InSession(sessions[change.actor], change))
+        for reader in (ann, bob):
+            driver.do(InSession(sessions[reader], timeline.ReadTimeline(reader, chat_id, "after", 0, 100)))
+            driver.do(InSession(sessions[reader], chat.LookUpUsers(reader, (cat, ann, bob))))
 
 
 def succession(driver: Driver) -> None:
@@ -260,6 +286,7 @@ SCENARIOS = (
     batches,
     mixed_entries,
     stale_caches,
+    stale_results,
     succession,
     departures,
     restored_cluster,

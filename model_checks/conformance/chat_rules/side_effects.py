@@ -48,7 +48,7 @@ def check_database(machine: ChatStateMachine) -> None:
     expect("the tables with rows that belong to no chat or text", [], connection.execute(_LEFTOVERS).fetchall())
     expect("the derived tables that do not match the messages", [], derived.damaged_tables(connection))
 
-    cached = {chat_id for chat_id, _after, _limit in machine.cache.pages}
+    cached = {chat_id for chat_id, _after, _limit in machine.cache.pages} | machine.cache.timelines.chats.keys()
     stored = {chat_id for (chat_id,) in connection.execute("SELECT chat_id FROM chats")}
     expect("the deleted chats whose messages are still cached", [], sorted(cached - stored))
 

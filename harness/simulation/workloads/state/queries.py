@@ -26,8 +26,11 @@ TINY_BUDGET = 8
 AMPLE_BUDGET = 10**6
 """In SQLite instructions: less than any list of chats needs, and more than any query of these small states."""
 
-FREQUENT = (chat.ReadMessages, chat.ListMembers, chat.ListChats, chat.LookUpUsers, timeline.ReadTimeline)
+FREQUENT = (chat.ReadMessages, chat.ListMembers, chat.ListChats, chat.LookUpUsers)
 """The queries whose small pages must not wait for a thread."""
+
+POLLED = (timeline.ReadTimeline, user_views.ListOwnChats, user_views.ListRoles)
+"""Those that must not wait for one whatever page they ask for, if they have a node's budget."""
 
 
 def _on_fixed_view(replica: Replica, request: commands.Query) -> commands.Reply:
@@ -40,7 +43,7 @@ def _on_fixed_view(replica: Replica, request: commands.Query) -> commands.Reply:
 def ask(replica: Replica, query: Command) -> None:
     world = replica.world
     request: Any = to_impl(query)
-    _check_placement(replica, query, WithinBudget(request, AMPLE_BUDGET))
+    _check_placement(replica, query, request)
     with suppress(Interrupted):
         if world.chance(0.7):
             replica.ask(query)
@@ -57,8 +60,8 @@ def ask(replica: Replica, query: Command) -> None:
         replica.check_answer(query, reply)
 
 
-def _check_placement(replica: Replica, query: Command, request: WithinBudget) -> None:
-    """Check that a query runs on the event loop only if it asks for few items."""
+def _check_placement(replica: Replica, query: Command, request: commands.Query) -> None:
+    """Check that a query runs on the event loop only if it asks for few items, or has a small budget."""
     fields = request_of(query)._asdict()
     size = fields.get("limit", len(fields.get("seqs", fields.get("user_ids", ()))))
     if "page" in fields:
@@ -66,10 +69,12 @@ def _check_placement(replica: Replica, query: Command, request: WithinBudget) ->
 
     limits = replica.limits
     is_small = size <= limits.max_items_in_place
-    if isinstance(request_of(query), user_views.ListOwnChats):
-        is_small = size * user_views.UNREAD_WINDOW <= limits.max_scanned_in_place
-    if not is_small or isinstance(request_of(query), FREQUENT):
-        require_equal(BOUND, f"whether {query} runs on the event loop", is_short(request, limits), is_small)
+    what = f"whether {query} runs on the event loop"
+    if isinstance(request_of(query), POLLED):
+        for budget, is_bounded in ((limits.max_query_instructions, True), (AMPLE_BUDGET, False)):
+            require_equal(BOUND, f"{what} within {budget}", is_short(WithinBudget(request, budget), limits), is_bounded)
+    elif not is_small or isinstance(request_of(query), FREQUENT):
+        require_equal(BOUND, what, is_short(WithinBudget(request, AMPLE_BUDGET), limits), is_small)
 
 
 class Subscriber:

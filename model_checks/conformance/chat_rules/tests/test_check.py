@@ -5,6 +5,7 @@
 
 import inspect
 import json
+import textwrap
 from collections import Counter
 from functools import partial
 
@@ -26,6 +27,8 @@ from impl.chat.rules import (
 )
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import change_runs
+from impl.chat.store.cache import TableCache
+from impl.chat.store.timeline_cache import TimelineCache
 from model_checks.cli import model_app
 from model_checks.conformance.chat_rules import boundaries, counterexample, grants, roles, sequences, texts, walks
 from model_checks.conformance.chat_rules.branches import BranchCoverage
@@ -50,7 +53,7 @@ def edit(monkeypatch):
     """Replace a piece of a function's source."""
 
     def edit(function, old, new):
-        source = inspect.getsource(function)
+        source = textwrap.dedent(inspect.getsource(function))
         assert source.count(old) == 1
         names = dict(function.__globals__)
         exec(source.replace(old, new), names)
@@ -189,6 +192,26 @@ def test_rule_that_overlooks_other_writes_of_its_entry_is_found(edit, function, 
     assert failure_of(sequences.mixed_entries) is None
     edit(function, old, new)
     assert failure_of(sequences.mixed_entries) is not None
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("function", "removed"),
+    [
+        (TimelineCache.forget_changed, "chat.shared.pop(target, None)"),
+        (TimelineCache.forget_changed, "chat.by_reader.pop(target, None)"),
+        (TimelineCache.add, "item.quote is not None"),
+        (TimelineCache.add, "item.reactions"),
+        (TableCache.forget_pages, "self.timelines.chats.clear()"),
+        (user_views.set_profile, "state.cache.users.pop(command.actor, None)"),
+        (erasure.delete_user, "state.cache.users.pop(user_id, None)"),
+        (accounts.load_auth_mode, "state.cache.users.clear()"),
+    ],
+)
+def test_cached_result_that_outlives_a_change_is_found(edit, function, removed):
+    assert failure_of(sequences.stale_results) is None
+    edit(function, removed, "None")
+    assert failure_of(sequences.stale_results) is not None
 
 
 def test_a_deleted_chat_whose_messages_stay_cached_is_found(edit):
