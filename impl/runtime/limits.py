@@ -92,7 +92,7 @@ class Limits:
     max_items_in_place: int = 100
     """The most items in a query result that is computed on the event loop."""
     max_scanned_in_place: int = 1000
-    """The most messages that such a query may scan to count unread ones."""
+    """The most messages that such a query may scan, if a budget of instructions bounds it instead."""
     max_query_instructions: int = 30_000
     """SQLite instructions, about 3 ms, after which a list is read on a thread instead of holding the state machine."""
 
@@ -130,7 +130,7 @@ class Limits:
     max_cached_members: int = 100_000
     """The limit on cached memberships and chat lengths: about 20 MB. A full cache is cleared."""
     max_cached_page_characters: int = 8_000_000
-    """The limit on characters in cached pages, plus ``MESSAGE_CHARACTERS`` per message and page: 8 to 32 MB."""
+    """The limit on characters in cached messages and users, plus ``MESSAGE_CHARACTERS`` each: 8 to 32 MB."""
     max_cached_sessions: int = 20_000
     """The limit on cached sessions: about 10 MB."""
     max_buffered_responses: int = 100

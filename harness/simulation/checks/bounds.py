@@ -86,7 +86,7 @@ def _chat_sizes(process: NodeProcess, limits: Limits) -> Iterable[Size]:
     # The write buffer is flushed as soon as it reaches a limit, so it always stays below.
     yield "buffered responses", cached.buffered_responses, limits.max_buffered_responses - 1
     yield "buffered bytes", cached.buffered_bytes, limits.max_buffered_bytes - 1
-    if len(cache.pages) > 1:  # a single page may exceed the limit
+    if len(cache.pages) + len(cache.timelines.chats) + len(cache.users) > 1:  # a single page may exceed the limit
         yield "characters of cached pages", cached.page_characters, limits.max_cached_page_characters
 
     queues = process.node.subscriptions.queue_statistics()

@@ -375,6 +375,7 @@ async def measure(folder, meter, size, fill, cases_of, **options):
         subscribers, found = node.subscriptions.statistics().subscribers, []
         for one in cases_of(data, node.config):
             await settle(node, subscribers)
+            node.raft.machine.cache.forget_pages()  # earlier cases have cached a greater share of the smaller data
             meter.take()
             with meter.counting("turn"):
                 await trio.to_thread.run_sync(trio.run, send, one, node.config.http, data.tokens.get(one.caller))
