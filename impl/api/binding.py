@@ -1,51 +1,99 @@
-"""Prepares the call of an endpoint as far as the query string decides it. Many requests share the result."""
+"""Prepares the call of an endpoint as far as the request's target decides it. Many requests share the result."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, Final
 from urllib.parse import unquote_plus
 
 from impl.api.request import Request
+from impl.api.router import Resource
 from impl.api.routing import Operation
 from impl.http import problems
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.http.problems import Problem
 
+CACHE_SIZE: Final = 4096
+
+CACHED_TARGET_MAX_CHARACTERS: Final = 400
+"""The longest path and query whose binding is cached, which limits the cache to about 15 MiB."""
+
 
 class Binding:
-    """An operation with its query parameters parsed and validated."""
+    """An operation with the parameters in its path and its query parsed and validated."""
 
-    __slots__ = ("query", "arguments", "readers", "cost", "is_local")
+    __slots__ = ("operation", "path", "tail_start", "query", "query_error", "arguments", "readers", "cost", "is_local")
 
-    def __init__(self, operation: Operation, query_string: str) -> None:
-        """Raises ``Problem`` (400) for an unknown or repeated parameter."""
-        self.query = parse_query(query_string, operation.query_names)
+    def __init__(self, operation: Operation, path: str, query_string: str) -> None:
+        """Errors are not raised here, because those of the caller's credentials come first."""
+        self.operation = operation
+        segments = path.split("/", len(operation.segments) - 1)
+        self.path = {name: segments[index] for name, index in operation.positions.items()}
+        self.tail_start = len(path) - len(segments[-1])
+
+        self.query: Mapping[str, str] = {}
+        self.query_error = ""
+        try:
+            self.query = parse_query(query_string, operation.query_names)
+        except Problem as problem:
+            self.query_error = problem.detail
+
         self.arguments: list[Any] = [None] * len(operation.arguments)
         """Those of the endpoint, without the body. Copy the list, and fill its gaps with ``readers``."""
         self.readers: list[tuple[int, Callable[[Request], Any]]] = []
         self.cost = operation.cost
         self.is_local = operation.is_public or self.query.get("consistency", "linearizable") != "linearizable"
         """Whether the node may answer a read without waiting for other nodes."""
+        self._read_arguments()
 
-        for index, (name, parameter) in enumerate(operation.arguments.items()):
-            if not parameter.is_in_query:
+    def _read_arguments(self) -> None:
+        for index, (name, parameter) in enumerate(self.operation.arguments.items()):
+            if parameter.source == "request":
                 self.readers.append((index, parameter.read))
                 continue
+
+            texts = self.query if parameter.source == "query" else self.path
             try:
-                self.arguments[index] = parameter.read(self.query)
+                self.arguments[index] = parameter.read(texts)
             except Problem:  # raised again in its turn, because an earlier argument may be invalid too
-                self.readers.append((index, partial(_read_query, parameter.read)))
+                self.readers.append((index, partial(_read_again, parameter.read, texts)))
                 continue
 
-            if operation.is_weighed_by_limit and name == "page":
+            if self.operation.is_weighed_by_limit and name == "page":
                 weight = 1 + self.cost.weight * self.arguments[index].limit // PAGE_MAX_ITEMS
                 self.cost = self.cost._replace(weight=weight)
 
 
-def _read_query(read: Callable[[Any], Any], request: Request) -> Any:
-    return read(request.query)
+class Bindings:
+    """Routes targets, and caches their bindings."""
+
+    def __init__(self, routes: Resource) -> None:
+        self._routes = routes
+        # By method, parent path, last segment and query. Targets that differ only in an open end, such as a
+        # transaction id, share the key whose last segment is None.
+        self._cache: dict[tuple[str, str, str | None, str], Binding] = {}
+
+    def find(self, method: str, path: str, query: str) -> Binding | None:
+        """Return the binding of a request with this decoded path, or None if it names no operation."""
+        parent, _, last = path.rpartition("/")
+        binding = self._cache.get((method, parent, None, query)) or self._cache.get((method, parent, last, query))
+        if binding is not None and (parent or path.startswith("/")):
+            return binding
+
+        operation = self._routes.find(path).operations.get(method)
+        if operation is None:
+            return None
+        binding = Binding(operation, path, query)
+        if len(path) + len(query) <= CACHED_TARGET_MAX_CHARACTERS:
+            if len(self._cache) >= CACHE_SIZE:
+                del self._cache[next(iter(self._cache))]  # the oldest
+            self._cache[method, parent, None if operation.has_open_end else last, query] = binding
+        return binding
+
+
+def _read_again(read: Callable[[Any], Any], texts: Mapping[str, str], _request: Request) -> Any:
+    return read(texts)
 
 
 def parse_query(query_string: str, known: tuple[str, ...]) -> dict[str, str]:

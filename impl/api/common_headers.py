@@ -35,8 +35,8 @@ CACHING_LINES = header_lines(CACHING)
 def request_ids(entropy: Random) -> Callable[[], bytes]:
     """Return a function that takes request ids from a randomly seeded counter, which avoids a system call per request.
     Do not use it for transaction ids, which must be unguessable."""
-    template = b"%017x%%x" % entropy.getrandbits(68)
-    first = 2**56 + entropy.getrandbits(59)  # 15 hexadecimal digits, for longer than any process runs
+    template = b"%017x%%d" % entropy.getrandbits(68)
+    first = 10**14 + entropy.getrandbits(49)  # 15 digits, for longer than any process runs
     return map(template.__mod__, count(first)).__next__
 
 

@@ -6,7 +6,7 @@ authentication, the parameters, the size of the body, the conditions, the quota,
 Most of that work is the same for many requests, and is done once:
 
 - for a block of headers (``HeaderSummary``);
-- for an operation and a query string (``Binding``);
+- for a method and a target (``Binding``);
 - for a browser's origin and the URLs of the members (``cross_site.Verdict``).
 
 Each is a function of its key alone, so none has to be invalidated. Who a token belongs to is asked for every request.
@@ -15,15 +15,15 @@ Each is a function of its key alone, so none has to be invalidated. Who a token 
 from __future__ import annotations
 
 import codecs
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from functools import lru_cache, partial
-from typing import Any, Final
+from typing import Any, Final, cast
 from urllib.parse import unquote
 
 from impl.api import costs, cross_site, error_mapping, openapi
 from impl.api.auth import loopback_guard
 from impl.api.auth.sessions import Authenticator, Caller
-from impl.api.binding import Binding
+from impl.api.binding import Binding, Bindings
 from impl.api.common_headers import CACHING_LINES, CommonHeaders, client_request_id
 from impl.api.endpoints.base import Context
 from impl.api.parameters import client_address, socket_authorization
@@ -46,14 +46,6 @@ from impl.runtime.event_loop import next_turn
 from impl.ui.web import static_files
 
 ROUTES: Final = Resource(openapi.OPERATIONS)
-
-MAX_SPLITS: Final = max(len(operation.segments) for operation in openapi.OPERATIONS)
-"""Further slashes in a path make no difference to its route."""
-
-BINDING_CACHE_SIZE: Final = 1024
-
-CACHED_QUERY_MAX_CHARACTERS: Final = 256
-"""The longest query string whose binding is cached, which limits that cache to about 3 MiB."""
 
 VERDICT_CACHE_SIZE: Final = 64
 """The number of origins whose verdicts are cached. Each can be as long as a request's head."""
@@ -88,7 +80,7 @@ class RequestDispatcher(Application):
         self._leadership = leadership_of(service)
         self._refuses_users = users_refused_by(service)
         self._common = CommonHeaders(service)
-        self._cached_binding = lru_cache(BINDING_CACHE_SIZE)(Binding)
+        self._bindings = Bindings(ROUTES)
         self._verdict = lru_cache(VERDICT_CACHE_SIZE)(partial(cross_site.verdict, allowed_origins))
 
     async def respond(self, head: Head, channel: Channel) -> CompleteResponse | ASGIApp:
@@ -110,15 +102,11 @@ class RequestDispatcher(Application):
                 if verdict.refusal and cross_site.changes_state(head.method, path):
                     raise Problem(problems.FOREIGN_PAGE, verdict.refusal)
 
-            segments = path.split("/", MAX_SPLITS)
-            resource = ROUTES.find(segments)
-            operation = resource.operations.get(head.method)
-            if operation is None:
-                response = self._without_operation(head, path, resource, verdict)
+            binding = self._bindings.find(head.method, path, head.query)
+            if binding is None:
+                response = self._without_operation(head, path, verdict)
             else:
-                if len(segments) > len(operation.segments):  # the last parameter contains slashes
-                    segments = path.split("/", len(operation.segments) - 1)
-                response = await self._serve(operation, head, channel, summary, segments)
+                response = await self._serve(binding, head, channel, summary, path[binding.tail_start :])
         except (Disconnected, Malformed):
             raise
         except Exception as error:
@@ -130,29 +118,27 @@ class RequestDispatcher(Application):
         return partial(self._stream, response, request_id, verdict, path)
 
     async def _serve(
-        self, operation: Operation, head: Head, channel: Channel, summary: HeaderSummary, segments: list[str]
+        self, binding: Binding, head: Head, channel: Channel, summary: HeaderSummary, tail: str
     ) -> CompleteResponse | Response:
         """Authenticate, validate and admit a request, and call its endpoint. Raises ``error_mapping.ApiError``."""
+        operation = binding.operation
         caller = None
         if not operation.is_public:
             if self._refuses_users(is_forwarded=summary.is_forwarded, if_empty=True):
                 await self._check_reachable(operation, head)
             if operation.has_special_access:
-                caller = await self._authorize(operation, head, summary, segments)
+                caller = await self._authorize(binding, head, summary)
             elif tokens := summary.authorization:
                 caller = self._authenticator.cached(tokens) or await self._authenticator.authenticate(tokens)
 
-        bind = self._cached_binding if len(head.query) <= CACHED_QUERY_MAX_CHARACTERS else Binding
-        binding = bind(operation, head.query)
+        if binding.query_error:
+            raise Problem(problems.UNKNOWN_PARAMETER, binding.query_error)
         content = channel.content
         if operation.request is None and content != b"":
             await require_no_body(head, channel)
             content = b""
 
-        positions = operation.positions
-        request = Request(
-            head, channel, summary, caller, segments, positions, binding.query, self._proxies, self._make_txn_id
-        )
+        request = Request(head, channel, summary, caller, tail, binding.query, self._proxies, self._make_txn_id)
         arguments = binding.arguments.copy()
         for index, read in binding.readers:
             arguments[index] = read(request)
@@ -166,8 +152,9 @@ class RequestDispatcher(Application):
         units = len(content) // costs.BYTES_PER_UNIT
         if operation.is_batch:
             units = self._batch_units(content)
+        context = self._context
         client = _client_of(operation, request)
-        turn = Turn(self._context.quotas, client, binding.cost, units, 0.0, channel.has_ended)
+        turn = context.quotas.turn(client, binding.cost, units, 0.0, channel.has_ended)
         if not turn.try_enter():
             await turn.enter()
 
@@ -177,7 +164,8 @@ class RequestDispatcher(Application):
                 content = operation.to_json(content)
             if operation.request is not None:
                 arguments.append(parse_body(head, content, operation.request))
-            endpoints = operation.group(self._service if caller is None else caller.service, self._context, turn)
+            service = self._service if caller is None else caller.service
+            endpoints = operation.group(service, context, turn, context.request_timeout_s - turn.waited_s)
             result = await operation.function(endpoints, *arguments)
             if type(result) is not bytes and not isinstance(result, Response):
                 result = result.__pydantic_serializer__.to_json(result)
@@ -189,8 +177,8 @@ class RequestDispatcher(Application):
         finally:
             turn.release()
 
-        if isinstance(result, Response):
-            return result
+        if not isinstance(result, bytes):
+            return cast("Response", result)
         if operation.has_etag:
             return _tagged_response(operation, head, summary, result)
         return CompleteResponse(operation.status, operation.header_lines, result)
@@ -200,12 +188,11 @@ class RequestDispatcher(Application):
         timeout_s = self._context.request_timeout_s
         await loopback_guard.check(self._service, names, timeout_s, is_operation=operation.admin_only)
 
-    async def _authorize(
-        self, operation: Operation, head: Head, summary: HeaderSummary, segments: Sequence[str]
-    ) -> Caller | None:
+    async def _authorize(self, binding: Binding, head: Head, summary: HeaderSummary) -> Caller | None:
         """Return the caller of a webhook, a WebSocket or an operator's request, if it has a token."""
+        operation = binding.operation
         if operation.is_webhook:
-            return await self._authenticator.authenticate_webhook(segments[operation.positions["token"]])
+            return await self._authenticator.authenticate_webhook(binding.path["token"])
 
         tokens = summary.authorization
         if operation.is_socket:
@@ -223,14 +210,12 @@ class RequestDispatcher(Application):
             raise refusal
         return units
 
-    def _without_operation(
-        self, head: Head, path: str, resource: Resource, verdict: cross_site.Verdict
-    ) -> CompleteResponse | Response:
+    def _without_operation(self, head: Head, path: str, verdict: cross_site.Verdict) -> CompleteResponse | Response:
         """Answer a CORS preflight, or serve a file of the web UI. Raises ``Problem`` (404 or 405) for anything else."""
         if head.method == "OPTIONS" and verdict.cors_headers and head.values_of("Access-Control-Request-Method"):
             return CompleteResponse(204, _PREFLIGHT_LINES, b"")
 
-        methods = resource.allowed_methods
+        methods = ROUTES.find(path).allowed_methods
         if static_files.exists(path):
             methods = ["GET", "HEAD"]
             if head.method in methods:

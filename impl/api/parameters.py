@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Awaitable, Callable, Mapping
-from functools import lru_cache, partial
+from functools import partial
 from typing import Annotated, Any, get_args
 
 from impl.api.request import Request
@@ -135,11 +135,6 @@ Webhook = Annotated[
 
 # --- ids in the path ---------------------------------------------------------------------------------------------
 
-ID_CACHE_SIZE = 512
-"""Size of the cache of parsed ids. An invalid id can be as long as a request's head."""
-
-_parse_path_id = lru_cache(ID_CACHE_SIZE)(parse_id)
-
 
 def _path_id(
     name: str,
@@ -150,14 +145,15 @@ def _path_id(
 ) -> Parameter:
     """Return the ``Parameter`` for an id in the path. ``unknown`` builds the 404 problem for a malformed id."""
 
-    def read(request: Request) -> int:
-        text = request.segments[request.positions[name]]
-        parsed = _parse_path_id(text)
+    def read(path: Mapping[str, str]) -> int:
+        text = path[name]
+        parsed = parse_id(text)
         if parsed is None:
             raise unknown(text)
         return parsed
 
-    return Parameter(read, (_parameter("path", name, schema | {"description": description}, required=True),), (kind,))
+    described = _parameter("path", name, schema | {"description": description}, required=True)
+    return Parameter(read, (described,), (kind,), source="path")
 
 
 ChatId = Annotated[int, _path_id("chat", problems.unknown_chat, problems.UNKNOWN_CHAT, "A `chat_id`.")]
@@ -166,7 +162,10 @@ MessageSeq = Annotated[
     int, _path_id("seq", problems.no_such_message, problems.NO_SUCH_MESSAGE, "A message's `seq`.", _SEQ_SCHEMA)
 ]
 _MISNAMED = "The message's sequence number (`seq`), NOT the transaction id with which it was sent."
-MisnamedSeq = Annotated[int, _path_id("txn_id", problems.no_such_message, problems.NO_SUCH_MESSAGE, _MISNAMED)]
+_TAIL_SEQ = _path_id("txn_id", problems.no_such_message, problems.NO_SUCH_MESSAGE, _MISNAMED)
+MisnamedSeq = Annotated[
+    int, _TAIL_SEQ._replace(read=lambda request: _TAIL_SEQ.read({"txn_id": request.tail}), source="request")
+]
 """The sequence number of a message. The path parameter is named like the transaction id of other methods, because
 OpenAPI considers paths that differ only in such a name to be the same."""
 SessionId = Annotated[int, _path_id("session", problems.no_such_session, problems.NO_SUCH_SESSION, "A `session_id`.")]
@@ -182,7 +181,9 @@ _TXN_PROBLEMS = (problems.TRANSACTION_REUSED, INVALID_REQUEST)
 
 
 def _path_txn_id(request: Request) -> str:
-    return _checked_txn_id(request.segments[request.positions["txn_id"]], "txn_id")
+    if not _TXN_ID.fullmatch(request.tail):
+        raise _invalid_txn_id(request.tail, "txn_id")
+    return request.tail
 
 
 def _header_txn_id(request: Request) -> str:
@@ -191,14 +192,13 @@ def _header_txn_id(request: Request) -> str:
         raise invalid([(header_formats.TXN_HEADER, f"the header appears {len(texts)} times: send it once")])
     if not texts:
         return request.make_id()
-    return _checked_txn_id(texts[0], header_formats.TXN_HEADER)
+    if not _TXN_ID.fullmatch(texts[0]):
+        raise _invalid_txn_id(texts[0], header_formats.TXN_HEADER)
+    return texts[0]
 
 
-def _checked_txn_id(text: str, field: str) -> str:
-    """Return the text if it is a valid transaction id. Otherwise raise ``Problem`` (422), naming the flaw."""
-    if _TXN_ID.fullmatch(text):
-        return text
-
+def _invalid_txn_id(text: str, field: str) -> Problem:
+    """Return a 422 that names the flaw of a transaction id."""
     if invisible := _NOT_VISIBLE.search(text):
         name = unicodedata.name(invisible[0], "a control character")  # Unicode gives control characters no names
         flaw = f"has U+{ord(invisible[0]):04X} ({name}) as character {invisible.start() + 1}"
@@ -206,7 +206,7 @@ def _checked_txn_id(text: str, field: str) -> str:
         flaw = f"has {len(text)}"
     else:
         flaw = "is empty"
-    raise invalid([(field, f"a transaction id has 1 to 128 visible ASCII characters, this one {flaw}")])
+    return invalid([(field, f"a transaction id has 1 to 128 visible ASCII characters, this one {flaw}")])
 
 
 PathTxnId = Annotated[
@@ -422,7 +422,7 @@ def _username(query: Query) -> str | None:
 
 def _query(read: Callable[[Query], Any], *more: problems.Kind, **schemas: dict[str, Any]) -> Parameter:
     parameters = tuple(_parameter("query", name, schema) for name, schema in schemas.items())
-    return Parameter(read, parameters, (INVALID_REQUEST, *more), is_in_query=True)
+    return Parameter(read, parameters, (INVALID_REQUEST, *more), source="query")
 
 
 _ID = ID_PATTERN.strip("^$")
@@ -492,9 +492,7 @@ _SEARCH_TEXT = {
 }
 SearchTerms = Annotated[
     frozenset[str],
-    Parameter(
-        _words, (_parameter("query", "text", _SEARCH_TEXT, required=True),), (INVALID_REQUEST,), is_in_query=True
-    ),
+    Parameter(_words, (_parameter("query", "text", _SEARCH_TEXT, required=True),), (INVALID_REQUEST,), source="query"),
 ]
 """The search terms."""
 

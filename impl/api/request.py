@@ -43,15 +43,14 @@ class HeaderSummary:
         self.quota_key = None if self.user_id is None else quota_key(self.user_id, has_token=False)
 
 
-class Request(msgspec.Struct):
+class Request(msgspec.Struct, gc=False):
     """An authenticated request for an operation."""
 
     head: Head
     channel: Channel
     summary: HeaderSummary
     caller: Caller | None  # of its token
-    segments: list[str]  # of the decoded path
-    positions: Mapping[str, int]  # of the path's parameters among the segments
+    tail: str  # the open end of the decoded path, or else its last segment
     query: Mapping[str, str]
     proxies: frozenset[str]  # whose ``X-Forwarded-For`` is trusted
     make_id: Callable[[], str]  # generates a transaction id

@@ -13,13 +13,14 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 import trio
 from pydantic import BaseModel, ValidationError
 
-from impl.api.schemas import ID_PATTERN, TXN_PATTERN
+from impl.api.schemas import ID_PATTERN, TXN_PATTERN, NewMessages
+from impl.api.schemas.flat_decoders import flat_decoder
 from impl.http import limits, problems
 from impl.http.application import Channel
 from impl.http.parser import Head
@@ -27,8 +28,6 @@ from impl.http.problems import Problem, invalid
 
 if TYPE_CHECKING:
     from pydantic_core import ErrorDetails
-
-Body = TypeVar("Body", bound=BaseModel)
 
 _LONE_SURROGATE = re.compile(r"[\ud800-\udfff]")
 
@@ -118,13 +117,27 @@ def _too_large(max_bytes: int, size: str) -> Problem:
     )
 
 
-def parse_body(head: Head, body: bytes, model: type[Body]) -> Body:
-    """Validate the request's body against ``model``. Raises ``Problem`` (400 or 422)."""
+def parse_body(head: Head, body: bytes, model: type[BaseModel]) -> Any:
+    """Validate a body against ``model``, and return an object with its fields. Raises ``Problem`` (400 or 422)."""
+    decode = flat_decoder(model)
     try:
-        parsed: Body = model.__pydantic_validator__.validate_json(body)  # twice as fast as the public API
-        if body.count(b":") > 1:
-            _reject_duplicate_keys(body)
-        return parsed
+        parsed = _validate(head, body, model) if decode is None else decode(body)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        parsed = _validate(head, body, model)  # explains what is wrong
+
+    # A duplicate key adds a colon and a string. A batch has one key, and three keys and three strings per message.
+    if model is NewMessages:
+        may_repeat_keys = body.count(b'"') > 2 * (1 + 6 * len(parsed.messages))
+    else:
+        may_repeat_keys = body.count(b":") > 1
+    if may_repeat_keys:
+        _reject_duplicate_keys(body)
+    return parsed
+
+
+def _validate(head: Head, body: bytes, model: type[BaseModel]) -> Any:
+    try:
+        return model.__pydantic_validator__.validate_json(body)  # twice as fast as the public API
     except ValidationError as error:
         details = error.errors(include_url=False)
 

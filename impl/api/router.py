@@ -10,6 +10,9 @@ from collections.abc import Sequence
 
 from impl.api.routing import Operation
 
+MAX_SEGMENTS = 16
+"""More than any operation has. Further slashes make no difference to a route."""
+
 
 class Resource:
     """A node of the tree: the operations of one path, and the paths that continue it."""
@@ -40,10 +43,10 @@ class Resource:
                 self.by_literal[segment] = branch(segment)
         self.otherwise = branch("{any}")
 
-    def find(self, segments: Sequence[str]) -> Resource:
-        """Return the node of a path that is split at its slashes. It has no operations if the path is unknown."""
+    def find(self, path: str) -> Resource:
+        """Return the node of a decoded path. It has no operations if the path is unknown."""
         resource = self
-        for segment in segments:
+        for segment in path.split("/", MAX_SEGMENTS):
             resource = resource.by_literal.get(segment, resource.otherwise)
         return resource
 

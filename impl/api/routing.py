@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass, field
 from inspect import cleandoc
-from typing import Any, NamedTuple, TypeVar, get_args, get_type_hints
+from typing import Any, Literal, NamedTuple, TypeVar, get_args, get_type_hints
 
 from pydantic import BaseModel
 
@@ -49,10 +49,12 @@ _USUAL_COST = costs.Cost(False, -1)
 class Parameter(NamedTuple):
     """A request parameter: its parser, its OpenAPI description and the problems it can cause."""
 
-    read: Callable[[Any], Any]  # takes the ``Request``, and raises ``Problem``
+    read: Callable[[Any], Any]  # raises ``Problem``
     parameters: tuple[dict[str, Any], ...]  # OpenAPI parameter objects
     problems: tuple[Kind, ...]
-    is_in_query: bool = False  # then ``read`` takes only the query, and requests share its immutable result
+    source: Literal["request", "path", "query"] = "request"
+    """What ``read`` takes: the ``Request``, or the texts of the path or the query by name. In the latter cases,
+    requests share the result, which must be immutable."""
 
 
 @dataclass(eq=False, repr=False, slots=True)
@@ -88,7 +90,7 @@ class Operation:
     parameters: list[dict[str, Any]] = field(init=False)  # OpenAPI objects, ordered by location: path, header, query
     query_names: tuple[str, ...] = field(init=False)
     segments: list[str] = field(init=False)  # of the path
-    positions: dict[str, int] = field(init=False)  # of the path's parameters among the segments
+    positions: dict[str, int] = field(init=False)  # of the path's parameters among the segments, except an open end
     has_open_end: bool = field(init=False)  # the path's last parameter may contain slashes
     has_etag: bool = field(init=False)  # see ``impl.http.etags``
     is_socket: bool = field(init=False)
@@ -134,8 +136,9 @@ class Operation:
         self.has_special_access = self.is_webhook or self.is_socket or self.admin_only
 
         self.has_open_end = self.path.endswith(":path}")
-        self.segments = self.path.replace(":path}", "}").split("/")
-        self.positions = {name[1:-1]: index for index, name in enumerate(self.segments) if name.startswith("{")}
+        self.segments = self.path.split("/")
+        closed = self.segments[:-1] if self.has_open_end else self.segments
+        self.positions = {name[1:-1]: index for index, name in enumerate(closed) if name.startswith("{")}
 
     def _prepare_responses(self) -> None:
         content_type = self.media_type

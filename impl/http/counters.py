@@ -6,7 +6,7 @@ therefore omits pending requests, those whose client disconnected first, and tho
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 
 import msgspec
 
@@ -20,7 +20,7 @@ class HttpCounters(msgspec.Struct):
     stalled_connections: int = 0  # aborted because the client stopped reading
     failed_connections: int = 0  # ended by a server error
     open_requests: int = 0  # now
-    responses: Counter[int] = msgspec.field(default_factory=Counter)  # by HTTP status
+    responses: defaultdict[int, int] = msgspec.field(default_factory=lambda: defaultdict(int))  # by HTTP status
     evicted_connections: int = 0  # idle ones that were closed to make room for others
     address_connections: int = 0  # now, of the client address with the most connections
     connections_max: int = 0  # the limit on open connections

@@ -47,11 +47,14 @@ _PER_REQUEST_NAMES = b"|".join([*PER_REQUEST_HEADERS, *map(bytes.lower, PER_REQU
 _PER_REQUEST_LINE = re.compile(rb"\r\n(%b): ([\x21-\x7e]++)(?=\r\n|\Z)" % _PER_REQUEST_NAMES)
 
 _TOKEN = rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+"
-_REQUEST_LINE = re.compile(rf"({_TOKEN.decode()}) (?! )([!->@-~]*+)\??([!-~]*+) HTTP/1\.([0-9])")
+_METHOD = re.compile(_TOKEN)
 _HEADER = re.compile(rb"(" + _TOKEN + rb"):([\t\x20-\x7e\x80-\xff]*)")
 _HOST = re.compile(rb"[^\x00-\x20/?#@\\\x7f-\xff]*")
 _CHUNK_SIZE = re.compile(rb"([0-9A-Fa-f]{1,16})[ \t]*(?:;.*)?")
 
+_COMMON_METHODS = {method.encode(): method for method in ("GET", "PUT", "POST", "DELETE")}
+_MINOR_VERSIONS = {b"HTTP/1.%d" % minor: minor for minor in range(10)}
+_BAD_REQUEST_LINE = "the request line must be METHOD /path HTTP/1.1"
 
 TLS_HANDSHAKE = b"\x16"
 """The first byte of a client that begins with TLS."""
@@ -166,26 +169,52 @@ def _parse_length(text: bytes) -> int:
     return int(text)
 
 
+def _parse_method(method: bytes) -> str:
+    if not _METHOD.fullmatch(method):
+        raise Malformed(_BAD_REQUEST_LINE)
+    return method.decode("ascii")
+
+
 class Head:
     """The request line and headers."""
 
-    __slots__ = ("method", "path", "query", "minor_version", "fields", "length", "_values")
+    __slots__ = ("method", "path", "query", "minor_version", "fields", "length", "_values", "_rest")
 
     method: str
     path: str  # still percent-encoded, like the query
     query: str
+    minor_version: int
     fields: Fields
     length: int | None  # of the body in bytes; None if it is chunked
     _values: list[bytes]  # for the gaps of ``fields``
+    _rest: bytes  # from the version on
 
-    def __init__(self, data: bytes) -> None:
-        """Parse a request head, given without its final empty line. Raises ``Malformed``."""
-        line, _, lines = data.partition(b"\r\n")
-        found = _REQUEST_LINE.fullmatch(line.decode("latin-1"))
-        if found is None:
-            raise Malformed("the request line must be METHOD /path HTTP/1.1")
-        self.method, self.path, self.query, digit = found.groups()
-        self.minor_version = 1 if digit == "1" else int(digit)
+    def __init__(self, data: bytes, previous: Head | None = None) -> None:
+        """Parse a request head, given without its final empty line. Raises ``Malformed``.
+
+        ``previous`` is the connection's last head, which often has the very same headers.
+        """
+        try:
+            method, target, self._rest = data.split(b" ", 2)
+            text = target.decode()
+        except ValueError:
+            raise Malformed(_BAD_REQUEST_LINE) from None
+        if not (text and text.isascii() and text.isprintable()):
+            raise Malformed(_BAD_REQUEST_LINE)
+        self.method = _COMMON_METHODS.get(method) or _parse_method(method)
+        self.path, _, self.query = text.partition("?")
+
+        if previous is not None and previous._rest == self._rest:
+            self.minor_version = previous.minor_version
+            self.fields = previous.fields
+            self.length = previous.length
+            self._values = previous._values
+            return
+
+        version, _, lines = self._rest.partition(b"\r\n")
+        if version not in _MINOR_VERSIONS:
+            raise Malformed(_BAD_REQUEST_LINE)
+        self.minor_version = _MINOR_VERSIONS[version]
 
         fields = None
         if len(lines) <= CACHED_HEAD_MAX_BYTES:

@@ -23,6 +23,7 @@ LAST_CHUNK = b"0\r\n\r\n"
 Headers = tuple[tuple[bytes, bytes], ...]
 """Names in lower case, and values."""
 
+_PHRASES = {status.value: status.phrase for status in HTTPStatus}
 _PROBLEM_LINES = b"content-type: %b\r\ncache-control: no-store\r\n" % header_formats.PROBLEM_MEDIA_TYPE.encode("ascii")
 
 
@@ -62,7 +63,7 @@ def final_response(problem: Problem, request: bytes, wall_clock_s: Callable[[], 
     status = problem.kind.status
     body = problem.body()
     own = header_lines(encoded([*problem.headers.items(), ("Connection", "close")]))
-    head = status_line(status) + _PROBLEM_LINES + own + length_line(status, len(body)) + date_line(int(wall_clock_s()))
+    head = first_lines(status, int(wall_clock_s())) + _PROBLEM_LINES + own + length_line(status, len(body))
     return b"%b\r\n%b" % (head, b"" if request.lstrip().startswith(b"HEAD ") else body)
 
 
@@ -71,12 +72,9 @@ def length_line(status: int, size_bytes: int) -> bytes:
     return b"" if status in WITHOUT_BODY else b"content-length: %d\r\n" % size_bytes
 
 
-@lru_cache
-def status_line(status: int) -> bytes:
-    phrases = {known.value: known.phrase for known in HTTPStatus}
-    return f"HTTP/1.1 {status} {phrases.get(status, '')}\r\n".encode("ascii")
-
-
-@lru_cache(1)
-def date_line(unix_s: int) -> bytes:
-    return f"date: {formatdate(unix_s, usegmt=True)}\r\n".encode("ascii")
+@lru_cache(16)
+def first_lines(status: int, unix_s: int) -> bytes:
+    """Return the status line and the ``Date`` header."""
+    return f"HTTP/1.1 {status} {_PHRASES.get(status, '')}\r\ndate: {formatdate(unix_s, usegmt=True)}\r\n".encode(
+        "ascii"
+    )

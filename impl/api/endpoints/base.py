@@ -12,7 +12,7 @@ import structlog
 
 from impl.api import error_mapping, schemas
 from impl.api.auth.passwords import NORMALIZED_SINCE, Passwords
-from impl.api.costs import FREE, JOB_STEP, Cost
+from impl.api.costs import JOB_STEP, Cost
 from impl.api.quotas import Quotas, Turn
 from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operations_of
@@ -61,26 +61,24 @@ class Context:
         return self.environment.thread_pool(1)
 
 
-class EndpointGroup:
-    """A group of related endpoints. For a request with a token, ``service`` is bound to the caller's session."""
+class EndpointGroup(msgspec.Struct):
+    """A group of related endpoints. Each request gets an instance."""
+
+    _service: ChatService  # for a request with a token, it is bound to the caller's session
+    _context: Context
+    _turn: Turn  # which has admitted the request
+    _request_timeout_s: float  # what remains after the wait for that turn
 
     def __init_subclass__(cls) -> None:
         for operation in operations_of(cls):
             operation.group = cls
 
-    def __init__(self, service: ChatService, context: Context, turn: Turn | None = None) -> None:
-        """``turn`` has admitted the request. The time that it waited counts toward the request's timeout."""
-        self._service = service
-        self._context = context
-        self._turn = turn or Turn(context.quotas, "", FREE)
-        self._request_timeout_s = context.request_timeout_s - self._turn.waited_s
-
     def _step(self, cost: Cost, units: int = 0, timeout_s: float = 0.0) -> Turn:
         """Return a context manager that admits one step of a long request under the client's quota.
 
-        The request must have released its own ``Turn``. The arguments are those of ``Turn``.
+        The request must have released its own ``Turn``. The arguments are those of ``Quotas.turn``.
         """
-        return Turn(self._context.quotas, self._turn.client, cost, units, timeout_s, self._turn.has_ended)
+        return self._context.quotas.turn(self._turn.client, cost, units, timeout_s, self._turn.has_ended)
 
     def _warn_if_grants_stay(self, user_id: int, remedy: str) -> None:
         """Warn that a user's invitations or reset codes outlast a ban or demotion, as they do before ``RULES_V7``."""
@@ -90,7 +88,9 @@ class EndpointGroup:
     async def _run(self, command: Command, consistency: Consistency = "linearizable") -> Reply:
         """Execute a command and return its reply. Raises ``Problem`` for a rejection."""
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
-        return error_mapping.accepted(command, await self._finish(command, reply))
+        if type(reply) is DoneInPart:
+            reply = await self._finish(command, reply)
+        return error_mapping.accepted(command, reply)
 
     async def _done(self, command: Command) -> schemas.Done:
         """Execute a command whose reply carries no information. Raises ``Problem`` for a rejection."""

@@ -51,7 +51,7 @@ class ChatEndpoints(EndpointGroup):
     @Operation("GET", "/v1/users")
     async def users(
         self, caller: CallerForIds, consistency: ConsistencyParameter, ids: UserIds, username: Username
-    ) -> schemas.UserList:
+    ) -> Annotated[bytes, schemas.UserList]:
         """Look up users by id (authenticated), or one user by name.
 
         Send either `ids` or `username`. A lookup by name needs no caller id, so that a client can recover its own.
@@ -64,7 +64,7 @@ class ChatEndpoints(EndpointGroup):
         else:
             raise problems.invalid([("ids", "send either ids or username")])
         reply = await self._execute(query, commands.Users, consistency)
-        return schemas.UserList(items=tuple(map(schemas.user_item, reply.items)), as_of=reply.as_of)
+        return schemas.user_list(reply)
 
     @Operation("GET", "/v1/users/me")
     async def me(self, actor: Caller, consistency: ConsistencyParameter) -> schemas.User:
@@ -292,7 +292,8 @@ class ChatEndpoints(EndpointGroup):
         if before is not None:
             return schemas.message_page(await self._read_before(actor, chat, before, page.limit, consistency))
         query = commands.ReadMessages(actor, chat, page.after, page.limit)
-        return schemas.message_page(await self._execute(query, commands.Messages, consistency))
+        reply = await self._service.execute(query, timeout_s=self._request_timeout_s, consistency=consistency)
+        return schemas.message_page(expect(query, reply, commands.Messages))
 
     async def _read_before(
         self, actor: int, chat: int, before: int, limit: int, consistency: Consistency
@@ -351,7 +352,9 @@ class ChatEndpoints(EndpointGroup):
             except ValueError as error:
                 raise problems.invalid([("text", str(error))]) from error
             command = commands.SendAbout(actor, chat, txn_id, body.kind, body.about, remark)
-        return schemas.sent(await self._execute(command, commands.Posted))
+
+        reply = await self._service.execute(command, timeout_s=self._request_timeout_s)  # always one step
+        return schemas.sent(expect(command, reply, commands.Posted))
 
     @Operation("DELETE", "/v1/chats/{chat}/messages/{txn_id:path}", problems=_DELETE_PROBLEMS, is_deprecated=True)
     async def delete(

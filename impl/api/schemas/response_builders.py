@@ -5,10 +5,10 @@ Frequent responses are encoded directly as bytes, because models take several ti
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -38,21 +38,40 @@ identity is the key."""
 CACHED_PAGE_MAX_BYTES = 64 * 1024
 """The largest page to cache, which limits the cache to 16 MiB."""
 
-TIMELINE_CACHE_SIZE = 2048
-"""Size of the cache of encoded timeline items, since members open the same chats."""
+ITEM_CACHE_SIZE = 2048
+"""Size of the caches of encoded timeline items, users and chats, which clients read again and again."""
 
-CACHED_ITEM_MAX_BYTES = 1024
-"""The largest timeline item to cache, which limits the cache to about 10 MiB."""
+CACHED_ITEM_MAX_BYTES = 512
+"""The largest such item to cache, which limits each cache to about 5 MiB."""
 
 TIMESTAMP_CACHE_SIZE = 1024
 """Size of the cache of formatted timestamps. The messages on a page often share a few seconds."""
 
-_json = msgspec.json.Encoder().encode
+_Item = TypeVar("_Item")
 
-_timeline_items: dict[commands.TimelineItem, bytes] = {}
+_json = msgspec.json.Encoder().encode
 
 _pages: dict[int, tuple[commands.Messages, bytes]] = {}
 """Keyed by ``id()`` of the message tuple. The entry keeps the tuple alive, so its id cannot be reused."""
+
+
+class _ItemCache(dict[Any, bytes]):
+    """Immutable items and their encodings. Unlike ``lru_cache``, it does not keep large ones."""
+
+    def __init__(self, encode: Callable[[Any], bytes]) -> None:
+        self._encode = encode
+
+    def __missing__(self, item: Any) -> bytes:
+        encoded = self._encode(item)
+        if len(encoded) <= CACHED_ITEM_MAX_BYTES:
+            if len(self) >= ITEM_CACHE_SIZE:
+                self.clear()
+            self[item] = encoded
+        return encoded
+
+
+def _cached(encode: Callable[[_Item], bytes]) -> Callable[[_Item], bytes]:
+    return _ItemCache(encode).__getitem__
 
 
 def _listed(chat: commands.ChatSummary | commands.OwnChat) -> dict[str, Any]:
@@ -74,6 +93,7 @@ def listed_id(user_id: int) -> bytes:
     return b'"%d"' % user_id
 
 
+@_cached
 def own_chat(chat: commands.OwnChat) -> bytes:
     """Encode a chat as JSON (schema ``OwnChat``)."""
     fields = _listed(chat)
@@ -105,19 +125,9 @@ def marker(reply: commands.MarkerMoved) -> bytes:
     return b'{"read":%d,"as_of":%d}' % (reply.read, reply.as_of)
 
 
+@_cached
 def timeline_item(item: commands.TimelineItem) -> bytes:
     """Encode one item of a timeline as JSON (schema ``TimelineItem``)."""
-    encoded = _timeline_items.get(item)
-    if encoded is None:
-        encoded = _encode_timeline_item(item)
-        if len(encoded) <= CACHED_ITEM_MAX_BYTES:
-            if len(_timeline_items) >= TIMELINE_CACHE_SIZE:
-                _timeline_items.clear()
-            _timeline_items[item] = encoded
-    return encoded
-
-
-def _encode_timeline_item(item: commands.TimelineItem) -> bytes:
     fields = msgspec.structs.asdict(item)
     fields["message_id"] = str(item.message_id)
     fields["author"] = str(item.author)
@@ -144,6 +154,16 @@ def reaction_entry(entry: commands.ReactionEntry) -> ReactionEntry:
 
 def user_item(user: commands.User) -> UserItem:
     return UserItem(**msgspec.structs.asdict(user) | {"user_id": str(user.user_id)})
+
+
+@_cached
+def _listed_user(user: commands.User) -> bytes:
+    return user_item(user).model_dump_json().encode()
+
+
+def user_list(reply: commands.Users) -> bytes:
+    """Encode users as JSON (schema ``UserList``)."""
+    return b'{"items":[%b],"as_of":%d}' % (b",".join(map(_listed_user, reply.items)), reply.as_of)
 
 
 def invitation(pending: commands.Invitation) -> Invitation:

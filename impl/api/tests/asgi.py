@@ -87,7 +87,7 @@ async def call(app, method, path, body=b"", *, user="7", headers=None, receive=N
 
 def operation_of(scope):
     """The row of the table for a request, None where there is none."""
-    return ROUTES.find(scope["path"].split("/")).operations.get(scope["method"])
+    return ROUTES.find(scope["path"]).operations.get(scope["method"])
 
 
 def check_described(operation, answer):
