@@ -17,6 +17,7 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import Final, NamedTuple, Self
 
+import msgspec
 import trio
 
 from impl.api.costs import Cost
@@ -210,6 +211,21 @@ class Quotas:
         self.writes = Quota(_limiter(writes_per_s, WRITE_BURST_S, TOO_MANY_WRITES), max_in_flight, is_paced=False)
         self.reads = Quota(_limiter(reads_per_s, READ_BURST_S, TOO_MANY_REQUESTS), max_in_flight, is_paced=True)
 
+    def turn(self, client: Key, cost: Cost, units: int, timeout_s: float, has_ended: Callable[[], bool]) -> Turn:
+        """Prepare to admit one request of ``client`` under the read or the write quota, as ``cost`` specifies.
+
+        ``units`` is an estimate for this request, and is charged if it exceeds ``cost.units``. A nonzero ``timeout_s``
+        replaces the default limit on waiting. ``has_ended`` returns whether the client has closed the connection.
+        """
+        weight = units if units > cost.weight else cost.weight
+        if not cost.units:
+            weight = 0
+        elif weight > self.max_entry_cost:  # a request has one log entry in flight at a time
+            weight = self.max_entry_cost
+        if units < cost.units:
+            units = cost.units
+        return Turn(client, has_ended, units, weight, self, self.writes if cost.is_write else self.reads, timeout_s)
+
 
 def _limiter(per_s: float, burst_s: float, kind: Kind) -> RateLimiter:
     """Return a limiter of ``per_s`` units per second (0: unlimited) that allows at least a full batch as a burst."""
@@ -218,37 +234,17 @@ def _limiter(per_s: float, burst_s: float, kind: Kind) -> RateLimiter:
     return RateLimiter(burst, refill_s, kind)
 
 
-class Turn:
+class Turn(msgspec.Struct, gc=False):
     """An async context manager that admits one request, or one step of it. Entering raises as ``Quota.enter`` does."""
 
-    __slots__ = ("client", "has_ended", "units", "waited_s", "_quotas", "_quota", "_weight", "_timeout_s")
-
-    def __init__(
-        self,
-        quotas: Quotas,
-        client: Key,
-        cost: Cost,
-        units: int = 0,
-        timeout_s: float = 0.0,
-        has_ended: Callable[[], bool] = lambda: False,
-    ) -> None:
-        """Prepare to admit one request of ``client`` under the read or the write quota, as ``cost`` specifies.
-
-        ``units`` is an estimate for this request, and is charged if it exceeds ``cost.units``. A nonzero ``timeout_s``
-        replaces the default limit on waiting. ``has_ended`` returns whether the client has closed the connection.
-        """
-        self.client = client
-        self.has_ended = has_ended
-        self.units = units if units > cost.units else cost.units
-        self.waited_s = 0.0
-        self._quotas = quotas
-        self._quota = quotas.writes if cost.is_write else quotas.reads
-        self._timeout_s = timeout_s
-
-        weight = units if units > cost.weight else cost.weight
-        if weight > quotas.max_entry_cost:  # a request has one log entry in flight at a time
-            weight = quotas.max_entry_cost
-        self._weight = weight if cost.units else 0  # a free request needs no turn
+    client: Key
+    has_ended: Callable[[], bool]
+    units: int
+    _weight: int  # 0 for a free request, which needs no turn
+    _quotas: Quotas
+    _quota: Quota
+    _timeout_s: float
+    waited_s: float = 0.0
 
     def try_enter(self) -> bool:
         """Admit the request if it need not wait, and return whether it was admitted. Then call ``release``."""

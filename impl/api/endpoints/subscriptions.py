@@ -91,7 +91,8 @@ class SubscriptionEndpoints(EndpointGroup):
 
     async def _send_frame(self, actor: int, frame: schemas.NewMessages) -> bytes:
         async with self._step(costs.WRITE, len(frame.messages)) as turn:
-            return await ChatEndpoints(self._service, self._context, turn).send_many(actor, frame)
+            timeout_s = self._context.request_timeout_s - turn.waited_s
+            return await ChatEndpoints(self._service, self._context, turn, timeout_s).send_many(actor, frame)
 
     @Operation("GET", "/v1/sync", problems=_PROBLEMS)
     async def sync(
@@ -112,12 +113,12 @@ class SubscriptionEndpoints(EndpointGroup):
             subscriber.close()
 
     @Operation("PUT", "/v1/chats/{chat}/typing", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND), cost=costs.READ)
-    async def type(self, actor: Caller, chat: ChatId) -> schemas.Done:
+    async def type(self, actor: Caller, chat: ChatId) -> Annotated[bytes, schemas.Done]:
         """Report that the caller is typing. The indicator expires after a few seconds and is not stored."""
         dispatcher = self._dispatcher()
         await self._run(commands.ReadMessages(actor, chat, 0, 0))  # the cheapest query that rejects non-members
         dispatcher.presence.set_typing(chat, actor)
-        return schemas.Done()
+        return b"{}"
 
     def _dispatcher(self) -> Dispatcher:
         if self._context.subscriptions is None:

@@ -54,7 +54,7 @@ def read_by_h11(data):
 PARTS = [
     [b"GET", b"put", b"BREW", b"G,T", b""],
     [b" ", b" ", b" ", b"  ", b"\t"],
-    [b"/v1/chats", b"*", b"http://a/b?c=%20", b"/\xff", b""],
+    [b"/v1/chats", b"*", b"http://a/b?c=%20", b"/\xff", b"/\xc3\xa9", b"/\x7f", b"/\r\nX:", b""],
     [b" ", b" ", b" ", b"\xa0"],
     [b"HTTP/1.1", b"HTTP/1.1", b"HTTP/1.1", b"HTTP/1.0", b"HTTP/1.7", b"HTTP/2.0", b"http/1.1", b"HTTP/1.10"],
 ]
@@ -173,6 +173,21 @@ def test_heads_that_differ_in_per_request_values_share_their_fields_but_not_the_
     assert first.fields is second.fields
     assert (first.length, first.values_of("Idempotency-Key")) == (7, ["k7"])
     assert (second.length, second.values_of("Idempotency-Key")) == (12, ["k12"])
+
+
+def test_a_head_is_parsed_alike_whatever_head_precedes_it():
+    def parsed(data, previous=None):
+        try:
+            head = Head(data, previous)
+        except Malformed as error:
+            return str(error)
+        return head.method, head.target, head.minor_version, head.length, head.headers
+
+    random = Random(0)
+    previous = Head(b"PUT /other HTTP/1.1\r\nHost: a\r\nContent-Length: 3")
+    for _ in range(500):
+        data, _, _ = random_request(random).partition(b"\r\n\r\n")
+        assert parsed(data, previous) == parsed(data), data
 
 
 def test_long_headers_are_not_remembered():

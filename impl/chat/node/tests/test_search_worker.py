@@ -8,7 +8,7 @@ import trio
 from structlog.testing import capture_logs
 
 from impl.api.costs import SEARCH
-from impl.api.quotas import Quotas, Turn
+from impl.api.quotas import Quotas
 from impl.chat import search_index
 from impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, Rejected, Send, SendAbout
 from impl.chat.node.id_clock import CORRECTIONS_SINCE
@@ -141,7 +141,7 @@ async def test_a_user_with_many_searches_delays_another_by_two_pages(tmp_path, v
         quotas = Quotas(DEFAULT_WRITES_PER_S)
 
         async def search(user):
-            async with Turn(quotas, user, SEARCH, timeout_s=60.0):
+            async with quotas.turn(user, SEARCH, 0, 60.0, lambda: False):
                 await chat.leader.search(SearchQuery(user, words_in("tea"), ID_MAX, 9), timeout_s=3.0)
 
         async with trio.open_nursery() as nursery:
