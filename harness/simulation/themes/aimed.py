@@ -1,4 +1,4 @@
-"""Draws plans that bring about the rare moments of a node, and crash it in each.
+"""Draws plans that bring about the rare moments of a node, and aim a fault at each.
 
 The chat has narrow themes for these moments. A plug-in cannot run those, and would reach them only by chance.
 """
@@ -26,7 +26,10 @@ STEP_S = 0.7
 def draw_aimed(seed: int, turn: int) -> Plan:
     random = substream(seed, "aimed")
     moments = ["snapshot-install", *random.sample(RARE_MOMENTS, len(RARE_MOMENTS))]
-    faults = [Fault("join", JOIN_S)]
+
+    # The first faults are only pauses, so that the log grows before a member joins.
+    faults = [Fault("pause", 0.0, DOWNTIME_S, trigger=moment) for moment in ("transfer", "vote")]
+    faults += [Fault("transfer", STEP_S), Fault("join", JOIN_S)]
     for number, moment in enumerate(moments):
         crash = draw_fault(random, random.choice(CRASHES), JOIN_S + number * STEP_S, VOTERS)
         faults.append(replace(crash, trigger=moment, node=0, duration_s=DOWNTIME_S))
