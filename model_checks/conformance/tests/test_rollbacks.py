@@ -165,10 +165,11 @@ def test_a_proxy_repeats_no_frame_of_a_batch_that_failed_midway(name, tmp_path, 
         compare(machine, healthy, LOGS[name], QUERIES, 3)
 
 
-def test_a_failed_rollback_is_fatal_and_commits_nothing(tmp_path):
+@pytest.mark.parametrize("error", [sqlite3.OperationalError, MemoryError])
+def test_a_failed_rollback_is_fatal_and_commits_nothing(tmp_path, error):
     class NoRollback(FailingConnection):
         def rollback(self):
-            raise sqlite3.OperationalError("database or disk is full")
+            raise error
 
     log = LOGS["logins become required"]
     with closing(ChatStateMachine.open(tmp_path / "chat.db", connect=NoRollback)) as machine:

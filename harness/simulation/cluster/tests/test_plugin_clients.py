@@ -98,5 +98,5 @@ def test_a_program_that_cannot_be_simulated_is_named(tmp_path):
 def test_first_seed_aims_faults_at_the_moments_that_general_plans_seldom_reach():
     outcome = run_plan(draw_plan(1, state_machine=str(KV)))
     assert outcome.failure is None
-    for moment in ("forward", "backlog", "snapshot-write", "snapshot-install"):
+    for moment in ("transfer", "vote", "forward", "backlog", "snapshot-write", "snapshot-install"):
         assert outcome.coverage[f"aimed: {moment}"]
