@@ -34,6 +34,7 @@ from harness.bench.load.cluster import (
     set_program,
     temporary_authority,
     version_of,
+    wait_for_nodes,
 )
 from harness.bench.load.generator import Generator, Stats
 from harness.bench.load.workloads import new_run_id
@@ -56,9 +57,8 @@ POLL_S = 0.2
 SHOWN_VIOLATIONS = 10
 
 
-async def upgrade(cluster: Cluster, violations: list[str]) -> None:
+async def upgrade(cluster: Cluster, endpoints: Endpoints, violations: list[str]) -> None:
     """Upgrade a running cluster under load, and add what goes wrong to ``violations``."""
-    endpoints = await discover(list(cluster.client_urls().values()))
     workload = AuditedWrites(endpoints, new_run_id())
     sessions = Sessions()
     async with Client(endpoints.urls, timeout_s=CALL_TIMEOUT_S, attempt_timeout_s=CALL_TIMEOUT_S) as client:
@@ -159,7 +159,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
             deployed(Deployment(NODES, None, [str(program.absolute())], authority)) as cluster,
         ):
             try:
-                trio.run(upgrade, cluster, violations)
+                urls = list(cluster.client_urls().values())
+                endpoints = wait_for_nodes(list(cluster.nodes.values()), lambda: trio.run(discover, urls))
+                trio.run(upgrade, cluster, endpoints, violations)
             finally:
                 trio.run(cluster.stop)
                 violations += cluster.take_failures()

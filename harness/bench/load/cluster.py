@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 import ssl
 import tempfile
+import time
 import tomllib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -22,6 +23,7 @@ from harness.bench.load.generator import Address
 from harness.bench.load.tls import tls_context
 from harness.chat.cluster import Cluster, Node, prepare_direct
 from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.node import SupervisedNode
 from impl.cli.certificates import Authority
 from impl.cli.dev_cluster import node_command
 from impl.client.connections import CA_VARIABLE, client_tls_context, open_http
@@ -29,6 +31,8 @@ from impl.client.operator import NodeApi
 from impl.node.service import NodeStatus
 
 RESPONSE_TIMEOUT_S = 5.0
+READY_TIMEOUT_S = 30.0
+POLL_S = 0.1
 
 THIS_RELEASE = tuple(python("-m", "impl"))
 
@@ -117,7 +121,7 @@ async def discover(urls: Sequence[str]) -> Endpoints:
                     return Endpoints(ids, addresses, ids.index(any_status.leader_id), tls, any_status.needs_sessions)
                 if any_status.leader_id:
                     raise BenchmarkError(f"node {any_status.leader_id} is the leader, but its URL was not given")
-                await trio.sleep(0.1)
+                await trio.sleep(POLL_S)
     raise BenchmarkError("the cluster has no leader; a majority of its nodes must be running")
 
 
@@ -129,6 +133,26 @@ async def _statuses(http: httpx2.AsyncClient, urls: Sequence[str]) -> dict[str, 
     raise BenchmarkError(
         "; ".join(f"{url} does not respond as a Telegraft node ({why})" for url, why in results.items())
     )
+
+
+def wait_for_nodes(nodes: Sequence[SupervisedNode], find: Callable[[], Endpoints]) -> Endpoints:
+    """Call ``find`` until all of these nodes respond and have a leader. Raises ``BenchmarkError``."""
+    deadline_s = time.monotonic() + READY_TIMEOUT_S
+    while True:
+        for node in nodes:
+            if node.note_crash():
+                raise BenchmarkError(node.crashed)
+        try:
+            endpoints = find()
+            if len(endpoints.ids) == len(nodes):
+                return endpoints
+            problem = f"only the nodes {endpoints.ids} respond"
+        except BenchmarkError as error:
+            problem = str(error)
+
+        if time.monotonic() > deadline_s:
+            raise BenchmarkError(f"after {READY_TIMEOUT_S:g} s, {problem}; node 1's log ends:\n{nodes[0].log_tail()}")
+        time.sleep(POLL_S)
 
 
 def fetch_counters(address: Address, *, use_tls: bool = False) -> Counters:

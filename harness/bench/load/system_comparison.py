@@ -12,9 +12,8 @@ import os
 import secrets
 import ssl
 import tempfile
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
@@ -28,6 +27,7 @@ from harness.bench.load.cluster import (
     Endpoints,
     fetch,
     temporary_authority,
+    wait_for_nodes,
 )
 from harness.bench.load.codecs import Codec, GrpcCodec
 from harness.bench.load.generator import Address, RawRequest, Workload
@@ -60,10 +60,6 @@ ETCD_HINT = (
 PYSYNCOBJ_HINT = "Skipping PySyncObj, which is not installed: python -m pip install pysyncobj"
 
 
-START_TIMEOUT_S = 30.0
-POLL_S = 0.1
-
-
 @contextmanager
 def _supervise(
     name: str,
@@ -75,7 +71,7 @@ def _supervise(
     try:
         for node in nodes:
             trio.run(node.start)
-        current = partial(_wait_for_leader, nodes, endpoints)
+        current = partial(wait_for_nodes, nodes, endpoints)
         first = current()
         yield System(name, current, {load: workload(first) for load, workload in workloads.items()}, nodes)
     except NodeFailed as error:
@@ -83,18 +79,6 @@ def _supervise(
     finally:
         for node in nodes:
             node.kill_now()
-
-
-def _wait_for_leader(nodes: Sequence[SupervisedNode], endpoints: Callable[[], Endpoints]) -> Endpoints:
-    deadline_s = time.monotonic() + START_TIMEOUT_S
-    while time.monotonic() < deadline_s:
-        for node in nodes:
-            if node.note_crash():
-                raise NodeFailed(node.crashed)
-        with suppress(BenchmarkError):
-            return endpoints()
-        time.sleep(POLL_S)
-    raise NodeFailed(f"no leader after {START_TIMEOUT_S:g} s; the log of node 1 ends:\n{nodes[0].log_tail()}")
 
 
 def find_etcd() -> str:

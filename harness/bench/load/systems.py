@@ -15,7 +15,16 @@ from msgspec.structs import replace
 
 from harness.bench.framework import BenchmarkError
 from harness.bench.load.accounts import ACCOUNTS, CALL_TIMEOUT_S, CONCURRENCY, Sessions, Setup, run_concurrently
-from harness.bench.load.cluster import Counters, Deployment, Endpoints, deployed, discover, fetch_counters, version_of
+from harness.bench.load.cluster import (
+    Counters,
+    Deployment,
+    Endpoints,
+    deployed,
+    discover,
+    fetch_counters,
+    version_of,
+    wait_for_nodes,
+)
 from harness.bench.load.generator import Workload
 from harness.bench.load.registry import WORKLOADS
 from harness.bench.load.results import BASELINE, MAIN_SYSTEM, Load
@@ -59,15 +68,21 @@ def telegraft_system(
     urls: Sequence[str], loads: Sequence[Load], name: str = MAIN_SYSTEM, nodes: Sequence[SupervisedNode] = ()
 ) -> System:
     """Discover a Telegraft cluster, and create the users and chats that the loads need. Raises ``BenchmarkError``."""
-    endpoints = trio.run(discover, urls)
+
+    def find(urls: Sequence[str]) -> Endpoints:
+        if nodes:
+            return wait_for_nodes(nodes, lambda: trio.run(discover, urls))
+        return trio.run(discover, urls)
+
+    endpoints = find(urls)
     chat = _ChatData(endpoints)
     trio.run(chat.prepare, loads)
     return System(
         name,
-        partial(trio.run, discover, list(endpoints.urls.values())),
+        partial(find, list(endpoints.urls.values())),
         chat.workloads,
         nodes,
-        before_run=partial(trio.run, chat.before_run),
+        before_run=lambda load, seconds: trio.run(chat.before_run, load, seconds),
         flush=partial(trio.run, chat.flush),
     )
 
@@ -144,8 +159,6 @@ class Meter:
 
     def __init__(self, system: System, endpoints: Endpoints) -> None:
         """Wait until the system is idle. Raises ``BenchmarkError``."""
-        if system.nodes and len(system.nodes) != len(endpoints.ids):
-            raise BenchmarkError(f"{system.name}: a node does not respond")
         self._system = system
         self._endpoints = endpoints
         self._settle()

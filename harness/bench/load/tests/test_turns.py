@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from harness.bench import processes
 from harness.bench.framework import BenchmarkError
-from harness.bench.load import runner, systems, targets
+from harness.bench.load import cluster, runner, systems, targets
 from harness.bench.load.cluster import Counters, Endpoints
 from harness.bench.load.generator import Stats
 from harness.bench.load.results import MAIN_SYSTEM, WITHOUT_TLS, Load, summarize_loads, summarize_run
@@ -14,6 +14,11 @@ from harness.bench.load.systems import Meter, System
 
 class FakeNode:
     is_running = True
+
+    crashed = ""
+
+    def note_crash(self):
+        return bool(self.crashed)
 
     def pause(self):
         self.is_running = False
@@ -33,6 +38,17 @@ def test_only_the_system_under_load_runs_and_all_are_resumed(monkeypatch):
     turns = runner.run_loads(both, [Load("send", 1)], seconds=1, warm_up_s=0, rounds=2)
     assert list(turns) == [("a", ["a"]), ("b", ["b"])] * 2
     assert running() == ["a", "b"]
+
+
+def test_slow_node_is_waited_for_and_a_crashed_one_is_reported(monkeypatch):
+    monkeypatch.setattr(cluster, "POLL_S", 0)
+    nodes = [FakeNode(), FakeNode()]
+    found = [Endpoints((1, 2), (), 0), Endpoints((1,), (), 0)]
+    assert cluster.wait_for_nodes(nodes, found.pop).ids == (1, 2)
+
+    nodes[1].crashed = "node 2 exited"
+    with pytest.raises(BenchmarkError, match="node 2 exited"):
+        cluster.wait_for_nodes(nodes, found.pop)
 
 
 def test_work_after_a_turn_is_charged_to_it_and_earlier_work_is_not(monkeypatch):
