@@ -39,6 +39,7 @@ from impl.http.header_formats import ID_MAX
 from impl.http.problems import Problem
 from impl.node import reasons
 from impl.node.service import NotDone
+from impl.runtime.event_loop import next_turn
 
 T = TypeVar("T")
 
@@ -155,7 +156,7 @@ class SubscriptionEndpoints(EndpointGroup):
         try:
             async with self._step(cost, timeout_s=self._context.request_timeout_s) as turn:
                 # Without this, queries that never block would escape the limit on work in flight.
-                await trio.lowlevel.checkpoint()
+                await next_turn()
                 reply = await self._dispatcher().query(query, session_id, is_linearizable)
                 if isinstance(reply, Missed):
                     characters = sum([len(event.message.text) for event in reply.events])
