@@ -36,13 +36,14 @@ from impl.api.routing import Operation
 from impl.chat.service import ChatService, leadership_of, overload, users_refused_by
 from impl.http import problems
 from impl.http.application import Application, ASGIApp, Channel, Disconnected, Message, Receive, Response, Scope, Send
-from impl.http.etags import check_write_conditions, etag_of, is_not_modified
+from impl.http.etags import check_write_conditions, etag_in_steps, etag_of, is_not_modified
 from impl.http.header_formats import PROBLEM_MEDIA_TYPE
 from impl.http.parser import Head, Malformed
 from impl.http.problems import Problem
 from impl.http.redaction import redacted_target
 from impl.http.responses import CompleteResponse, encoded, header_lines
 from impl.runtime.event_loop import next_turn
+from impl.runtime.steps import STEP_BYTES
 from impl.ui.web import static_files
 
 ROUTES: Final = Resource(openapi.OPERATIONS)
@@ -180,7 +181,8 @@ class RequestDispatcher(Application):
         if not isinstance(result, bytes):
             return cast("Response", result)
         if operation.has_etag:
-            return _tagged_response(operation, head, summary, result)
+            etag = etag_of(result) if len(result) <= STEP_BYTES else await etag_in_steps(result)
+            return _tagged_response(operation, head, summary, result, etag)
         return CompleteResponse(operation.status, operation.header_lines, result)
 
     async def _check_reachable(self, operation: Operation, head: Head) -> None:
@@ -300,8 +302,9 @@ def _charge_read(turn: Turn, binding: Binding, result: Any) -> bool:
     return turn.units >= (costs.LIST.units if binding.is_local else LARGE_READ_UNITS)
 
 
-def _tagged_response(operation: Operation, head: Head, summary: HeaderSummary, body: bytes) -> CompleteResponse:
-    etag = etag_of(body)
+def _tagged_response(
+    operation: Operation, head: Head, summary: HeaderSummary, body: bytes, etag: bytes
+) -> CompleteResponse:
     if summary.has_conditions and is_not_modified(head.headers, etag):
         return CompleteResponse(304, b"%betag: %b\r\n" % (operation.caching_lines, etag), b"")
     return CompleteResponse(operation.status, b"%betag: %b\r\n" % (operation.header_lines, etag), body)

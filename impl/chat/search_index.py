@@ -39,7 +39,7 @@ import structlog
 from impl.chat.commands import Found, FoundMessages, Message
 from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, SEARCH_SUFFIX, Connect, make_private
-from impl.chat.text import indexed_text, terms_in
+from impl.chat.text import has_terms, indexed_text
 from impl.chat.text import words_in as words_in
 from impl.runtime import formats
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -298,7 +298,7 @@ def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> 
         return None  # a deletion in several steps may not have reached its edits yet
     if edit is not None:
         remark = _remark("edit", edit)
-    if not query.words <= terms_in(remark):
+    if not has_terms(remark, query.words):
         return None
 
     if kind == "reply":

@@ -161,6 +161,10 @@ def names_in(text: str) -> list[str]:
 MAX_KOREAN_STEM: Final = 12
 """The most syllables at the beginning of a Korean word by which it is found."""
 
+SCANNED_AT_ONCE: Final = 256
+"""The characters per scan for separators. A scan holds the GIL, and tests each symbol against hundreds of ranges."""
+
+_PICTOGRAPHS = re.compile("[\U0001f300-\U0001faff]+")
 _IGNORED = re.compile(f"(?![\ufe0e\ufe0f])[\u200d{_BIDI_CONTROLS}{_INVISIBLE}{_VARIATION_SELECTORS}]")
 # Emoji, and signs such as "trade mark", that decompose into letters or digits but are no part of the next word.
 _SIGNS = re.compile(
@@ -194,11 +198,20 @@ _PREFIXED_WORD = re.compile(
     f"[\u0648\u0641]?(?:\u0644\u0644|[\u0628\u0643\u0644]?(?:\u0627\u0644)?))({_HEBREW}+|{_ARABIC}*)"
 )
 _WORD = re.compile(r"[^\x00-/:-@\[-`{-\x7f]+")  # as for FTS5: all but the ASCII characters that are not alphanumeric
+_ASCII_WORDS = re.sub(rb"[^a-z0-9]", b" ", bytes(range(256)).lower())  # translates those to spaces, and folds case
 
 
 @cache
 def _separators() -> re.Pattern[str]:
     return re.compile(f"[^\x01-\x7f{WORD_CHARACTERS}]+")  # and NUL, at which SQLite's JSON functions end a string
+
+
+def _without_separators(text: str) -> str:
+    """Replace the non-ASCII characters that belong to no word with spaces."""
+    if len(text) <= SCANNED_AT_ONCE:
+        return _separators().sub(" ", text)
+    starts = range(0, len(text), SCANNED_AT_ONCE)
+    return "".join([_without_separators(text[start : start + SCANNED_AT_ONCE]) for start in starts])
 
 
 def words_in(text: str) -> frozenset[str]:
@@ -208,7 +221,16 @@ def words_in(text: str) -> frozenset[str]:
 
 def terms_in(text: str) -> frozenset[str]:
     """Return the query words that find a message: its words, also without their particles."""
-    return frozenset(_WORD.findall(text.lower() if text.isascii() else indexed_text(text)))
+    if text.isascii():  # several times as fast as the pattern, and a search does this for each result
+        return frozenset(text.encode().translate(_ASCII_WORDS).decode().split())
+    return frozenset(_WORD.findall(indexed_text(text)))
+
+
+def has_terms(text: str, words: frozenset[str]) -> bool:
+    """Return whether these query words all find the text. Its ASCII words often suffice, and need no folding."""
+    if not text.isascii() and words <= terms_in(" ".join(filter(str.isascii, text.split(" ")))):
+        return True
+    return words <= terms_in(text)
 
 
 def indexed_text(text: str) -> str:
@@ -240,13 +262,13 @@ def _folded(text: str) -> str:
 
     Each step handles the whole string, because a Python loop over the characters would hold the GIL for too long.
     """
-    separators = _separators()
+    text = _PICTOGRAPHS.sub(" ", text)  # they are separators, and the slowest ones to recognize below
     spaced = " ".join(_SIGNS.split(_IGNORED.sub("", text)))
-    known = separators.sub(" ", spaced)
+    known = _without_separators(spaced)
 
     # Twice, because Unicode does not promise that case folding keeps a text normalized.
     plain = _ACCENTS.sub("", unicodedata.normalize("NFKD", known)).casefold()
     plain = _ACCENTS.sub("", unicodedata.normalize("NFKD", plain)).translate(_PLAIN_LETTERS)
 
-    composed = unicodedata.normalize("NFC", separators.sub(" ", plain))
+    composed = unicodedata.normalize("NFC", _without_separators(plain))
     return " ".join(_OWN_WORD.split(composed))

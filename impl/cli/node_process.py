@@ -14,6 +14,7 @@ import os
 import shlex
 import signal
 import sqlite3
+import sys
 from functools import partial
 from pathlib import Path
 
@@ -60,6 +61,10 @@ HAND_OVER_ELECTION_TIMEOUTS = 7
 GARBAGE_THRESHOLDS = (50_000, 50, 100)
 """Arguments for ``gc.set_threshold``. Requests create almost no cycles, yet at the default of 700 objects a busy node
 spends a tenth of its time collecting, with pauses of several ms. 50,000 objects take a few MB."""
+
+SWITCH_INTERVAL_S = 0.0005
+"""How long a thread may keep the GIL while another waits for it. A request releases the GIL dozens of times, in system
+calls and SQL statements. At the default of 5 ms, one thread that computes would thus add over 100 ms to it."""
 
 OPERATOR_ERRORS = (
     ConfigError,
@@ -253,6 +258,7 @@ def _print_ready(config: NodeConfig) -> None:
     OUT.write_line(json.dumps(ready))
     gc.freeze()  # startup objects are permanent, and scanning them would pause the node for 50 ms or more
     gc.set_threshold(*GARBAGE_THRESHOLDS)
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
 
 
 def main(

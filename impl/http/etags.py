@@ -14,6 +14,8 @@ from typing import Final
 
 from impl.http.parser import list_items
 from impl.http.problems import PRECONDITION_FAILED, Problem
+from impl.runtime.event_loop import next_turn
+from impl.runtime.steps import STEP_BYTES
 
 DIGEST_BYTES: Final = 12
 """The size of the digest: finding two bodies with the same tag takes 2**48 attempts."""
@@ -32,6 +34,15 @@ ANY = b"*"
 def etag_of(body: bytes) -> bytes:
     """Return the ``ETag`` value for a response body."""
     return _cached_tag(body) if len(body) <= CACHED_BODY_MAX_BYTES else _tag(body)
+
+
+async def etag_in_steps(body: bytes) -> bytes:
+    """Return the same as ``etag_of``, and let other tasks run meanwhile."""
+    digest = hashlib.blake2b(digest_size=DIGEST_BYTES)
+    for start in range(0, len(body), STEP_BYTES):
+        await next_turn()
+        digest.update(memoryview(body)[start : start + STEP_BYTES])
+    return b'"%b"' % digest.hexdigest().encode("ascii")
 
 
 def _tag(body: bytes) -> bytes:

@@ -89,8 +89,9 @@ class Limits:
     """Maximum time that a transaction stays open."""
     max_turn_queries: int = 32
     """Short queries that the applier answers between two batches of entries. It also answers one long query."""
-    max_items_in_place: int = 100
-    """The most items in a query result that is computed on the event loop."""
+    max_items_in_place: int = 256
+    """The most items in a query result that is computed on the event loop: a full page, 1 to 3 ms. On the worker it
+    would hold the state machine many times as long, because each row has to win back the GIL."""
     max_scanned_in_place: int = 1000
     """The most messages that such a query may scan, if a budget of instructions bounds it instead."""
     max_query_instructions: int = 30_000

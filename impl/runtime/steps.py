@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+import math
+from collections.abc import AsyncIterator, Iterable, Iterator
+from io import BytesIO
 from itertools import islice
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from impl.runtime.event_loop import next_turn
+
+STEP_BYTES: Final = 256 * 1024
+"""The part of a large response that is encoded, hashed or sent per step: about 1 ms."""
+
+JOINED_ITEMS: Final = 16
+"""The items that are encoded between two checks of a step's size. With the longest texts, they take 400 KB."""
 
 T = TypeVar("T")
 
@@ -18,3 +26,29 @@ async def in_steps(items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
         yield step
         if len(step) == size:
             await next_turn()
+
+
+async def join_in_steps(before: bytes, items: Iterator[bytes], after: bytes, step_items: float = math.inf) -> bytes:
+    """Join non-empty items with commas, between ``before`` and ``after``. ``items`` should encode them on demand.
+
+    Other tasks run after about ``step_items`` items or ``STEP_BYTES``.
+    """
+    joined = BytesIO()  # unlike a final ``join``, it copies the whole at no point
+    joined.write(before)
+    group_items = int(min(JOINED_ITEMS, step_items))
+    separator = b""
+    done_items = 0
+    done_bytes = 0
+
+    while group := b",".join(islice(items, group_items)):
+        joined.write(separator)
+        separator = b","
+        done_bytes += joined.write(group)
+        done_items += group_items
+        if done_items >= step_items or done_bytes >= STEP_BYTES:
+            await next_turn()
+            done_items = 0
+            done_bytes = 0
+
+    joined.write(after)
+    return joined.getvalue()

@@ -25,7 +25,7 @@ from impl.node import reasons
 from impl.node.disk_io import RunBlocking
 from impl.node.environment import Environment
 from impl.node.service import ClusterService, Consistency, NotDone, OutcomeUnknown
-from impl.runtime.steps import in_steps
+from impl.runtime.steps import join_in_steps
 
 Expected = TypeVar("Expected")
 Item = TypeVar("Item")
@@ -133,12 +133,8 @@ class EndpointGroup(msgspec.Struct):
         ``empty`` is the response with its only list left empty. The encoded ``items`` are spliced into that list.
         """
         batch = self._context.environment.limits.encode_batch
-        if len(items) < batch:
-            pieces = list(map(encode, items))
-        else:
-            pieces = [b",".join(map(encode, step)) async for step in in_steps(items, batch)]
         before, after = empty.model_dump_json().encode().split(b"[]")
-        return b"".join((before, b"[", b",".join(pieces), b"]", after))
+        return await join_in_steps(before + b"[", map(encode, items), b"]" + after, batch)
 
 
 class UnexpectedReply(Exception):

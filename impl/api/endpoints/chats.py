@@ -288,12 +288,12 @@ class ChatEndpoints(EndpointGroup):
         """
         if around is not None:
             nearest = commands.ReadAround(actor, chat, around, page.limit)
-            return schemas.message_page(await self._execute(nearest, commands.Messages, consistency))
+            return await schemas.message_page(await self._execute(nearest, commands.Messages, consistency))
         if before is not None:
-            return schemas.message_page(await self._read_before(actor, chat, before, page.limit, consistency))
+            return await schemas.message_page(await self._read_before(actor, chat, before, page.limit, consistency))
         query = commands.ReadMessages(actor, chat, page.after, page.limit)
         reply = await self._service.execute(query, timeout_s=self._request_timeout_s, consistency=consistency)
-        return schemas.message_page(expect(query, reply, commands.Messages))
+        return await schemas.message_page(expect(query, reply, commands.Messages))
 
     async def _read_before(
         self, actor: int, chat: int, before: int, limit: int, consistency: Consistency

@@ -69,11 +69,11 @@ class UserViewEndpoints(EndpointGroup):
     ) -> Annotated[bytes, schemas.FoundPage]:
         """List other users' messages that mention the caller, in the caller's chats."""
         reply = await self._execute(commands.ListMentions(actor, *page), commands.FoundMessages, consistency)
-        return schemas.found_page(reply)
+        return await schemas.found_page(reply)
 
     @Operation("GET", "/v1/search", problems=(problems.NOT_DONE,), cost=costs.SEARCH)
     async def search(self, actor: Caller, words: SearchTerms, page: NewestFirst) -> Annotated[bytes, schemas.FoundPage]:
         """Search the caller's chats for texts and replies whose latest version contains all the given words."""
         await self._run(commands.MaySearch(actor))
         question = SearchQuery(actor, words, *page)
-        return schemas.found_page(await search(self._service, question, timeout_s=self._request_timeout_s))
+        return await schemas.found_page(await search(self._service, question, timeout_s=self._request_timeout_s))

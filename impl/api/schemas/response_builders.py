@@ -26,6 +26,7 @@ from impl.chat import commands
 from impl.chat.snowflake import unix_ms
 from impl.chat.text import CLEANERS, clean_line, clean_paragraph
 from impl.node.service import ClusterView, MemberView, NodeStatus, cluster_status
+from impl.runtime.steps import join_in_steps
 
 MESSAGE_CACHE_SIZE = 1024
 """Size of the cache of encoded messages, since members read the same recent ones. At 4,000 characters each it takes 32
@@ -200,7 +201,7 @@ def sent_batch_item(reply: commands.Posted) -> bytes:
     return b'{"status":201,"seq":%d,"message_id":"%d","as_of":%d}' % (reply.seq, reply.message_id, reply.as_of)
 
 
-def message_page(reply: commands.Messages) -> bytes:
+async def message_page(reply: commands.Messages) -> bytes:
     """Encode a page of one chat's messages as JSON (schema ``MessagePage``)."""
     # The state machine gives all readers of a page the same tuple, so the tuple's identity is the cache key.
     cached = _pages.get(id(reply.items))
@@ -211,8 +212,8 @@ def message_page(reply: commands.Messages) -> bytes:
 
     last_seq = reply.items[-1].seq if reply.items else 0
     cursor = b"%d" % last_seq if 0 < last_seq < reply.as_of else b"null"
-    items = b",".join([_message_item(message) for message in reply.items])
-    page = b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, cursor)
+    ending = b'],"as_of":%d,"next":%b}' % (reply.as_of, cursor)
+    page = await join_in_steps(b'{"items":[', map(_message_item, reply.items), ending)
 
     if len(page) <= CACHED_PAGE_MAX_BYTES:
         if len(_pages) >= PAGE_CACHE_SIZE:
@@ -231,11 +232,11 @@ def event_page(events: Iterable[bytes], position: int, more: bool) -> bytes:
     return b'{"items":[%b],"position":"%d","more":%b}' % (b",".join(events), position, _json(more))
 
 
-def found_page(reply: commands.FoundMessages) -> bytes:
+async def found_page(reply: commands.FoundMessages) -> bytes:
     """Encode a page of search results or mentions as JSON (schema ``FoundPage``)."""
-    items = b",".join([event(found.chat_id, found.message) for found in reply.items])
+    items = (event(found.chat_id, found.message) for found in reply.items)
     cursor = b'"%d"' % reply.next if reply.next else b"null"
-    return b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, cursor)
+    return await join_in_steps(b'{"items":[', items, b'],"as_of":%d,"next":%b}' % (reply.as_of, cursor))
 
 
 @lru_cache(MESSAGE_CACHE_SIZE)

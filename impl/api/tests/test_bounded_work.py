@@ -49,6 +49,7 @@ LIMITS = Limits(
     long_wait_s=60.0,
     max_wait_s=60.0,
     max_query_instructions=800,
+    max_items_in_place=100,
     max_buffered_responses=1,  # otherwise the commit timer decides how many entries' rows are written at once
     step_units=50,
     encode_batch=20,

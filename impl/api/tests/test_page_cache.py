@@ -17,22 +17,22 @@ def page_of(text="hello"):
     return (Message(1, 2**40, "text", 7, "a", text),)
 
 
-def test_a_page_is_written_once_for_each_length_of_its_chat():
+async def test_a_page_is_written_once_for_each_length_of_its_chat():
     messages = page_of()
-    one, longer, again = (response_builders.message_page(Messages(messages, as_of)) for as_of in (1, 2, 2))
+    one, longer, again = [await response_builders.message_page(Messages(messages, as_of)) for as_of in (1, 2, 2)]
     assert [(json.loads(page)["as_of"], json.loads(page)["next"]) for page in (one, longer)] == [(1, None), (2, 1)]
     assert again is longer
 
 
-def test_messages_that_replace_others_are_written_anew():
-    pages = [response_builders.message_page(Messages(page_of(text), 1)) for text in ("hello", "hallo")]
+async def test_messages_that_replace_others_are_written_anew():
+    pages = [await response_builders.message_page(Messages(page_of(text), 1)) for text in ("hello", "hallo")]
     assert [json.loads(page)["items"][0]["text"] for page in pages] == ["hello", "hallo"]
 
 
-def test_few_pages_are_kept_and_no_large_ones():
+async def test_few_pages_are_kept_and_no_large_ones():
     kept = [page_of(str(number)) for number in range(response_builders.PAGE_CACHE_SIZE + 5)]
     for messages in kept:
-        response_builders.message_page(Messages(messages, 1))
+        await response_builders.message_page(Messages(messages, 1))
     assert len(response_builders._pages) == 5
     large = Messages(page_of("x" * response_builders.CACHED_PAGE_MAX_BYTES), 1)
-    assert response_builders.message_page(large) is not response_builders.message_page(large)
+    assert await response_builders.message_page(large) is not await response_builders.message_page(large)

@@ -3,6 +3,7 @@
 import hashlib
 import re
 import unicodedata
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import example, given
@@ -11,7 +12,17 @@ from hypothesis import strategies as st
 from impl.chat import text as rules
 from impl.chat.tests import texts
 from impl.chat.tests.texts import every_character
-from impl.chat.text import clean_line, clean_paragraph, names_in, normalize_reaction, terms_in, words_in
+from impl.chat.text import (
+    SCANNED_AT_ONCE,
+    _separators,
+    clean_line,
+    clean_paragraph,
+    has_terms,
+    names_in,
+    normalize_reaction,
+    terms_in,
+    words_in,
+)
 from impl.chat.unicode_14 import WORD_CHARACTERS
 from impl.http.limits import REACTION_MAX_CHARACTERS
 
@@ -154,3 +165,17 @@ def test_every_python_gives_the_same_results():
         " ".join(str(len(names_in(f"@a{c}"))) for c in sample[::7]),
     ]
     assert hashlib.sha256("".join(results).encode()).hexdigest()[:16] == "128989a8eece5496"
+
+
+def test_separators_are_scanned_in_short_pieces_and_only_if_needed(monkeypatch):
+    scanned = []
+    separators = _separators()
+    recording = SimpleNamespace(sub=lambda space, text: scanned.append(len(text)) or separators.sub(space, text))
+    monkeypatch.setattr("impl.chat.text._separators", lambda: recording)
+
+    assert has_terms("noise " + "\N{SNOWMAN}" * 4000, frozenset({"noise"}))
+    assert not scanned
+    assert terms_in("noise" + "\N{BELL}" * 4000) == {"noise"}
+    assert sum(scanned) < 20
+    assert terms_in("noise" + "\N{SNOWMAN}" * 4000) == {"noise"}
+    assert max(scanned) == SCANNED_AT_ONCE

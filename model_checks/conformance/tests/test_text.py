@@ -31,3 +31,12 @@ def test_every_character_is_treated_alike():
 @given(texts.markdown)
 def test_mentions_match_the_specification(text):
     assert tuple(rules.names_in(text)) == mentions.names_in(text)
+
+
+@pytest.mark.parametrize("ending", ["", " caf\xe9", "\N{BELL}x\N{BELL}\ufe0fy", "\u2603\xe9\U0001f004z" * 200])
+def test_a_result_is_verified_with_the_specified_terms(ending):
+    text = "".join(f"A{code}{chr(code)}" for code in range(128)) + "end" + ending
+    terms = search.terms_in(text)
+    assert rules.terms_in(text) == terms
+    for words in {"a1"}, {"end"}, {"a1", "cafe"}, {"caf"}, {"x", "y"}, {"z"}:
+        assert rules.has_terms(text, frozenset(words)) == (words <= terms)

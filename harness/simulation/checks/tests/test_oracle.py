@@ -156,6 +156,10 @@ async def slow_read(original, self, query, *arguments):
     return await original(self, query, *arguments)
 
 
+async def with_a_wrong_cursor(original, reply):
+    return (await original(reply)).replace(b'"next":2', b'"next":3')
+
+
 async def always(value):
     return value
 
@@ -177,9 +181,7 @@ BUGS_OF_ONE_NODE = {
     "specified-state": wrap(
         ChatStateMachine, "_save", lambda original, self, now: original(self, changed(now, time_ms=1))
     ),
-    "query-response: cursor": wrap(
-        schemas, "message_page", lambda original, reply: original(reply).replace(b'"next":2', b'"next":3')
-    ),
+    "query-response: cursor": wrap(schemas, "message_page", with_a_wrong_cursor),
     "query-response: search": wrap(
         user_views, "search", lambda original, service, query, **options: always(commands.FoundMessages((), 0, 9))
     ),

@@ -57,7 +57,7 @@ async def test_client_decodes_the_corrected_time(tmp_path, virtual_clock):
         chat.cluster.machines[1].clock_ahead_ms = 0
         assert await chat.date_error_s(chat.leader) == 0
         page = await ask(chat.leader, chat.query)
-    assert requests.messages(message_page(page)) == page
+    assert requests.messages(await message_page(page)) == page
     assert requests.event_of(event(chat.chat, page.items[-1])).message == page.items[-1]
 
 
