@@ -85,7 +85,7 @@ BUGS = {
         auth_bootstrap._may_require_login,
         "isinstance(write, SetAdministrator | AskForSessions)",
         "False",
-        "authentication-bypass",
+        "exposed-cluster",
     ),
     "retry_without_transaction_id_rejected_by_own_effect": (
         replies.hides_outcome,
