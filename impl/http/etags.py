@@ -14,7 +14,7 @@ from typing import Final
 
 from impl.http.parser import list_items
 from impl.http.problems import PRECONDITION_FAILED, Problem
-from impl.runtime.event_loop import next_turn
+from impl.runtime.event_loop import give_way
 from impl.runtime.steps import STEP_BYTES
 
 DIGEST_BYTES: Final = 12
@@ -40,7 +40,7 @@ async def etag_in_steps(body: bytes) -> bytes:
     """Return the same as ``etag_of``, and let other tasks run meanwhile."""
     digest = hashlib.blake2b(digest_size=DIGEST_BYTES)
     for start in range(0, len(body), STEP_BYTES):
-        await next_turn()
+        await give_way()
         digest.update(memoryview(body)[start : start + STEP_BYTES])
     return b'"%b"' % digest.hexdigest().encode("ascii")
 

@@ -51,6 +51,15 @@ timeout, and enough for short requests from 256 clients."""
 URGENT_INTERVAL_S = 0.01
 """How long other tasks may run before the node's own work gets a turn: one tick, by default."""
 
+BUSY_TURN_S = 0.001
+"""The duration of a turn from which bulk work pauses. An otherwise idle node does such work at full speed."""
+
+SKIPPED_TURNS = 8
+"""The length of that pause, in such turns."""
+
+MAX_BULK_PAUSE_S = 0.04
+"""The longest pause, so that bulk work advances under any load."""
+
 MAX_EVENTS_PER_POLL = 16
 """The maximum number of events per epoll call. The kernel reports the remaining ones first in the next call."""
 
@@ -115,6 +124,18 @@ async def next_turn(*, last: bool = False) -> None:
     else:
         (loop.yielded_last if last else loop.yielded).append(_run.task)
         await _wait_for_trio(lambda _: trio.lowlevel.Abort.FAILED)
+
+
+async def give_way() -> None:
+    """Let other tasks run between two steps of bulk work, and pause if they keep the inner loop busy.
+
+    A short request needs several turns. If bulk work took a step in each, it would wait for all of those steps.
+    """
+    began_s = current_time()
+    await next_turn()
+    turn_s = current_time() - began_s
+    if turn_s > BUSY_TURN_S and _current_loop() is not None:
+        await trio.sleep(min(SKIPPED_TURNS * turn_s, MAX_BULK_PAUSE_S))
 
 
 async def sleep(duration_s: float) -> None:

@@ -8,7 +8,7 @@ from io import BytesIO
 from itertools import islice
 from typing import Final, TypeVar
 
-from impl.runtime.event_loop import next_turn
+from impl.runtime.event_loop import give_way, next_turn
 
 STEP_BYTES: Final = 256 * 1024
 """The part of a large response that is encoded, hashed or sent per step: about 1 ms."""
@@ -46,7 +46,7 @@ async def join_in_steps(before: bytes, items: Iterator[bytes], after: bytes, ste
         done_bytes += joined.write(group)
         done_items += group_items
         if done_items >= step_items or done_bytes >= STEP_BYTES:
-            await next_turn()
+            await give_way()
             done_items = 0
             done_bytes = 0
 

@@ -25,6 +25,7 @@ from impl.node import reasons
 from impl.node.disk_io import RunBlocking
 from impl.node.environment import Environment
 from impl.node.service import ClusterService, Consistency, NotDone, OutcomeUnknown
+from impl.runtime.event_loop import give_way
 from impl.runtime.steps import join_in_steps
 
 Expected = TypeVar("Expected")
@@ -115,6 +116,7 @@ class EndpointGroup(msgspec.Struct):
         """
         try:
             while isinstance(reply, DoneInPart):
+                await give_way()
                 # Stop if the client has disconnected. Finishing could end the session that its retry needs.
                 if self._turn.has_ended():
                     raise NotDone(reasons.OVERLOADED, "the client closed the connection")

@@ -40,7 +40,7 @@ from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
 from impl.node import reasons
 from impl.node.service import Consistency, NotDone, OutcomeUnknown
-from impl.runtime.event_loop import current_time
+from impl.runtime.event_loop import current_time, give_way
 
 ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
 
@@ -410,6 +410,7 @@ class ChatEndpoints(EndpointGroup):
             outcomes += await execute_many(self._service, sends[begin:end], timeout_s=timeout_s)
             if end == len(sends):
                 break
+            await give_way()
 
             # Give up after a failure, because later messages must not overtake one that may still commit. Also give up
             # when time is short, so that the client learns of the progress before it times out.

@@ -19,11 +19,11 @@ def turns_of(module, monkeypatch, progress=int):
     """Return a list that gets the value of ``progress`` whenever the module lets other tasks run."""
     turns = []
 
-    async def next_turn():
+    async def give_way():
         turns.append(progress())
         await trio.lowlevel.checkpoint()
 
-    monkeypatch.setattr(module, "next_turn", next_turn)
+    monkeypatch.setattr(module, "give_way", give_way)
     return turns
 
 

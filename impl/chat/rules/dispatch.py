@@ -89,7 +89,9 @@ PAGED: Final = frozenset(
 )
 """Queries that may run on the event loop if they ask for a small page."""
 
-USUALLY_SMALL: Final = frozenset({commands.ListOwnChats, commands.ListRoles, commands.ReadTimeline})
+USUALLY_SMALL: Final = frozenset(
+    {commands.ListChats, commands.ListMembers, commands.ListOwnChats, commands.ListRoles, commands.ReadTimeline}
+)
 """Frequent queries that ask for far more items than they usually get. Their budget decides where they run, because the
 switch to a thread costs more than most of them."""
 

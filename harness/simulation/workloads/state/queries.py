@@ -26,10 +26,10 @@ TINY_BUDGET = 8
 AMPLE_BUDGET = 10**6
 """In SQLite instructions: less than any list of chats needs, and more than any query of these small states."""
 
-FREQUENT = (chat.ReadMessages, chat.ListMembers, chat.ListChats, chat.LookUpUsers)
+FREQUENT = (chat.ReadMessages, chat.LookUpUsers)
 """The queries whose small pages must not wait for a thread."""
 
-POLLED = (timeline.ReadTimeline, user_views.ListOwnChats, user_views.ListRoles)
+POLLED = (chat.ListChats, chat.ListMembers, timeline.ReadTimeline, user_views.ListOwnChats, user_views.ListRoles)
 """Those that must not wait for one whatever page they ask for, if they have a node's budget."""
 
 
