@@ -5,6 +5,7 @@ from itertools import count
 from random import Random
 
 import httpx2
+import trio
 
 from harness.chat.cluster import ENTRIES_SUFFIX
 from harness.chat.node_main import copy_entries
@@ -36,7 +37,9 @@ async def _inline(function, *arguments):
 class _Node(InMemoryService):
     async def execute(self, command, **options):
         self.now_ms += 1
-        return await super().execute(command, **options)
+        reply = await super().execute(command, **options)
+        await trio.lowlevel.checkpoint()  # like a real node, it lets the requests of other clients overlap
+        return reply
 
 
 class RecordedService:
