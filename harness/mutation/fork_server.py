@@ -36,7 +36,6 @@ PRELOADED = [
     "pytest_trio",
     "rich.console",
     "sqlite_utils",
-    "starlette.applications",
     "structlog",
     "trio.testing",
     "typer",

@@ -1,1 +1,1 @@
-"""An HTTP/1.1 server on trio for ASGI applications. An optional handler, the *fast path*, can bypass ASGI."""
+"""An HTTP/1.1 server on trio, for applications that it calls directly or through ASGI."""

@@ -95,7 +95,7 @@ BATCH_MIX: Final = {"new": 12, "foreign": 1, "duplicate": 1, "retry": 2, "reuse"
 BURST_SIZES = (2, 3, 4, 6, 10)
 
 TEXT_ENDINGS = (" @user-0", " @user-1, hi", " café \u2028 世界 \U0001f600", ' "a" \\ b\n', " long" * 40, " lông" * 780)
-"""Appended to some texts. Backslashes keep a request off the fast path, and the last is near the maximum length."""
+"""Appended to some texts. Some need escapes in JSON, and the last is near the maximum length."""
 
 READ_LIMIT = 20
 FROM_START_LIMIT = 50

@@ -105,7 +105,7 @@ SCENARIOS: Final[Mapping[str, Sequence[Step]]] = {
         *_calls(MEMBER, "search", "read_around", "reactions", "timeline_items", "reply", "timeline_after"),
         *_calls(MEMBER, "export_account", "forget_own", "search", "read", "timeline"),
         *_calls(OWNER, "send", "delete", "export_chat"),
-        *_calls(MEMBER, "unmute", "own_chats", "read_before"),
+        *_calls(MEMBER, "unmute", "chat", "own_chats", "read_before"),
         *_calls(OWNER, "send", "delete_by_seq", "use_webhook", "post_to_webhook"),
         *_calls(OWNER, "delete_chat"),
     ],

@@ -117,7 +117,7 @@ async def test_a_client_that_does_not_wait_for_answers_does_not_hold_up_the_othe
 
 
 def deferred_responses():
-    """A fast path whose requests wait, and the slots into which their answers are put."""
+    """A handler whose requests wait, and the slots into which their answers are put."""
     slots, waiting = Futures(Tokens()), []
 
     async def handler(head, body):
