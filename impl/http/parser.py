@@ -28,6 +28,9 @@ HEAD_CACHE_SIZE = 1024
 CACHED_HEAD_MAX_BYTES = 1280
 """The largest header block that is cached. Parsing expands it up to 16 times, so the cache takes at most 20 MiB."""
 
+KNOWN_BLOCK_MAX_HEADERS = 24
+"""The most headers of a block that is also cached with its values, which limits that cache to about 6 MiB."""
+
 LINE_CACHE_SIZE = 1024
 """Size of the cache of single header lines, for when only one header changes. At 16 KiB each, it takes 32 MiB."""
 
@@ -169,6 +172,42 @@ def _parse_length(text: bytes) -> int:
     return int(text)
 
 
+_Block = tuple[int, Fields, int | None, list[bytes]]
+"""The minor version, the headers, the body's length, and the values for the gaps in the headers."""
+
+_known_blocks: dict[bytes, _Block] = {}
+"""The blocks that may recur exactly, because their only per-request value is the length."""
+
+
+def _parse_block(data: bytes) -> _Block:
+    """Parse a head from its HTTP version on. Raises ``Malformed``."""
+    version, _, lines = data.partition(b"\r\n")
+    minor_version = _MINOR_VERSIONS.get(version)
+    if minor_version is None:
+        raise Malformed(_BAD_REQUEST_LINE)
+
+    pieces = _PER_REQUEST_LINE.split(lines)  # lines, name, value, lines, ...
+    values = pieces[2::3]
+    del pieces[2::3]
+    fields = _shared_fields(minor_version, *pieces) if len(lines) <= CACHED_HEAD_MAX_BYTES else None
+    if fields is None:
+        fields = Fields(lines, minor_version)
+        return minor_version, fields, fields.length, []
+
+    length = fields.length
+    other_values = len(values)
+    if fields.length_gap is not None:
+        length = _parse_length(values[fields.length_gap])
+        other_values -= 1
+
+    block = minor_version, fields, length, values
+    if not other_values and len(fields.headers) <= KNOWN_BLOCK_MAX_HEADERS:
+        if len(_known_blocks) >= HEAD_CACHE_SIZE:
+            _known_blocks.clear()
+        _known_blocks[data] = block
+    return block
+
+
 def _parse_method(method: bytes) -> str:
     if not _METHOD.fullmatch(method):
         raise Malformed(_BAD_REQUEST_LINE)
@@ -178,7 +217,7 @@ def _parse_method(method: bytes) -> str:
 class Head:
     """The request line and headers."""
 
-    __slots__ = ("method", "path", "query", "minor_version", "fields", "length", "_values", "_rest")
+    __slots__ = ("method", "path", "query", "minor_version", "fields", "length", "_values")
 
     method: str
     path: str  # still percent-encoded, like the query
@@ -187,15 +226,11 @@ class Head:
     fields: Fields
     length: int | None  # of the body in bytes; None if it is chunked
     _values: list[bytes]  # for the gaps of ``fields``
-    _rest: bytes  # from the version on
 
-    def __init__(self, data: bytes, previous: Head | None = None) -> None:
-        """Parse a request head, given without its final empty line. Raises ``Malformed``.
-
-        ``previous`` is the connection's last head, which often has the very same headers.
-        """
+    def __init__(self, data: bytes) -> None:
+        """Parse a request head, given without its final empty line. Raises ``Malformed``."""
         try:
-            method, target, self._rest = data.split(b" ", 2)
+            method, target, rest = data.split(b" ", 2)
             text = target.decode()
         except ValueError:
             raise Malformed(_BAD_REQUEST_LINE) from None
@@ -203,33 +238,7 @@ class Head:
             raise Malformed(_BAD_REQUEST_LINE)
         self.method = _COMMON_METHODS.get(method) or _parse_method(method)
         self.path, _, self.query = text.partition("?")
-
-        if previous is not None and previous._rest == self._rest:
-            self.minor_version = previous.minor_version
-            self.fields = previous.fields
-            self.length = previous.length
-            self._values = previous._values
-            return
-
-        version, _, lines = self._rest.partition(b"\r\n")
-        if version not in _MINOR_VERSIONS:
-            raise Malformed(_BAD_REQUEST_LINE)
-        self.minor_version = _MINOR_VERSIONS[version]
-
-        fields = None
-        if len(lines) <= CACHED_HEAD_MAX_BYTES:
-            pieces = _PER_REQUEST_LINE.split(lines)  # lines, name, value, lines, ...
-            self._values = pieces[2::3]
-            del pieces[2::3]
-            fields = _shared_fields(self.minor_version, *pieces)
-        if fields is None:
-            fields = Fields(lines, self.minor_version)
-            self._values = []
-        self.fields = fields
-
-        self.length = fields.length
-        if fields.length_gap is not None:
-            self.length = _parse_length(self._values[fields.length_gap])
+        self.minor_version, self.fields, self.length, self._values = _known_blocks.get(rest) or _parse_block(rest)
 
     @property
     def target(self) -> bytes:
