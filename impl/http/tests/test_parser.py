@@ -5,6 +5,7 @@ from random import Random
 import h11
 import pytest
 
+from impl.http import parser
 from impl.http.parser import (
     CACHED_HEAD_MAX_BYTES,
     LINE_MAX_BYTES,
@@ -175,19 +176,15 @@ def test_heads_that_differ_in_per_request_values_share_their_fields_but_not_the_
     assert (second.length, second.values_of("Idempotency-Key")) == (12, ["k12"])
 
 
-def test_a_head_is_parsed_alike_whatever_head_precedes_it():
-    def parsed(data, previous=None):
-        try:
-            head = Head(data, previous)
-        except Malformed as error:
-            return str(error)
-        return head.method, head.target, head.minor_version, head.length, head.headers
+def test_only_blocks_that_may_recur_are_kept_whole_and_their_number_is_limited(monkeypatch):
+    monkeypatch.setattr(parser, "_known_blocks", {})
+    monkeypatch.setattr(parser, "HEAD_CACHE_SIZE", 2)
+    Head(b"PUT / HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k")
+    assert not parser._known_blocks
 
-    random = Random(0)
-    previous = Head(b"PUT /other HTTP/1.1\r\nHost: a\r\nContent-Length: 3")
-    for _ in range(500):
-        data, _, _ = random_request(random).partition(b"\r\n\r\n")
-        assert parsed(data, previous) == parsed(data), data
+    for length in (1, 2, 1, 3, 3, 4, 5):
+        assert Head(b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: %d" % length).length == length
+        assert 1 <= len(parser._known_blocks) <= 2
 
 
 def test_long_headers_are_not_remembered():
