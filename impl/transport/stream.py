@@ -110,7 +110,7 @@ class DirectStream(trio.abc.AsyncResource):
         if plaintext:
             return plaintext
 
-        if data:
+        if data and not self.unsent:
             self.send_now(b"")  # TLS itself may have an answer, such as an alert
         return b"" if tls.has_ended else None
 

@@ -77,6 +77,7 @@ class StateMachineServer:
         self.machine: ChatStateMachine | None = None
         self._index = index or SearchIndex(database)
         self._index_lock = threading.Lock()
+        self._large_query_lock = threading.Lock()
         self._pinned: dict[int, StateSnapshot] = {}  # pinned states awaiting ``Read``
         self._checkpointer = checkpointer or ThreadPoolExecutor(1)
         self._checkpoint: Future[None] | None = None
@@ -153,7 +154,7 @@ class StateMachineServer:
                 with self._index_lock, closing(machine.open_reader()) as state:
                     return protocol.SearchResult(*self._index.step(state, query, expired_ms))
             case protocol.RunLargeQuery(query):
-                with closing(machine.open_reader()) as state:
+                with self._large_query_lock, closing(machine.open_reader()) as state:
                     return protocol.QueryResult(query_reader(state, query))
             case protocol.Pin(verify):
                 number = secrets.randbits(NUMBER_BITS)  # must not collide with a previous process's numbers
@@ -210,7 +211,9 @@ class StateMachineServer:
         self._pinned = {}
         for state in pinned.values():
             state.close()
-        with self._index_lock:
+
+        # No reader may remain when the database is opened again: see ``Scrubber.close``.
+        with self._large_query_lock, self._index_lock:
             self._index.close()
 
     def _serve_reader(self, channel: Channel[Request], number: int) -> None:

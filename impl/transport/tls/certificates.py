@@ -59,6 +59,7 @@ def for_clients(files: CertificateFiles) -> ssl.SSLContext:
     """Return the server context for clients: TLS 1.2 or 1.3, no client certificate. Raises ``CertificateUnusable``."""
     context = _context(files, ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.options |= ssl.OP_NO_RENEGOTIATION  # as OpenSSL 3 does by default; a write cannot wait for a handshake
     context.set_alpn_protocols(["http/1.1"])
     return context
 

@@ -15,6 +15,9 @@ from impl.transport.tls.certificates import names_in
 RECORD_BYTES = 16 * 1024
 """The maximum payload of a TLS record."""
 
+MAX_OWN_OUTPUT_BYTES = RECORD_BYTES
+"""The most output of TLS itself that may wait for ``encrypt``. Each request to renegotiate adds an alert."""
+
 
 class Session:
     """Turns received bytes into plaintext, and plaintext into bytes to send."""
@@ -68,6 +71,12 @@ class Session:
             pass  # the last record is incomplete, or has a key update or a ticket
         except ssl.SSLError as error:
             self._fail(error)
+            return b""
+
+        if self._outgoing.pending > MAX_OWN_OUTPUT_BYTES:
+            overflow = ssl.SSLError()
+            overflow.reason = "TOO_MANY_UNREAD_ALERTS"
+            self._fail(overflow)
             return b""
         return plaintext
 
