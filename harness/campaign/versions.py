@@ -10,7 +10,7 @@ from hashlib import blake2b
 from importlib import import_module, metadata
 from pathlib import Path
 
-LIBRARIES = ("trio", "httpx2", "starlette", "pydantic", "msgspec", "wsproto", "prometheus-client", "argon2-cffi")
+LIBRARIES = ("trio", "httpx2", "pydantic", "msgspec", "wsproto", "prometheus-client", "argon2-cffi")
 """The libraries that affect what is sent, or when."""
 
 

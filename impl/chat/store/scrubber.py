@@ -120,7 +120,10 @@ class Scrubber:
         self._checkpoints.is_suspended = False
 
     def close(self) -> None:
-        """Call this only after closing the connection: closing any descriptor of a file drops SQLite's lock on it."""
+        """Call this only after closing the connection: closing any descriptor of a file drops SQLite's lock on it.
+
+        SQLite does not notice that. It locks the file again only if all readers are closed before it is reopened.
+        """
         descriptor = self._descriptor
         self._descriptor = None
         if descriptor is not None:
