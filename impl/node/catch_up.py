@@ -7,6 +7,7 @@ had at that time. Meanwhile it is not ready, and its responses tell the leader i
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 
 from impl.raft import Core
 from impl.raft.messages import AppendEntries, InstallSnapshot
@@ -17,7 +18,9 @@ class CatchUp:
 
     def __init__(self, core: Core, max_lag: int) -> None:
         self._core = core
-        self._max_lag = max_lag  # the committed entries that a node may lack and still be ready
+        self._max_lag = max_lag  # the committed writes that a node may lack and still be ready
+        self.count_writes: Callable[[bytes], int] = lambda payload: 1
+        """See ``Application.count_writes``."""
         self._target_index = math.inf  # unknown until the node hears a leader
         self._target_term = 0  # of the leader whose log ended there
         self.applied_index = core.commit_index
@@ -41,6 +44,10 @@ class CatchUp:
         # An earlier leader's last entries may never commit, so each new leader sets the target again.
         is_target_outdated = self.applied_index < self._target_index and append.term > self._target_term
         lag = append.leader_commit - self._core.log.last_index
+        if lag > 0 and append.entries:  # assume that the missing entries hold as many writes as these
+            writes = sum(self.count_writes(entry.payload) for entry in append.entries)
+            lag = lag * writes // len(append.entries)
+
         if is_target_outdated or lag > self._max_lag:
             self._target_index = max(append.leader_commit, append.prev_log_index + len(append.entries))
             self._target_term = append.term

@@ -27,7 +27,7 @@ class Limits:
     """The same in payload bytes: no further append is sent once this many are in flight."""
     max_uncommitted_entries: int = 4096
     """Back-pressure: proposals are refused, certainly not done, while this many wait for commitment or for the leader's
-    own disk (a quorum may commit without that disk)."""
+    own disk (a quorum may commit without that disk). A member that lacks more writes than this is catching up."""
     max_uncommitted_bytes: int = 32 * 1024 * 1024
     """The same in payload bytes. A single larger proposal is still accepted when nothing else waits."""
     max_pending_reads: int = 4096

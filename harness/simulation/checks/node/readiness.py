@@ -44,11 +44,18 @@ class ReadinessCheck:
         elif type(message) is AppendEntries and message.term == core.term:
             last_index = max(message.leader_commit, message.prev_log_index + len(message.entries))
             self._note_leader(last_index)
-            if message.leader_commit > core.log.last_index + self._watch.raft.limits.max_uncommitted_entries:
+            if self._missing_writes(message) > self._watch.raft.limits.max_uncommitted_entries:
                 self._fall_behind(last_index)
                 self._needed_index = message.leader_commit
             elif self._needed_index > self._catch_up.applied_index:
                 self._needed_index = min(self._needed_index, message.leader_commit)
+
+    def _missing_writes(self, append: AppendEntries) -> int:
+        """Return the committed writes that the node must assume to lack, judging by the entries of an append."""
+        count_writes = self._watch.raft.application.count_writes
+        writes = [count_writes(entry.payload) for entry in append.entries] or [1]
+        missing_entries = append.leader_commit - self._watch.core.log.last_index
+        return missing_entries * sum(writes) // len(writes)
 
     def _fall_behind(self, index: float) -> None:
         self._is_ready = False

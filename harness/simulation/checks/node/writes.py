@@ -33,11 +33,14 @@ OVERLOADED = f"not done ({reasons.OVERLOADED})"
 LOST = f"not done ({reasons.LOST_LEADERSHIP})"
 
 OUTLIVED = "write done after another of its entry had ended"
-COVERAGE = (
-    *(f"write on the leader: {outcome}" for outcome in ("done", "unknown", "interrupted", OVERLOADED)),
+SHARING_COVERAGE = (
     *(f"write in a shared entry: {outcome}" for outcome in ("done", "unknown")),
     OUTLIVED,
     *write_queue.COVERAGE,
+)
+COVERAGE = (
+    *(f"write on the leader: {outcome}" for outcome in ("done", "unknown", "interrupted", OVERLOADED)),
+    *SHARING_COVERAGE,
 )
 
 

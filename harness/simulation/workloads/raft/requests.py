@@ -16,6 +16,7 @@ import trio
 
 from harness.simulation.checks.node.probes import PROBES, SENDS
 from harness.simulation.checks.node.watch import outcome_of
+from harness.simulation.checks.node.writes import SHARING_COVERAGE
 from harness.simulation.cluster.machines import NodeProcess
 from harness.simulation.runtime.scheduler import wait_out
 from harness.simulation.workloads.raft.scripted import ScriptedRequests
@@ -41,6 +42,10 @@ WRITES = (*PROBES, *SENDS, UseSession(NEVER_AN_ID))
 FLOOD = 18
 FLOOD_PERIOD = 70
 """The steps between two bursts of ``FLOOD`` requests, which exceed a small limit on open requests."""
+
+SHARING_STEP_S = 0.1
+BEFORE_COMMIT_S = 0.0001
+"""A timeout that is shorter than any round trip to a follower."""
 
 
 class _Callers:
@@ -147,7 +152,31 @@ async def _make_requests(weights: Mapping[str, float], workload: Workload) -> No
     await _Callers(workload).run(weights)
 
 
+async def _share_entries(workload: Workload) -> None:
+    """After the faults, repeat simultaneous writes at all nodes until each case of a shared entry has occurred.
+
+    Random bursts miss one of these cases in some runs.
+    """
+
+    async def write(node: ChatNode, timeout_s: float) -> None:
+        await outcome_of(node.raft.execute(SENDS[0], trio.current_time() + timeout_s))
+
+    async def write_batch(node: ChatNode) -> None:
+        await ChatNode.execute_many(node, SENDS[1:], timeout_s=SHARING_STEP_S / 2)
+
+    await trio.sleep(workload.plan.duration_s)
+    for _ in range(workload.steps):
+        for process in workload.cluster.processes():
+            process.start_task(partial(write, process.node, BEFORE_COMMIT_S))
+            process.start_task(partial(write, process.node, SHARING_STEP_S / 2))
+            process.start_task(partial(write_batch, process.node))
+        await trio.sleep(SHARING_STEP_S)
+        if all(workload.journal.coverage[event] for event in SHARING_COVERAGE):
+            return
+
+
 KINDS: WorkloadKinds = {
+    "shared-entries": _share_entries,
     "direct-writes": partial(_make_requests, {"write": 5, "linearizable": 3, "transfer": 2}),
     "direct-reads": partial(_make_requests, {"linearizable": 6, "lease": 9, "stale": 1, "write": 3, "transfer": 0.7}),
     "direct-forwards": partial(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import asynccontextmanager
 from functools import partial
+from itertools import product
 
 import pytest
 import trio
@@ -27,10 +28,12 @@ from impl.chat.commands import (
 )
 from impl.chat.commands.batch_entry import BatchEntry, can_batch, count_writes, encode_batch, shared_bytes
 from impl.chat.node.node import MAX_ENTRY_BYTES
-from impl.chat.state_machine import writes_of
+from impl.chat.recovery import VERIFY_BATCH, replayed
+from impl.chat.state_machine import NO_ORIGIN, writes_of
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ask
+from impl.raft.messages import Entry
 from impl.runtime.limits import Limits
 
 pytestmark = pytest.mark.long
@@ -161,22 +164,93 @@ async def test_timeout_or_cancellation_of_a_write_does_not_affect_its_neighbors(
         assert await chat.texts(chat.leader) == ["late in the log", "cancelled in the log", "done"]
 
 
-async def test_refused_oversized_or_unencodable_write_fails_alone(tmp_path, virtual_clock):
+async def test_refused_or_oversized_write_fails_alone(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         async with burst_in(chat) as burst:
             await burst.add(send(chat, "a"))
             await burst.add(SendAbout(chat.user, chat.chat, "p", "pin", 1, ""))
             await burst.add([Send(chat.user, chat.chat, "huge", "." * MAX_ENTRY_BYTES)])
             await burst.add(send(chat, "b"))
-            for unencodable in (send(chat, "\ud800"), Join(chat.user, chat.chat, "\ud800")):
-                with pytest.raises(UnicodeEncodeError):
-                    await ask(chat.leader, unencodable)
             await burst.add(send(chat, "c"))
 
         assert burst.outcomes[1] == "earlier-release"
         assert burst.outcomes[2][0].reason == "too-large"
         assert burst.entry_sizes == [1, 2]
         assert await chat.texts(chat.leader) == ["a", "b", "c"]
+
+
+async def test_unencodable_write_fails_alone_on_a_leader_and_on_a_follower(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2) as chat:
+        writes = [
+            send(chat, "\ud800"),
+            Join(chat.user, chat.chat, "\ud800"),
+            MoveMarker(chat.user, chat.chat, 2**64),
+            Leave(chat.user, -(2**64), "l"),
+        ]
+        nodes = chat.cluster.nodes.values()
+        async with burst_in(chat) as burst:
+            await burst.add(send(chat, "a"))
+            for node, write in product(nodes, writes):
+                with pytest.raises((UnicodeEncodeError, OverflowError)):
+                    await node.execute(write, timeout_s=1.0)
+                with pytest.raises((UnicodeEncodeError, OverflowError)):
+                    await node.execute_many([send(chat, "in its batch"), write], timeout_s=1.0)
+            await burst.add(send(chat, "b"))
+
+        assert burst.entry_sizes == [2]
+        assert await chat.texts(chat.leader) == ["a", "b"]
+        assert [node.raft.requests.open for node in nodes] == [0, 0]
+
+
+async def test_integers_beyond_sqlites_range_get_the_same_replies_shared_as_alone(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+
+        def writes(prefix):
+            for number in (2**63, 2**64 - 1, -(2**63)):
+                yield WriteInSession(number, send(chat, prefix))
+                for user, chat_id, seq in (
+                    (number, chat.chat, 1),
+                    (chat.user, number, 1),
+                    (chat.user, chat.chat, number),
+                ):
+                    yield MoveMarker(user, chat_id, seq)
+                    yield SendAbout(user, chat_id, f"{prefix} {number}", "reply", seq, "x")
+
+        alone = [await ask(chat.leader, write) for write in writes("alone")]
+        async with burst_in(chat) as burst:
+            for write in writes("shared"):
+                await burst.add(write)
+            await burst.add(send(chat, "a"))
+
+        assert burst.entry_sizes == [len(alone) + 1]
+        assert burst.outcomes[:-1] == alone
+        assert await chat.texts(chat.leader) == ["a"]
+
+
+@pytest.mark.parametrize(("writes_per_entry", "stays_ready"), [(1, True), (10, False)])
+async def test_readiness_of_a_lagging_member_depends_on_the_writes_that_it_lacks(
+    writes_per_entry, stays_ready, tmp_path, virtual_clock
+):
+    async with chatting(tmp_path, limits=Limits(max_uncommitted_entries=20, max_entries_per_append=1)) as chat:
+        await chat.cluster.settled()
+        driver = chat.cluster.nodes[chat.followers[0]].raft.driver
+        backlogs = []
+        driver.on_step.append(lambda *_: backlogs.append(driver.catch_up.backlog))
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(driver, "accepts", lambda message: False)
+            for _ in range(6):
+                await chat.leader.execute_many([send(chat, "a")] * writes_per_entry, timeout_s=1.0)
+
+        await chat.cluster.settled()
+        assert any(backlogs) != stays_ready
+        assert driver.catch_up.backlog == 0
+
+
+def test_replay_for_a_verification_bounds_its_batches_by_their_writes():
+    payload = encode_batch(BatchEntry((MoveMarker(1, 2, 3),) * (VERIFY_BATCH // 2)))
+    entries = [Entry(index, 1, payload) for index in range(1, 6)]
+    with replayed(NO_ORIGIN, None, entries, len(entries)) as copy:
+        assert copy.progress.batches == 3
 
 
 @pytest.mark.parametrize(("schema", "entry_sizes"), [(2, [1, 1]), (6, [2])])
