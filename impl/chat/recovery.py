@@ -25,12 +25,12 @@ import hashlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
-from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from sqlite_utils import Database
 
+from impl.chat.commands.batch_entry import count_writes
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import (
     IN_MEMORY,
@@ -188,7 +188,7 @@ def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term
 # --- verifying the database -------------------------------------------------------------------------------------
 
 VERIFY_BATCH: Final = 512
-"""The number of entries that ``replayed`` applies in one transaction."""
+"""The number of writes after which ``replayed`` ends a transaction. Their rows stay in memory until then."""
 
 
 def verify(
@@ -245,7 +245,7 @@ def replayed(
 
         missing = (entry for entry in entries if prepared.applied_index < entry.index <= index)
         try:
-            while batch := list(islice(missing, VERIFY_BATCH)):
+            while batch := _next_batch(missing):
                 copy.apply(batch)
         finally:
             copy.plugin = None  # it belongs to the caller
@@ -255,6 +255,18 @@ def replayed(
             )
 
         yield copy
+
+
+def _next_batch(entries: Iterator[Entry]) -> list[Entry]:
+    """Take entries until they hold ``VERIFY_BATCH`` writes, or none remain."""
+    batch = []
+    writes = 0
+    for entry in entries:
+        batch.append(entry)
+        writes += count_writes(entry.payload)
+        if writes >= VERIFY_BATCH:
+            break
+    return batch
 
 
 def _compare(actual: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:

@@ -5,11 +5,12 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
+from harness.simulation.checks.node.writes import SHARING_COVERAGE
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.runtime.scheduler import VirtualClock
-from harness.simulation.themes.raft import TIMING
+from harness.simulation.themes.raft import TIMING, draw_forwarding
 from impl.node import driver
 from impl.node.admission_control import WriteQueue
 from impl.node.applier import Applier
@@ -120,3 +121,11 @@ def test_failure_that_a_client_sees_has_the_broken_contract_among_its_events():
     journal.conclude()
     assert journal.failure.property == "false-not-done"
     assert [event.text for event in journal.events] == ["node 1 ends a write as not done (wrong-outcome)"]
+
+
+def test_forwarding_theme_covers_shared_entries_without_its_faults_and_random_requests():
+    plan = draw_forwarding(seed=1, turn=0)
+    del plan.workloads["direct-forwards"]
+    outcome = run_plan(replace(plan, faults=(), duration_s=0.1))
+    assert outcome.failure is None
+    assert [event for event in SHARING_COVERAGE if not outcome.coverage.get(event)] == []
