@@ -464,41 +464,50 @@ class _Batch(msgspec.Struct):
     last_id: int
     messages: int = 0
     last_deletion_id: int = 0
-    texts: dict[int, str] = {}  # normalized, by message id; an edit counts for the message that it changes
+    # Each text follows the id of its chat and a space.
+    ascii_texts: list[str] = []  # members of a JSON object, by message id, which Python need not decode
+    other_texts: dict[int, str] = {}  # normalized, by message id; an edit counts for the message that it changes
+
+
+_IS_ASCII: Final = "(kind = 'text' OR kind = 'reply') AND length(text) = length(CAST(text AS BLOB))"
+"""An SQL condition: the text or reply needs no normalization. The length of a text ends at a NUL, which needs it."""
+
+_EDITED_ID: Final = "SELECT message_id FROM messages WHERE chat_id = new.chat_id AND seq = CAST(new.text AS INTEGER)"
+
+_SELECT_BATCH: Final = f"""
+    SELECT count(*), max(message_id), max(message_id) FILTER (WHERE kind = 'delete'),
+           json_group_object(message_id, chat_id || iif(kind = 'text', ' ' || text, substr(text, instr(text, ' '))))
+               FILTER (WHERE is_ascii),
+           json_group_array(
+               json_array(iif(kind = 'edit', coalesce(({_EDITED_ID}), message_id), message_id), chat_id, kind, text)
+           ) FILTER (WHERE NOT is_ascii AND kind IN ('text', 'reply', 'edit'))
+    FROM (
+        SELECT message_id, chat_id, kind, text, {_IS_ASCII} AS is_ascii
+        FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?
+    ) AS new
+"""
+"""Returns a single row, because each would have to win back the GIL."""
 
 
 def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch:
     """Read the messages that follow the id ``after``, up to the limits of one batch."""
-    edited_id = "SELECT message_id FROM messages WHERE chat_id = new.chat_id AND seq = CAST(new.text AS INTEGER)"
-
     batch = _Batch(after)
     size_bytes = 0
     while batch.messages < limits.search_index_batch and size_bytes < limits.search_index_bytes:
-        # Each column comes as one JSON array, because every row would have to win back the GIL.
-        count, last_id, kinds, texts, message_ids, chat_ids = state.execute(
-            f"""
-            SELECT count(*), max(message_id), json_group_array(kind), json_group_array(text),
-                   json_group_array(iif(kind = 'edit', coalesce(({edited_id}), message_id), message_id)),
-                   json_group_array(chat_id)
-            FROM (SELECT * FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?) AS new
-            """,
-            (batch.last_id, min(READ_MESSAGES, limits.search_index_batch - batch.messages)),
-        ).fetchone()
+        values = (batch.last_id, min(READ_MESSAGES, limits.search_index_batch - batch.messages))
+        count, last_id, last_deletion_id, ascii_texts, other_texts = state.execute(_SELECT_BATCH, values).fetchone()
         if not count:
             break
         batch.messages += count
         batch.last_id = last_id
-        size_bytes += len(texts)
+        batch.last_deletion_id = last_deletion_id or batch.last_deletion_id
+        size_bytes += len(ascii_texts) + len(other_texts)
 
-        columns = map(msgspec.json.decode, (kinds, texts, message_ids, chat_ids))
-        for kind, text, message_id, chat_id in zip(*columns, strict=True):
-            if kind == "text":
-                batch.texts[message_id] = f"{CHAT_MARK}{chat_id} {indexed_text(text)}"
-            elif kind in ("reply", "edit"):
-                earlier = batch.texts.get(message_id, f"{CHAT_MARK}{chat_id}")
-                batch.texts[message_id] = f"{earlier} {indexed_text(_remark(kind, text))}"
-            elif kind == "delete":
-                batch.last_deletion_id = message_id
+        if members := ascii_texts[1:-1]:
+            batch.ascii_texts.append(members)
+        for message_id, chat_id, kind, text in msgspec.json.decode(other_texts):
+            earlier = batch.other_texts.get(message_id, chat_id)
+            batch.other_texts[message_id] = f"{earlier} {indexed_text(_remark(kind, text))}"
     return batch
 
 
@@ -511,22 +520,17 @@ def _insert(index: sqlite3.Connection, batch: _Batch, first_id: int, window_mess
         messages = 0
     index.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (window_id, messages + batch.messages))
 
-    # FTS5 begins a new segment whenever the id does not increase. Only edits of earlier batches are out of order.
-    texts = batch.texts
-    if min(texts, default=first_id) < first_id:
-        texts = dict(sorted(texts.items()))
+    # FTS5 begins a new segment whenever the id does not increase, so a batch has at most two.
+    ascii_texts = f"{{{','.join(batch.ascii_texts)}}}"
+    other_texts = msgspec.json.encode(dict(sorted(batch.other_texts.items()))).decode()
 
     # Each text gets the word of its window. For an edit, that may be an earlier window.
-    index.execute(
-        """
+    insert = f"""
         INSERT INTO texts (rowid, words)
-        SELECT id, value || iif(id >= :first, :token, :mark || (SELECT max(first_id) FROM windows WHERE first_id <= id))
+        SELECT id, iif(id >= :first, :prefix, (
+            SELECT '{WINDOW_MARK}' || max(first_id) || ' {CHAT_MARK}' FROM windows WHERE first_id <= id
+        )) || value
         FROM (SELECT CAST(key AS INTEGER) AS id, value FROM json_each(:texts))
-        """,
-        {
-            "texts": msgspec.json.encode(texts).decode(),
-            "first": window_id,
-            "token": f" {WINDOW_MARK}{window_id}",
-            "mark": f" {WINDOW_MARK}",
-        },
-    )
+    """
+    for texts in (ascii_texts, other_texts):
+        index.execute(insert, {"texts": texts, "first": window_id, "prefix": f"{WINDOW_MARK}{window_id} {CHAT_MARK}"})

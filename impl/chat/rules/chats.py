@@ -435,7 +435,8 @@ def is_direct(state: State, chat_id: int) -> bool:
 
 def owner_of(state: State, chat_id: int) -> int:
     """Return the id of a chat's owner: its creator, unless the role was transferred. Return 0 for a direct chat."""
-    state.cache.flush_readable()
+    if state.cache.is_buffered(chat_id, 1):
+        state.cache.flush_readable()
     (owner,) = state.database.conn.execute(
         """
         SELECT coalesce(
@@ -528,18 +529,24 @@ def read_messages(state: State, query: commands.ReadMessages, membership: Member
     page_key = query.chat_id, after, limit
     items = state.cache.pages.get(page_key)
     if items is None:
-        rows = state.database.conn.execute(
-            f"""
-            SELECT seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS} FROM messages
-            WHERE chat_id = ? AND seq > ? ORDER BY seq LIMIT ?
-            """,
-            page_key,
-        )
-        items = tuple([Message(*row) for row in rows])
+        items = state.cache.page_start(*page_key)  # a reader who follows a chat asks for overlapping pages
+        if len(items) < limit:
+            items += _stored_messages(state, query.chat_id, after + len(items), limit - len(items))
         if len(items) < limit:
             items += _buffered_messages(state, query.chat_id, after + len(items), limit - len(items))
         state.cache.remember_page(page_key, items)
     return commands.Messages(items, membership.as_of)
+
+
+def _stored_messages(state: State, chat_id: int, after: int, limit: int) -> tuple[Message, ...]:
+    rows = state.database.conn.execute(
+        f"""
+        SELECT seq, message_id, kind, author, txn_id, text, {ID_AHEAD_MS} FROM messages
+        WHERE chat_id = ? AND seq > ? ORDER BY seq LIMIT ?
+        """,
+        (chat_id, after, limit),
+    )
+    return tuple([Message(*row) for row in rows])
 
 
 def _buffered_messages(state: State, chat_id: int, after: int, limit: int) -> tuple[Message, ...]:

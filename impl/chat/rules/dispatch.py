@@ -78,6 +78,11 @@ WITHOUT_MESSAGES: Final = frozenset(
 )
 """Frequent queries that read neither messages nor markers."""
 
+WITHIN_CHAT: Final = frozenset(
+    {commands.ReadMessages, commands.ListMembers, commands.ListRoles, commands.ReadTimeline, commands.FindTimelineItems}
+)
+"""Frequent queries that read neither markers nor the messages of other chats, and reject no member."""
+
 ALWAYS_SHORT: Final = frozenset(
     get_args(commands.AccountQuery | commands.FindUser | commands.FindOwnChat | commands.MaySearch)
 )
@@ -278,10 +283,17 @@ def needs_flush(state: State, query: commands.Query | WithinBudget) -> bool:
     if not state.cache.has_readable_rows:
         return False
     request = _request_in(query)
+    if type(request) not in WITHIN_CHAT:
+        return type(request) not in WITHOUT_MESSAGES
+
+    length = state.cache.length_for(request.chat_id, request.actor)
+    if not length:
+        return True  # the caller may not be a member, and then ``redact`` needs the table
     if type(request) is commands.ReadMessages:
-        # A page includes buffered messages, but ``redact`` needs the table for a caller who is not a member.
-        return not state.cache.length_for(request.chat_id, request.actor)
-    return type(request) not in WITHOUT_MESSAGES
+        return False  # a page includes buffered messages
+    if type(request) in (commands.ListMembers, commands.ListRoles):
+        return state.cache.is_buffered(request.chat_id, 1)  # which names the owner
+    return state.cache.is_buffered(request.chat_id, length)
 
 
 def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMITS) -> bool:

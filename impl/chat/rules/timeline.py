@@ -66,10 +66,13 @@ def read_timeline(state: State, query: commands.ReadTimeline, membership: Member
     # One more item on each side shows whether another page follows.
     older_limit = 0 if query.direction == "after" else limit
     newer_limit = 0 if query.direction == "before" else limit
-    older = change_runs.items_up_to(state.database.conn, query.chat_id, boundary, older_limit + 1)
-    newer = []
-    if boundary < length:
-        newer = change_runs.items_after(state.database.conn, query.chat_id, boundary, newer_limit + 1, length)
+    if cached := state.cache.timelines.near(query.chat_id, boundary, older_limit + 1, newer_limit + 1):
+        older, newer = cached
+    else:
+        older = change_runs.items_up_to(state.database.conn, query.chat_id, boundary, older_limit + 1)
+        newer = []
+        if boundary < length:
+            newer = change_runs.items_after(state.database.conn, query.chat_id, boundary, newer_limit + 1, length)
     nearby = older + newer
 
     match query.direction:
@@ -83,6 +86,8 @@ def read_timeline(state: State, query: commands.ReadTimeline, membership: Member
             page = nearby[begin : begin + limit]
 
     timeline = _timeline_of(state, query, length, page)
+    if len(newer) <= newer_limit:  # no item follows them
+        state.cache.timelines.set_newest(query.chat_id, nearby)
     if not page:
         return timeline
 
@@ -153,9 +158,8 @@ def _timeline_of(
         items |= loaded
 
     # A client that subscribes from the id of the chat's last message receives exactly the later changes.
-    if length in items:
-        position = items[length].message_id
-    else:
+    position = items[length].message_id if length in items else state.cache.timelines.last_id(query.chat_id)
+    if not position:
         select = "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?"
         (position,) = connection.execute(select, (query.chat_id, length)).fetchone()
     return Timeline(tuple([items[seq] for seq in seqs]), length, position)

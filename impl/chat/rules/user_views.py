@@ -22,7 +22,7 @@ from impl.chat.store.corrections import ID_AHEAD_MS
 from impl.chat.store.database import update_user_version
 from impl.chat.store.logical_state import Progress, bounds_of
 from impl.chat.store.migration import HAS_TEXT, IS_REACTION
-from impl.chat.store.unread import SELECT_UNREAD
+from impl.chat.store.unread import COUNT_FEW_UNREAD, FEW_MESSAGES, SELECT_UNREAD
 
 UNREAD_WINDOW: Final = 100
 """The most unread messages, and unread mentions, that are counted in one chat."""
@@ -132,20 +132,21 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
             WHERE user_id = :user AND chat_id > :after ORDER BY chat_id LIMIT :limit
         )
         SELECT mine.chat_id, name, as_of, read,
-               iif(read < as_of, (SELECT count(*) FROM ({SELECT_UNREAD} LIMIT {UNREAD_WINDOW})), 0),
+               CASE WHEN read >= as_of THEN 0
+                    WHEN read >= as_of - {FEW_MESSAGES} THEN ({COUNT_FEW_UNREAD})
+                    ELSE (SELECT count(*) FROM ({SELECT_UNREAD} LIMIT {UNREAD_WINDOW})) END,
                iif(read < as_of, (SELECT count(*) FROM ({SELECT_UNREAD_MENTIONS} LIMIT {UNREAD_WINDOW})), 0),
                {TOPIC}, {OTHER_USER},
                EXISTS (SELECT 1 FROM private_chats WHERE private_chats.chat_id = mine.chat_id) AS is_private,
                EXISTS (SELECT 1 FROM mutes WHERE user_id = :user AND mutes.chat_id = mine.chat_id) AS is_muted,
                newest.seq, newest.message_id, {ID_AHEAD_MS}
         FROM mine CROSS JOIN messages AS newest ON newest.chat_id = mine.chat_id AND newest.seq = {NEWEST_ITEM}
-        ORDER BY mine.chat_id
         """,
         {"user": query.actor, "after": after, "limit": limit},
     )
 
     items = []
-    for *row, private, muted, seq, message_id, id_ahead_ms in rows:
+    for *row, private, muted, seq, message_id, id_ahead_ms in sorted(rows):  # SQLite's sorter is slow to set up
         activity = commands.Activity(seq, message_id, id_ahead_ms)
         chat = commands.OwnChat(*row)
         items.append(msgspec.structs.replace(chat, private=bool(private), muted=bool(muted), last_activity=activity))

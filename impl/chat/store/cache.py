@@ -1,14 +1,15 @@
 """Caches frequently read rows and buffers new rows, to save SQL statements.
 
 One SQL statement costs more than all the Python code for a message, so writes share statements. The stored responses,
-referenced messages and read markers of a batch of entries are each loaded together, and kept until the batch ends. That
-is only an optimization: each lookup here loads what is missing, and sees the buffered rows.
+referenced messages and read markers of a batch of entries are each loaded together. That is only an optimization: each
+lookup here loads what is missing, and sees the buffered rows.
 
 New messages, markers and responses are written together, even across batches: when the buffer is full, and before a
 commit or any other statement that reads those tables.
 
-Memberships, chat lengths, message pages, timeline items, users, active sessions and the login mode are cached across
-batches. The state machine discards the cache on a rollback and when it installs a snapshot.
+Stored responses are cached until their batch ends. Referenced messages, markers, memberships, chat lengths, message
+pages, timeline items, users, active sessions and the login mode are cached across batches. The state machine discards
+the cache on a rollback and when it installs a snapshot.
 
 Blobs are passed to SQLite as ``bytearray``. For ``bytes``, Python looks for an adapter each time, which takes half as
 long as inserting the row.
@@ -18,7 +19,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Collection, Iterable
-from itertools import filterfalse
+from itertools import filterfalse, takewhile
 from typing import Final, NamedTuple
 
 import msgspec
@@ -33,6 +34,9 @@ from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 MESSAGE_CHARACTERS: Final = 500
 """The memory overhead of a cached message, reaction or user, in characters."""
+
+TIMELINE_CHARACTERS: Final = 6 * MESSAGE_CHARACTERS
+"""The same for a chat with cached timeline items, mostly for the numbers of its newest ones."""
 
 WITHOUT_TEXT: Final = "CASE kind WHEN 'text' THEN '' ELSE substr(text, 1, instr(text, ' ')) END"
 """SQL for the text of a deleted message: only the sequence number that it refers to, if any."""
@@ -96,8 +100,9 @@ class CacheStatistics(NamedTuple):
     """The current sizes of a ``TableCache``."""
 
     memberships: int  # cached memberships and chat lengths, which share one limit
+    positions: int  # read markers and referenced messages
     page_characters: int
-    buffered_responses: int  # and read markers, which share one limit
+    buffered_responses: int  # or messages, if those are more, and read markers, which share one limit
     buffered_bytes: int
 
 
@@ -112,18 +117,19 @@ class TableCache:
         self._changes = changes or ChangeLog()
         self._members: set[tuple[int, int]] = set()  # (chat, user)
         self._lengths: dict[int, int] = {}  # by chat; at least for the chats in ``_members``
+        self._targets: dict[tuple[int, int], Target] = {}  # by (chat, seq)
+        self._markers: dict[tuple[int, int], int] = {}  # by (user, chat)
         self.sessions: dict[int, Session] = {}
         self.auth: AuthMode | None = None  # None: not looked up yet
         self.pages: dict[tuple[int, int, int], tuple[Message, ...]] = {}  # by (chat, after, limit)
+        self._paged: dict[int, dict[int, Message]] = {}  # the messages of those pages, by chat and seq
         self.timelines = TimelineCache()
         self.users: dict[int, User] = {}
-        self._pages_characters = 0  # of the last three
+        self._pages_characters = 0  # of the last four
 
         # Loaded for the current batch.
         self.unused_scopes: set[bytes] = set()  # known to have no response, not even an expired one
         self._responses: dict[bytes, StoredResponse] = {}  # by scope
-        self._targets: dict[tuple[int, int], Target] = {}  # by (chat, seq)
-        self._markers: dict[tuple[int, int], int] = {}  # by (user, chat)
 
         # The write buffer, with the same keys.
         self._new_responses: dict[bytes, tuple[int, bytearray, bytearray, bytearray, int]] = {}
@@ -136,8 +142,9 @@ class TableCache:
     def statistics(self) -> CacheStatistics:
         return CacheStatistics(
             memberships=len(self._members) + len(self._lengths),
+            positions=len(self._targets) + len(self._markers),
             page_characters=self._pages_characters,
-            buffered_responses=len(self._new_responses) + len(self._new_markers),
+            buffered_responses=self._buffered_writes(),
             buffered_bytes=self._buffered_bytes,
         )
 
@@ -172,10 +179,18 @@ class TableCache:
         size = MESSAGE_CHARACTERS + sum([MESSAGE_CHARACTERS + len(message.text) for message in messages])
         self._make_room(size)
         self.pages[page_key] = messages
+        chat_id, after, _ = page_key
+        self._paged.setdefault(chat_id, {}).update(enumerate(messages, after + 1))
+
+    def page_start(self, chat_id: int, after: int, limit: int) -> tuple[Message, ...]:
+        """Return as much of the beginning of a page as other cached pages contain."""
+        paged = self._paged.get(chat_id, {})
+        seqs = takewhile(paged.__contains__, range(after + 1, after + 1 + limit))
+        return tuple(map(paged.__getitem__, seqs))
 
     def remember_items(self, chat_id: int, reader: int, items: Collection[TimelineItem]) -> None:
         """Cache items of a chat's timeline, as the user ``reader`` sees them."""
-        size = 0 if chat_id in self.timelines.chats else MESSAGE_CHARACTERS
+        size = 0 if chat_id in self.timelines.chats else TIMELINE_CHARACTERS
         for item in items:
             size += MESSAGE_CHARACTERS * (1 + len(item.reactions)) + len(item.text)
             if item.quote is not None:
@@ -244,9 +259,9 @@ class TableCache:
     # --- read markers ------------------------------------------------------------------------------------------
 
     def load_markers(self, keys: Iterable[tuple[int, int]]) -> None:
-        """Cache the read markers of these (user, chat) pairs until the batch ends."""
+        """Cache the read markers of these (user, chat) pairs."""
         unbuffered = []
-        for key in keys:
+        for key in filterfalse(self._markers.__contains__, keys):
             self._markers[key] = self._new_markers.get(key, 0)
             if key not in self._new_markers:
                 unbuffered.append(map(storable, key))
@@ -272,8 +287,9 @@ class TableCache:
     # --- messages ----------------------------------------------------------------------------------------------
 
     def load_targets(self, keys: Iterable[tuple[int, int]]) -> None:
-        """Cache the stored messages with these (chat, seq) pairs until the batch ends."""
-        unbuffered = [map(storable, key) for key in keys if key not in self._new_messages]
+        """Cache the stored messages with these (chat, seq) pairs."""
+        missing = dict.fromkeys(filterfalse(self._targets.__contains__, keys))
+        unbuffered = [map(storable, key) for key in missing if key not in self._new_messages]
         for chat_id, seq, kind, author, is_deleted in select_targets(self._connection, unbuffered):
             self._targets[chat_id, seq] = Target(kind, author, is_deleted)
 
@@ -287,6 +303,9 @@ class TableCache:
         if key not in self._targets:
             self.load_targets((key,))
         return self._targets.get(key)
+
+    def is_buffered(self, chat_id: int, seq: int) -> bool:
+        return (chat_id, seq) in self._new_messages
 
     def buffered_after(self, chat_id: int, seq: int) -> list[MessageRow]:
         """Return the buffered messages that directly follow a chat's message ``seq``, in order."""
@@ -324,6 +343,7 @@ class TableCache:
         """Discard the cached messages, timeline items and users. Call it after texts were deleted."""
         self._targets.clear()
         self.pages.clear()
+        self._paged.clear()
         self.timelines.chats.clear()
         self.users.clear()
         self._pages_characters = 0
@@ -342,9 +362,10 @@ class TableCache:
         """Write the buffered rows that a query can read, which are all but the responses. Raises ``sqlite3.Error``."""
         if self._new_messages:
             insert_messages(self._connection, self._new_messages.values())
+            if self.timelines.chats:
+                self.timelines.follow(self._new_messages.values())
             self._new_messages = {}
         if self._to_derive:
-            self.timelines.forget_changed(self._to_derive)
             derived.add(self._connection, self._to_derive)
             self._to_derive = []
         if self._new_markers:
@@ -356,16 +377,21 @@ class TableCache:
         """Whether ``flush_readable`` has anything to write."""
         return bool(self._new_messages or self._new_markers)
 
+    def _buffered_writes(self) -> int:
+        # Most messages have a response, but not those that a closed account leaves in its chats.
+        return max(len(self._new_responses), len(self._new_messages)) + len(self._new_markers)
+
     def end_batch(self, size_bytes: int) -> None:
-        """Discard the rows that were loaded for a batch of entries, and flush the write buffer if it is full.
+        """Discard a batch's stored responses, and empty the write buffer and the cached positions if they are full.
 
         ``size_bytes`` is the total size of the entries' payloads. Raises ``sqlite3.Error``.
         """
         self._buffered_bytes += size_bytes
-        is_full = len(self._new_responses) + len(self._new_markers) >= self.limits.max_buffered_responses
+        is_full = self._buffered_writes() >= self.limits.max_buffered_responses
         if is_full or self._buffered_bytes >= self.limits.max_buffered_bytes:
             self.flush()
         self.unused_scopes.clear()
         self._responses.clear()
-        self._targets.clear()
-        self._markers.clear()
+        if len(self._targets) + len(self._markers) > self.limits.max_cached_positions:
+            self._targets.clear()
+            self._markers.clear()

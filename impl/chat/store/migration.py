@@ -1,4 +1,4 @@
-"""Adds the schemas of formats 3 to 6 to a database: their tables, and the indexes that spare commands a table scan.
+"""Adds the schemas of formats 3 to 8 to a database: their tables, and the indexes that spare commands a table scan.
 
 Each addition has its own transaction, so an interrupted migration continues at the next start. SQLite maintains the
 additions under a release that does not know them, or they are rebuilt afterward, so they do not prevent a downgrade.
@@ -178,6 +178,11 @@ FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
 ADDITIONS: Final = {3: FORMAT_3_SCHEMA, 5: FORMAT_5_SCHEMA, 6: FORMAT_6_SCHEMA}
 """The additions of each format."""
 
+REPLACEMENTS: Final = {
+    8: {"reaction_taken_back": ("DROP TRIGGER reaction_added", "DROP TRIGGER reaction_erased", *reactions.TRIGGERS)},
+}
+"""Like ``ADDITIONS``, but only for files in which an earlier release has made an addition in its older form."""
+
 log = structlog.get_logger()
 
 
@@ -186,8 +191,8 @@ def migrate(connection: sqlite3.Connection, folder: Path) -> None:
 
     ``folder`` holds the temporary files for sorting. No transaction may be open. Raises ``sqlite3.Error``.
     """
-    present = {name for (name,) in connection.execute("SELECT name FROM sqlite_schema")}
-    for version, schema in ADDITIONS.items():
+    for version, schema in (*ADDITIONS.items(), *REPLACEMENTS.items()):
+        present = {name for (name,) in connection.execute("SELECT name FROM sqlite_schema")}
         missing = [name for name in schema if name not in present]
         if not missing:
             continue

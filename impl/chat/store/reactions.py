@@ -34,50 +34,79 @@ def displayed_spelling(row: str) -> str:
     return f"(SELECT spelling FROM reaction_entries WHERE {same_reaction(row)} ORDER BY selectors DESC, seq LIMIT 1)"
 
 
-def _summary(row: str) -> str:
-    """Return SQL for the columns ``first_seq``, ``text`` and ``users`` of the reaction in the outer ``row``.
+def _first_seq(row: str) -> str:
+    """Return SQL for the sequence number of the oldest entry of the reaction in the outer ``row``."""
+    return f"(SELECT min(seq) FROM reaction_entries INDEXED BY reaction_entries_by_age WHERE {same_reaction(row)})"
 
-    They hold the sequence number of its oldest entry, its displayed spelling, and a JSON array of the first
-    ``MAX_USERS`` users who give it.
-    """
+
+def _first_users(row: str) -> str:
+    """Return SQL for a JSON array of the first ``MAX_USERS`` users who give the reaction in the outer ``row``."""
     # The recursion jumps from one author to the next, so its cost does not depend on how many rows each has.
-    return f"""
-        (SELECT min(seq) FROM reaction_entries INDEXED BY reaction_entries_by_age WHERE {same_reaction(row)}),
-        {displayed_spelling(row)},
-        (
-            WITH RECURSIVE listed (user_id) AS (
-                SELECT 0
-                UNION ALL
-                SELECT (SELECT min(author) FROM given_reactions WHERE {same_reaction(row)} AND author > user_id)
-                FROM listed WHERE user_id NOT NULL LIMIT 1 + {MAX_USERS}
-            )
-            SELECT json_group_array(user_id) FROM listed WHERE user_id > 0
+    return f"""(
+        WITH RECURSIVE listed (user_id) AS (
+            SELECT 0
+            UNION ALL
+            SELECT (SELECT min(author) FROM given_reactions WHERE {same_reaction(row)} AND author > user_id)
+            FROM listed WHERE user_id NOT NULL LIMIT 1 + {MAX_USERS}
         )
-    """
+        SELECT json_group_array(user_id) FROM listed WHERE user_id > 0
+    )"""
+
+
+def _users_with(author: str) -> str:
+    """Return SQL for the column ``users`` with ``author`` in its place, which is cheaper than ``_first_users``."""
+    return f"""CASE
+        WHEN {author} <= json_extract(users, '$[#-1]') THEN (
+            SELECT json_group_array(value) FROM (
+                SELECT value FROM json_each(users) WHERE value < {author}
+                UNION ALL SELECT {author}
+                UNION ALL SELECT value FROM json_each(users) WHERE value > {author}
+                LIMIT {MAX_USERS}
+            )
+        )
+        WHEN count < {MAX_USERS} THEN rtrim(users, ']') || ',' || {author} || ']'
+        ELSE users
+    END"""
+
+
+def _gives_none(row: str) -> str:
+    """Return SQL that is 1 if the author of ``row`` gives no spelling of its reaction, and otherwise 0."""
+    return f"(NOT EXISTS (SELECT 1 FROM given_reactions WHERE {same_reaction(row)} AND author = {row}.author))"
 
 
 def _toggle(row: str) -> str:
     """Return the body of a trigger that adds the reaction in ``row``, or takes it back if it is already given.
 
-    ``row`` is "new" or "old". A user counts once, even with several spellings of a reaction, so the SQL has three
-    parts: subtract the author from the total, toggle the spelling, and count the author again if any spelling remains.
+    ``row`` is "new" or "old". The author is counted first, but only once for all spellings. If the author has already
+    given this spelling, the second statement then fires ``reaction_taken_back``.
     """
     key = f"{row}.chat_id, {row}.about, {row}.reaction"
-    authors_rows = f"given_reactions WHERE {same_reaction(row)} AND author = {row}.author"
+    # Setting ``first_seq`` rewrites an index entry, and a new entry is never older than the others.
+    set_age = "first_seq = excluded.first_seq," if row == "old" else ""
     return f"""
-        INSERT INTO reaction_totals (chat_id, about, reaction, count) VALUES ({key}, 0)
-        ON CONFLICT DO UPDATE SET count = count - EXISTS (SELECT 1 FROM {authors_rows});
+        INSERT INTO reaction_totals
+        VALUES ({key}, 1, {_first_seq(row)}, {displayed_spelling(row)}, '[' || {row}.author || ']')
+        ON CONFLICT DO UPDATE
+        SET count = count + {_gives_none(row)}, {set_age} text = excluded.text, users = {_users_with(f"{row}.author")};
 
         INSERT INTO given_reactions VALUES ({key}, {row}.author, {row}.spelling, 0)
         ON CONFLICT DO UPDATE SET is_repeated = 1;
-        DELETE FROM {authors_rows} AND spelling = {row}.spelling AND is_repeated;
-
-        UPDATE reaction_totals
-        SET count = count + EXISTS (SELECT 1 FROM {authors_rows}), (first_seq, text, users) = ({_summary(row)})
-        WHERE {same_reaction(row)};
-        DELETE FROM reaction_totals WHERE {same_reaction(row)} AND count = 0;
     """
 
+
+TRIGGERS: Final = (
+    f"CREATE TRIGGER reaction_added AFTER INSERT ON reaction_entries BEGIN {_toggle('new')} END",
+    f"CREATE TRIGGER reaction_erased AFTER DELETE ON reaction_entries BEGIN {_toggle('old')} END",
+    f"""
+    CREATE TRIGGER reaction_taken_back AFTER UPDATE OF is_repeated ON given_reactions BEGIN
+        DELETE FROM given_reactions WHERE {same_reaction("new")} AND author = new.author AND spelling = new.spelling;
+        UPDATE reaction_totals SET count = count - {_gives_none("new")}, users = {_first_users("new")}
+        WHERE {same_reaction("new")};
+        DELETE FROM reaction_totals WHERE {same_reaction("new")} AND count = 0;
+    END
+    """,
+)
+"""They write the same rows as the slower triggers of formats 6 and 7, so those releases work with them too."""
 
 INDEXES: Final = {
     "reaction_entries_by_message": "reaction_entries (chat_id, about, seq)",
@@ -123,8 +152,7 @@ SCHEMA: Final = (
     ) STRICT, WITHOUT ROWID
     """,
     *(f"CREATE INDEX {name} ON {columns}" for name, columns in INDEXES.items()),
-    f"CREATE TRIGGER reaction_added AFTER INSERT ON reaction_entries BEGIN {_toggle('new')} END",
-    f"CREATE TRIGGER reaction_erased AFTER DELETE ON reaction_entries BEGIN {_toggle('old')} END",
+    *TRIGGERS,
 )
 
 DEFINITIONS: Final = {
@@ -135,7 +163,8 @@ DEFINITIONS: Final = {
     "reaction_totals": (
         "SELECT * FROM reaction_totals",
         f"""
-        SELECT chat_id, about, reaction, count(DISTINCT author), {_summary("given")}
+        SELECT chat_id, about, reaction, count(DISTINCT author),
+               {_first_seq("given")}, {displayed_spelling("given")}, {_first_users("given")}
         FROM given_reactions AS given GROUP BY chat_id, about, reaction
         """,
     ),
@@ -147,14 +176,18 @@ insert_entries: Final = Insert("reaction_entries", 8)
 
 def entries_in(messages: Iterable[MessageRow]) -> Iterator[tuple[int | str, ...]]:
     """Yield the rows of ``reaction_entries`` for these rows of ``messages``."""
+    last_remark = None
     for message_id, chat_id, seq, kind, author, _, text in messages:
         about, _, remark = text.partition(" ")
         if kind != "react" or not about.isdecimal():  # a damaged row may lack its target's sequence number
             continue
-        spelling = _spelling_of(remark)
-        if spelling:  # empty if the reaction was erased
+        if remark != last_remark:  # reactions often repeat the one before
+            last_remark = remark
+            spelling = _spelling_of(remark)
+            reaction = reaction_key(spelling)
             selectors = spelling.count("\ufe0f")  # U+FE0F selects the colored form of an emoji
-            yield message_id, chat_id, int(about), reaction_key(spelling), seq, author, spelling, selectors
+        if spelling:  # empty if the reaction was erased
+            yield message_id, chat_id, int(about), reaction, seq, author, spelling, selectors
 
 
 def _spelling_of(text: str) -> str:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterable
-from itertools import chain
+from functools import reduce
+from operator import iadd
 from typing import Any, Final
 
 ROWS_PER_STATEMENT: Final = 32
@@ -31,7 +32,7 @@ class MultiRow:
 
     def __call__(self, connection: sqlite3.Connection, rows: Iterable[Iterable[object]]) -> list[Any]:
         """Run the statement for all rows, in order, and return what it selects."""
-        return self.with_values(connection, [*chain.from_iterable(rows)])
+        return self.with_values(connection, reduce(iadd, rows, []))  # flattens faster than ``chain``
 
     def with_values(self, connection: sqlite3.Connection, values: list[object]) -> list[Any]:
         """Do the same for rows that are given as one flat list."""

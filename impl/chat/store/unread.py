@@ -43,3 +43,11 @@ SELECT_UNREAD: Final = f"""
 """
 """A subquery with one row for each text or reply that ``:user`` has not read. The outer query provides the row ``mine``
 with the columns ``chat_id``, ``read`` and ``as_of``, and adds a ``LIMIT``."""
+
+FEW_MESSAGES: Final = 24
+"""Up to this many messages after a marker are cheaper to visit than the segments, which need two temporary tables."""
+
+COUNT_FEW_UNREAD: Final = f"""
+    SELECT count(*) FROM messages WHERE chat_id = mine.chat_id AND seq > mine.read AND author != :user AND +{_IS_TEXT}
+"""
+"""Counts the rows of ``SELECT_UNREAD`` by visiting each message. The ``+`` keeps SQLite from using the segments."""

@@ -36,7 +36,13 @@ OPENING = entries_of(
 )
 
 TEXTS = ("tea", "", "@user1 and @user2.", "`@user3`", "\u2764", "\u2764\ufe0f", "a\0b")
-TINY = Limits(max_cached_members=2, max_cached_sessions=1, max_cached_page_characters=1, max_buffered_responses=3)
+TINY = Limits(
+    max_cached_members=2,
+    max_cached_positions=2,
+    max_cached_sessions=1,
+    max_cached_page_characters=1,
+    max_buffered_responses=3,
+)
 
 
 class Sequential:
@@ -197,6 +203,7 @@ def test_mixed_entry_takes_one_statement_per_table_and_frequent_queries_write_no
     with closing(ChatStateMachine(open_database(IN_MEMORY, connect=CountingConnection))) as machine:
         machine.apply(OPENING, commit=False)
         machine.cache.flush()
+        machine.cache.forget_markers()
         for session in SESSIONS.values():
             machine.query(commands.FindSession(session))
         statements = machine.database.conn.statements = Counter()
@@ -206,5 +213,8 @@ def test_mixed_entry_takes_one_statement_per_table_and_frequent_queries_write_no
         machine.query(commands.FindSession(session))
         machine.query(commands.ReadMessages(user, chat, 0, 0))
         assert statements == {"SELECT": 3}
+        machine.query(commands.ListRoles(user, chat))
+        machine.query(commands.ReadTimeline(user, CHATS[-1], "after", 0, 10))  # a chat without new messages
+        assert not statements["INSERT"]
         machine.cache.flush()
         assert statements["INSERT"] == 6

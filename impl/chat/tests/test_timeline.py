@@ -2,6 +2,7 @@
 
 import sqlite3
 from contextlib import closing
+from random import Random
 
 import pytest
 
@@ -9,7 +10,7 @@ from impl.chat import commands
 from impl.chat.commands import Reaction, SendAbout
 from impl.chat.snowflake import ID_MAX
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import derived
+from impl.chat.store import derived, reactions, timeline_cache
 from impl.chat.store.database import derived_data_problems
 from impl.raft.messages import Entry
 
@@ -112,7 +113,59 @@ def test_repeated_page_loads_only_new_items_and_repeated_users_need_no_statement
         machine.database.conn.set_trace_callback(statements.append)
         machine.query(NEWEST)
         machine.query(users)
-        assert ["FROM change_runs" in statement for statement in statements] == [True]
+        assert statements == []
+
+
+def test_pages_from_the_newest_cached_items_equal_those_from_the_tables(monkeypatch):
+    monkeypatch.setattr(timeline_cache, "MAX_NEWEST", 6)
+    random = Random(1)
+    with closing(open_chat()) as cached, closing(open_chat()) as uncached:
+        for length in range(4, 40):
+            reaction = SendAbout(ANN, TEA, f"{length}", "react", FIRST, "+1")
+            command = random.choice((reaction, commands.Send(ANN, TEA, f"{length}", "tea")))
+            write(cached, command)
+            write(uncached, command)
+            if length % 9 == 0:
+                cached.cache.forget_pages()
+            for direction in ("before", "after", "around") * 3:
+                query = commands.ReadTimeline(ANN, TEA, direction, length - random.randint(-1, 14), random.randrange(8))
+                uncached.cache.forget_pages()
+                assert cached.query(query) == uncached.query(query)
+        assert len(cached.cache.timelines.chats[TEA].newest) == 6
+
+
+def test_reaction_totals_stay_right_when_many_users_toggle_and_erase_in_any_order():
+    random = Random(1)
+    counts = set()
+    with closing(open_chat()) as machine:
+        connection = machine.database.conn
+        for seq in range(4, 120):
+            author = ID_MAX - random.randrange(2 * reactions.MAX_USERS)
+            machine.cache.add_message((seq + 1, TEA, seq, "react", author, "t", f"{FIRST} {spelling(seq % 3)}"))
+            machine.cache.flush()
+            if random.random() < 0.3:
+                machine.cache.erase_texts("WHERE seq = ?", random.randint(4, seq))
+            stored, expected = (connection.execute(sql).fetchall() for sql in reactions.DEFINITIONS["reaction_totals"])
+            assert stored == expected
+            counts.update(count for _, _, _, count, *_ in stored)
+        assert derived.damaged_tables(connection) == []
+    assert max(counts) > reactions.MAX_USERS + 1
+
+
+def test_reaction_triggers_of_format_7_are_replaced(tmp_path):
+    path = tmp_path / "chat.db"
+    select = "SELECT sql FROM sqlite_schema ORDER BY name"
+    with closing(open_chat(path)) as machine:
+        schema = machine.database.conn.execute(select).fetchall()
+        machine.database.conn.executescript(
+            """
+            DROP TRIGGER reaction_taken_back; DROP TRIGGER reaction_added; DROP TRIGGER reaction_erased;
+            CREATE TRIGGER reaction_added AFTER INSERT ON reaction_entries BEGIN SELECT 7; END;
+            CREATE TRIGGER reaction_erased AFTER DELETE ON reaction_entries BEGIN SELECT 7; END;
+            """
+        )
+    with closing(ChatStateMachine.open(path)) as machine:
+        assert machine.database.conn.execute(select).fetchall() == schema
 
 
 def test_plain_send_runs_no_statement_on_derived_tables():

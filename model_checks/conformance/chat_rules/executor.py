@@ -24,6 +24,7 @@ from spec.chat.plugin import State as PluginState
 SMALL_LIMITS = Limits(
     max_cached_members=4,
     max_cached_page_characters=5000,
+    max_cached_positions=2,
     max_cached_sessions=2,
     max_buffered_responses=3,
     catch_up_rows=3,

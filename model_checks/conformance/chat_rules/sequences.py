@@ -155,6 +155,7 @@ def stale_results(driver: Driver) -> None:
         driver.do(InSession(sessions[change.actor], change))
         for reader in (ann, bob):
             driver.do(InSession(sessions[reader], timeline.ReadTimeline(reader, chat_id, "after", 0, 100)))
+            driver.do(InSession(sessions[reader], chat.ReadMessages(reader, chat_id, 0, 100)))
             driver.do(InSession(sessions[reader], chat.LookUpUsers(reader, (cat, ann, bob))))
 
 

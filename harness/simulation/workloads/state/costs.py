@@ -86,11 +86,14 @@ def share_statements(replica: Replica, append_mixed_entry: Callable[[], object])
     append_mixed_entry()
     replica.apply_without_errors(commit=False)  # caches the memberships and the sessions
     machine.cache.flush()
+    machine.cache.forget_markers()
+    machine.cache.forget_pages()
 
-    append_mixed_entry()
-    statements = _statements_of(replica, partial(replica.apply_without_errors, commit=False))
-    require_equal(BOUND, "the statements of a mixed entry", statements, ["SELECT"] * 3)
-    machine.cache.flush()
+    for lookups in (3, 1):  # the second time, only the stored responses are not cached
+        append_mixed_entry()
+        statements = _statements_of(replica, partial(replica.apply_without_errors, commit=False))
+        require_equal(BOUND, "the statements of a mixed entry", statements, ["SELECT"] * lookups)
+        machine.cache.flush()
     machine.set_limits(replica.limits)
 
 

@@ -19,6 +19,7 @@ def nothing(*_, **__):
 
 
 def reloading_marker(cache, *key):
+    cache._markers.pop(key, None)
     cache.load_markers([key])
     return cache._markers[key]
 
