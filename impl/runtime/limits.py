@@ -132,10 +132,12 @@ class Limits:
     """The limit on cached memberships and chat lengths: about 20 MB. A full cache is cleared."""
     max_cached_page_characters: int = 8_000_000
     """The limit on characters in cached messages and users, plus ``MESSAGE_CHARACTERS`` each: 8 to 32 MB."""
+    max_cached_positions: int = 10_000
+    """The limit on cached read markers and messages that writes have referred to: about 3 MB."""
     max_cached_sessions: int = 20_000
     """The limit on cached sessions: about 10 MB."""
-    max_buffered_responses: int = 100
-    """The limit on buffered responses, with their messages, and read markers. Writing them takes 1 to 3 ms."""
+    max_buffered_responses: int = 200
+    """The limit on buffered responses, with their messages, and read markers. Writing them takes 2 to 6 ms."""
     max_buffered_bytes: int = 32 * 1024
     """The limit on the payload of the buffered entries, which matters for long messages."""
     checkpoint_bytes: int = 4 * 1024 * 1024

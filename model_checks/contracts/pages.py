@@ -20,7 +20,7 @@ class FakeStateMachine:
 
     def __init__(self) -> None:
         self.database: Any = SimpleNamespace(conn=self)
-        self.cache: Any = SimpleNamespace(pages={}, remember_page=lambda place, messages: None)
+        self.cache: Any = SimpleNamespace(pages={}, page_start=lambda *_: (), remember_page=lambda *_: None)
 
     def execute(self, statement: str, parameters: tuple[int, int, int]) -> list[tuple[object, ...]]:
         """Emulate the SQL query for a page of messages: ``seq > after ORDER BY seq LIMIT limit``."""

@@ -82,6 +82,7 @@ def _chat_sizes(process: NodeProcess, limits: Limits) -> Iterable[Size]:
     cache = process.state_machine.cache
     cached = cache.statistics()
     yield "cached memberships", cached.memberships, limits.max_cached_members + 1
+    yield "cached positions", cached.positions, limits.max_cached_positions
     yield "cached sessions", len(cache.sessions), limits.max_cached_sessions
     # The write buffer is flushed as soon as it reaches a limit, so it always stays below.
     yield "buffered responses", cached.buffered_responses, limits.max_buffered_responses - 1
