@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
 from urllib.parse import unquote_plus
+
+import msgspec
 
 from impl.api.request import Request
 from impl.api.router import Resource
@@ -62,7 +65,7 @@ class Binding:
 
             if self.operation.is_weighed_by_limit and name == "page":
                 weight = 1 + self.cost.weight * self.arguments[index].limit // PAGE_MAX_ITEMS
-                self.cost = self.cost._replace(weight=weight)
+                self.cost = msgspec.structs.replace(self.cost, weight=weight)
 
 
 class Bindings:
@@ -72,7 +75,7 @@ class Bindings:
         self._routes = routes
         # By method, parent path, last segment and query. Targets that differ only in an open end, such as a
         # transaction id, share the key whose last segment is None.
-        self._cache: dict[tuple[str, str, str | None, str], Binding] = {}
+        self._cache: OrderedDict[tuple[str, str, str | None, str], Binding] = OrderedDict()
 
     def find(self, method: str, path: str, query: str) -> Binding | None:
         """Return the binding of a request with this decoded path, or None if it names no operation."""
@@ -87,7 +90,7 @@ class Bindings:
         binding = Binding(operation, path, query)
         if len(path) + len(query) <= CACHED_TARGET_MAX_CHARACTERS:
             if len(self._cache) >= CACHE_SIZE:
-                del self._cache[next(iter(self._cache))]  # the oldest
+                self._cache.popitem(last=False)  # a ``dict`` is slow to find its oldest item after many removals
             self._cache[method, parent, None if operation.has_open_end else last, query] = binding
         return binding
 

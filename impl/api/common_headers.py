@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Sequence
-from itertools import count
+from itertools import chain, count
 from random import Random
 
 from impl.chat.service import ChatService, leadership_of
@@ -35,9 +35,12 @@ CACHING_LINES = header_lines(CACHING)
 def request_ids(entropy: Random) -> Callable[[], bytes]:
     """Return a function that takes request ids from a randomly seeded counter, which avoids a system call per request.
     Do not use it for transaction ids, which must be unguessable."""
-    template = b"%017x%%d" % entropy.getrandbits(68)
-    first = 10**14 + entropy.getrandbits(49)  # 15 digits, for longer than any process runs
-    return map(template.__mod__, count(first)).__next__
+    prefix = entropy.getrandbits(68)
+    first = 10**12 + entropy.getrandbits(49) // 100  # 13 digits, for longer than any process runs
+    # Formatting a number is slow, so one yields a hundred ids.
+    template = b" ".join(b"*%02d" % ending for ending in range(100))
+    hundreds = (template.replace(b"*", b"%017x%d" % (prefix, number)).split() for number in count(first))
+    return chain.from_iterable(hundreds).__next__
 
 
 class CommonHeaders:

@@ -22,6 +22,8 @@ import ipaddress
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
+import msgspec
+
 from impl.http import header_formats
 from impl.http.origins import host_and_port, is_among, split_url
 from impl.http.responses import Headers, encoded, header_lines
@@ -54,7 +56,7 @@ class SiteHeaders(NamedTuple):
     host: str
 
 
-class Verdict(NamedTuple):
+class Verdict(msgspec.Struct, frozen=True):
     """What the requests of one page may do."""
 
     refusal: str = ""  # why they may not change any state; empty if they may

@@ -167,7 +167,9 @@ class RequestDispatcher(Application):
                 arguments.append(parse_body(head, content, operation.request))
             service = self._service if caller is None else caller.service
             endpoints = operation.group(service, context, turn, context.request_timeout_s - turn.waited_s)
-            result = await operation.function(endpoints, *arguments)
+            call = operation.function(endpoints, *arguments)
+            del request, arguments  # freeing them is cheaper now, while they are in the CPU cache
+            result = await call
             if type(result) is not bytes and not isinstance(result, Response):
                 result = result.__pydantic_serializer__.to_json(result)
             if not binding.cost.is_write and _charge_read(turn, binding, result):

@@ -33,7 +33,6 @@ TOKEN_SUBPROTOCOL = "telegraft.bearer."
 
 _PROTOCOL_HEADER = "Sec-WebSocket-Protocol"
 _INTEGER = re.compile(r"-?[0-9]{1,400}")
-_TXN_ID = re.compile(header_formats.TXN_ID_PATTERN)
 _SOCKET_KEY = re.compile(r"[A-Za-z0-9+/]{22}==")
 _NOT_VISIBLE = re.compile(r"[^\x21-\x7e]")
 
@@ -181,9 +180,7 @@ _TXN_PROBLEMS = (problems.TRANSACTION_REUSED, INVALID_REQUEST)
 
 
 def _path_txn_id(request: Request) -> str:
-    if not _TXN_ID.fullmatch(request.tail):
-        raise _invalid_txn_id(request.tail, "txn_id")
-    return request.tail
+    return _checked_txn_id(request.tail, "txn_id")
 
 
 def _header_txn_id(request: Request) -> str:
@@ -192,13 +189,14 @@ def _header_txn_id(request: Request) -> str:
         raise invalid([(header_formats.TXN_HEADER, f"the header appears {len(texts)} times: send it once")])
     if not texts:
         return request.make_id()
-    if not _TXN_ID.fullmatch(texts[0]):
-        raise _invalid_txn_id(texts[0], header_formats.TXN_HEADER)
-    return texts[0]
+    return _checked_txn_id(texts[0], header_formats.TXN_HEADER)
 
 
-def _invalid_txn_id(text: str, field: str) -> Problem:
-    """Return a 422 that names the flaw of a transaction id."""
+def _checked_txn_id(text: str, field: str) -> str:
+    """Return a text that matches ``TXN_PATTERN``, or raise a ``Problem`` (422) that names its flaw."""
+    if 1 <= len(text) <= 128 and text.isascii() and text.isprintable() and " " not in text:  # faster than the pattern
+        return text
+
     if invisible := _NOT_VISIBLE.search(text):
         name = unicodedata.name(invisible[0], "a control character")  # Unicode gives control characters no names
         flaw = f"has U+{ord(invisible[0]):04X} ({name}) as character {invisible.start() + 1}"
@@ -206,7 +204,7 @@ def _invalid_txn_id(text: str, field: str) -> Problem:
         flaw = f"has {len(text)}"
     else:
         flaw = "is empty"
-    return invalid([(field, f"a transaction id has 1 to 128 visible ASCII characters, this one {flaw}")])
+    raise invalid([(field, f"a transaction id has 1 to 128 visible ASCII characters, this one {flaw}")])
 
 
 PathTxnId = Annotated[

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from pydantic_core import ErrorDetails
 
 _LONE_SURROGATE = re.compile(r"[\ud800-\udfff]")
+_encode_json = msgspec.json.Encoder().encode
 
 BODY_MAX_DEPTH = 3
 """The maximum nesting depth of a body: an object with a list of objects."""
@@ -122,6 +123,8 @@ def parse_body(head: Head, body: bytes, model: type[BaseModel]) -> Any:
     decode = flat_decoder(model)
     try:
         parsed = _validate(head, body, model) if decode is None else decode(body)
+        if decode is not None and _encode_json(parsed) == body:  # as with most clients; then no key is repeated
+            return parsed
     except (msgspec.MsgspecError, UnicodeDecodeError):
         parsed = _validate(head, body, model)  # explains what is wrong
 
@@ -168,7 +171,7 @@ def _reject_duplicate_keys(body: bytes) -> None:
     section 4)."""
     # A key that is dropped takes its colon with it, and only an escape can add one. Counting is the faster test.
     try:
-        if rb"\u003" not in body and msgspec.json.encode(msgspec.json.decode(body)).count(b":") == body.count(b":"):
+        if rb"\u003" not in body and _encode_json(msgspec.json.decode(body)).count(b":") == body.count(b":"):
             return
     except msgspec.MsgspecError:
         pass  # such as NaN

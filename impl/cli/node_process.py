@@ -239,7 +239,7 @@ class NodeServer:
 async def run_node(config: NodeConfig, environment: Environment, node_class: type[ChatNode] = ChatNode) -> None:
     """Run a node as the only one of this process, until it is canceled or receives a signal."""
     server = NodeServer(config, environment, node_class)
-    event_loop.install()
+    event_loop.install(is_only_run=True)
     async with trio.open_nursery() as nursery:
         await nursery.start(server.run)
         _print_ready(config)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable
 from email.utils import formatdate
-from functools import lru_cache
 from http import HTTPStatus
 
 import msgspec
@@ -23,6 +22,8 @@ LAST_CHUNK = b"0\r\n\r\n"
 Headers = tuple[tuple[bytes, bytes], ...]
 """Names in lower case, and values."""
 
+_LENGTH_LINE = b"content-length: %d\r\n"
+_SHORT_LENGTH_LINES = [_LENGTH_LINE % size_bytes for size_bytes in range(256)]  # enough for the responses to writes
 _PHRASES = {status.value: status.phrase for status in HTTPStatus}
 _PROBLEM_LINES = b"content-type: %b\r\ncache-control: no-store\r\n" % header_formats.PROBLEM_MEDIA_TYPE.encode("ascii")
 
@@ -69,12 +70,29 @@ def final_response(problem: Problem, request: bytes, wall_clock_s: Callable[[], 
 
 def length_line(status: int, size_bytes: int) -> bytes:
     """Return the ``Content-Length`` line, or nothing for a status without a body (RFC 9110, section 8.6)."""
-    return b"" if status in WITHOUT_BODY else b"content-length: %d\r\n" % size_bytes
+    if status in WITHOUT_BODY:
+        return b""
+    return _SHORT_LENGTH_LINES[size_bytes] if size_bytes < len(_SHORT_LENGTH_LINES) else _LENGTH_LINE % size_bytes
 
 
-@lru_cache(16)
 def first_lines(status: int, unix_s: int) -> bytes:
     """Return the status line and the ``Date`` header."""
     return f"HTTP/1.1 {status} {_PHRASES.get(status, '')}\r\ndate: {formatdate(unix_s, usegmt=True)}\r\n".encode(
         "ascii"
     )
+
+
+class FirstLines:
+    """Caches ``first_lines`` for the current second."""
+
+    def __init__(self) -> None:
+        self._second = 0.0
+        self._by_status: dict[int, bytes] = {}
+
+    def at(self, status: int, unix_s: float) -> bytes:
+        if not self._second <= unix_s < self._second + 1.0:
+            self._second = unix_s // 1.0
+            self._by_status.clear()
+        if status not in self._by_status:
+            self._by_status[status] = first_lines(status, int(unix_s))
+        return self._by_status[status]

@@ -74,8 +74,10 @@ IS_SUPPORTED = hasattr(select, "epoll") and trio.__version__.startswith(TRIO_REL
 """Whether this platform and trio release support the inner loop."""
 
 _run: Any = threading.local()
-"""Trio's run context, if the release is supported. This module adds two attributes that last as long as the run:
-``inner_loop``, and ``clock_offset_s`` if the run uses the system clock."""
+"""Trio's run context, if the release is supported. This module adds the attribute ``inner_loop``."""
+
+_only_loop: InnerLoop | None = None
+"""The inner loop of a process with no other trio run. It saves each request several lookups in thread-local storage."""
 
 current_time = trio.current_time
 """A faster ``trio.current_time``, which takes four function calls and is needed several times per request."""
@@ -85,13 +87,19 @@ if IS_SUPPORTED:
     from trio._core._run import SystemClock
 
     def current_time() -> float:
-        offset_s: float | None = getattr(_run, "clock_offset_s", None)
-        return trio.current_time() if offset_s is None else offset_s + time.perf_counter()
+        loop: InnerLoop | None = _only_loop or getattr(_run, "inner_loop", None)
+        if loop is None or loop.clock_offset_s is None:
+            return trio.current_time()
+        return loop.clock_offset_s + time.perf_counter()
 
 
-def install() -> bool:
+def install(*, is_only_run: bool = False) -> bool:
     """Install the inner loop in the current trio run, and return whether it is supported. Log an error if the reason
-    that it is unsupported is the installed trio release."""
+    that it is unsupported is the installed trio release.
+
+    ``is_only_run`` promises that no other thread runs trio until this run ends.
+    """
+    global _only_loop
     if not trio.__version__.startswith(TRIO_RELEASES):
         structlog.get_logger().error(
             "inner event loop disabled: it does not support the installed trio. Heartbeats no longer have priority "
@@ -103,13 +111,15 @@ def install() -> bool:
     elif IS_SUPPORTED and _current_loop() is None:
         _run.inner_loop = InnerLoop()
         if isinstance(_run.runner.clock, SystemClock):
-            _run.clock_offset_s = _run.inner_loop.clock_offset_s = _run.runner.clock.offset
+            _run.inner_loop.clock_offset_s = _run.runner.clock.offset
         trio.lowlevel.add_instrument(_run.inner_loop)
+        if is_only_run:
+            _only_loop = _run.inner_loop
     return IS_SUPPORTED
 
 
 def _current_loop() -> InnerLoop | None:
-    loop: InnerLoop | None = getattr(_run, "inner_loop", None)
+    loop: InnerLoop | None = _only_loop or getattr(_run, "inner_loop", None)
     return loop
 
 
@@ -159,7 +169,7 @@ class Waiter(Generic[T]):
     def outcome(self) -> Generator[Any, Any, T]:
         """Wait for the value and return it, without yielding to the scheduler if it is already set."""
         if self.value is None:
-            loop = getattr(_run, "inner_loop", None)
+            loop = _only_loop or getattr(_run, "inner_loop", None)
             if loop is not None and (task := loop.task) is not None:
                 self.task = task
                 task._abort_func = self._abort
@@ -177,7 +187,7 @@ class Waiter(Generic[T]):
         self.value = value
         if (task := self.task) is not None:
             self.task = None
-            loop = getattr(_run, "inner_loop", None)
+            loop = _only_loop or getattr(_run, "inner_loop", None)
             if loop is None:
                 trio.lowlevel.reschedule(task)
             else:
@@ -302,8 +312,8 @@ class InnerLoop(trio.abc.Instrument):
     def __init__(self) -> None:
         from trio._core import _traps  # private API, see the module docstring
 
-        self._context = _run
-        self._runner: Any = self._context.runner
+        self._context: dict[str, Any] = vars(_run)  # this thread's attributes
+        self._runner: Any = _run.runner
         self._checkpoint = _traps.CancelShieldedCheckpoint
         self._trap = _traps.WaitTaskRescheduled
         self._epoll = select.epoll()
@@ -358,14 +368,18 @@ class InnerLoop(trio.abc.Instrument):
         if self._run(timeout) and not trio_will_not_block:
             self._runner.io_manager.force_wakeup()
         self.task = None
-        self._context.__dict__.pop("task", None)
+        self._context.pop("task", None)
+
+    def after_run(self) -> None:
+        global _only_loop
+        _only_loop = None
 
     def after_task_step(self, task: trio.lowlevel.Task) -> None:
         """Run the node's own work between two of trio's tasks, if it is due."""
         if time.perf_counter() > self._urgent_at_s:
             self._run_urgent()
             self.task = None
-            self._context.task = task
+            self._context["task"] = task
 
     def _run(self, timeout_s: float) -> bool:
         """Run tasks until trio has work. Return whether trio must poll for events immediately instead of blocking."""
@@ -481,7 +495,7 @@ class InnerLoop(trio.abc.Instrument):
         """Run a task until it suspends or exits, after the node's own work if that is due."""
         if time.perf_counter() > self._urgent_at_s:
             self._run_urgent()
-        self.task = self._context.task = task
+        self.task = self._context["task"] = task
         waited_in_inner_loop = task.custom_sleep_data is _WAIT
         task.custom_sleep_data = None
         try:

@@ -14,7 +14,9 @@ import re
 from collections.abc import Coroutine, Sequence
 from contextlib import suppress
 from hmac import compare_digest
-from typing import Any, NamedTuple, cast
+from typing import Any, cast
+
+import msgspec
 
 from impl.api.error_mapping import rejection
 from impl.api.quotas import quota_key
@@ -46,7 +48,7 @@ from impl.runtime.limits import DEFAULT_LIMITS, Limits
 _BEARER = re.compile(rb"[Bb][Ee][Aa][Rr][Ee][Rr] +([\x21-\x7e]{1,200})")
 
 
-class Caller(NamedTuple):
+class Caller(msgspec.Struct, frozen=True):
     """An authenticated user: the user id, and a chat service that runs commands in that user's login session."""
 
     user_id: int

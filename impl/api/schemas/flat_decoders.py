@@ -37,7 +37,9 @@ def flat_decoder(model: type[BaseModel]) -> Callable[[bytes], Any] | None:
         fields = [_field(name, field) for name, field in schema["schema"]["fields"].items()]
     except _NotFlat:
         return None
-    struct = msgspec.defstruct(model.__name__, fields, kw_only=True, forbid_unknown_fields=True, frozen=True, gc=False)
+    struct = msgspec.defstruct(
+        model.__name__, fields, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, frozen=True, gc=False
+    )
     return msgspec.json.Decoder(struct).decode
 
 

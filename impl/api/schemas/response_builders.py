@@ -186,9 +186,15 @@ def session_item(session: commands.Session, now_ms: int, current_id: int) -> Ses
     )
 
 
+class _Sent(msgspec.Struct, gc=False):
+    seq: int
+    message_id: str
+    as_of: int
+
+
 def sent(reply: commands.Posted) -> bytes:
     """Encode the JSON response to a sent message (schema ``Sent``)."""
-    return b'{"seq":%d,"message_id":"%d","as_of":%d}' % (reply.seq, reply.message_id, reply.as_of)
+    return _json(_Sent(reply.seq, f"{reply.message_id}", reply.as_of))
 
 
 def sent_batch(outcomes: Iterable[bytes]) -> bytes:

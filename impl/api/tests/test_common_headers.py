@@ -1,14 +1,17 @@
 """The common response headers, including for concurrent requests."""
 
+from random import Random
+
 import pytest
 import trio
 from msgspec import structs
 from structlog.testing import capture_logs
 
 from impl.api.app import create_app
-from impl.api.common_headers import CommonHeaders
+from impl.api.common_headers import CommonHeaders, request_ids
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster, FakeService, default_reply
+from impl.http.responses import FirstLines, first_lines
 from impl.node.service import NotDone, OutcomeUnknown
 
 SEND = "/v1/chats/9/messages/t"
@@ -111,3 +114,14 @@ async def test_a_bug_is_answered_with_all_headers_so_that_it_can_be_found_in_the
     assert answer.status == 500
     assert set(answer.headers) == set(fine.headers)
     assert answer.headers["x-request-id"] == logged[0]["request_id"] == "mine"
+
+
+def test_generated_request_ids_differ_and_have_one_length():
+    make_id = request_ids(Random(1))
+    assert [*map(len, {make_id() for _ in range(350)})] == [32] * 350
+
+
+def test_the_cached_date_follows_the_clock_in_both_directions():
+    cached = FirstLines()
+    for status, unix_s in ((200, 9.5), (201, 9.9), (200, 10.0), (201, 10.5), (201, 9.9)):
+        assert cached.at(status, unix_s) == first_lines(status, int(unix_s))

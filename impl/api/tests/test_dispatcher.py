@@ -1,5 +1,8 @@
 """The dispatcher does little for a request, and what it reuses never outlives its truth."""
 
+import re
+from urllib.parse import quote
+
 import pytest
 import trio
 from msgspec.structs import replace
@@ -12,6 +15,7 @@ from impl.api.quotas import Quotas
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import STATUS, WEBHOOK_TOKEN, FakeService, default_reply
 from impl.chat.commands import in_session
+from impl.http.header_formats import TXN_ID_PATTERN
 from impl.http.parser import Head
 from impl.node.service import Leadership, NotDone
 from impl.node.tests.counting import counted_calls
@@ -119,3 +123,10 @@ def test_only_recent_and_short_targets_are_cached(monkeypatch):
     queries = ["a", "b", "c", "d" * binding.CACHED_TARGET_MAX_CHARACTERS]
     first = {query: bindings.find("GET", "/livez", query) for query in queries}
     assert [query for query in reversed(queries) if bindings.find("GET", "/livez", query) is first[query]] == ["c", "b"]
+
+
+async def test_a_transaction_id_is_accepted_exactly_if_it_matches_the_documented_pattern():
+    app = create_app(FakeService())
+    for txn_id in ["", "a" * 128, "a" * 129, *map(chr, range(170))]:
+        response = await ask(app, SEND, PLAIN, TEXT, key=quote(txn_id))
+        assert response.status == (201 if re.fullmatch(TXN_ID_PATTERN, txn_id) else 422)
