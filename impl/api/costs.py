@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+
+import msgspec
 
 from impl.chat.store.mentions import MAX_MENTIONS
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -22,7 +23,7 @@ MAX_SURCHARGED_UNITS = 10_000
 so a client that reads one list at a time gets no 429."""
 
 
-class Cost(NamedTuple):
+class Cost(msgspec.Struct, frozen=True):
     """The cost of an operation, apart from the size of its request and its response."""
 
     is_write: bool  # which of the caller's two quotas it uses
@@ -72,7 +73,7 @@ def catch_up_cost(limits: Limits) -> Cost:
         limits.catch_up_chats / DEFAULT_LIMITS.catch_up_chats,
         limits.read_events / DEFAULT_LIMITS.read_events,
     )
-    return CATCH_UP_STEP._replace(units=max(round(CATCH_UP_STEP.units * size), MIN_CATCH_UP_UNITS))
+    return msgspec.structs.replace(CATCH_UP_STEP, units=max(round(CATCH_UP_STEP.units * size), MIN_CATCH_UP_UNITS))
 
 
 def response_cost(body: bytes, cost: Cost) -> int:

@@ -198,6 +198,15 @@ class Applier(Generic[M]):
         elif self._flush_alarm.at_s == math.inf:
             self._flush_alarm.set(current_time() + self._limits.max_batch_delay_s)
 
+    def use_idle_time(self) -> None:
+        """Call ``Application.use_idle_time``, if the state machine is free and cannot block the event loop."""
+        if self._is_idle and self._can_run_inline():
+            try:
+                self._application.use_idle_time(self.machine)
+            except self.storage_errors:  # a commit repeats the work, and handles the error
+                self._commit_is_due = True
+                self._wake.notify()
+
     def take_snapshot(self, base: Base) -> None:
         """Schedule a restore from the received snapshot whose last entry is ``base``, and drop the queued entries."""
         self._entries.clear()

@@ -130,6 +130,9 @@ class Application:
     """The state machine may wait for another process, so it always runs on a worker thread."""
     is_short: Callable[[Any], bool] = lambda query: True
     """Return whether a query is cheap enough to run on the event loop."""
+    use_idle_time: Callable[[Any], None] = lambda machine: None
+    """Let the state machine do work that it has put off, while the leader waits for a commit. It must be as short as a
+    batch of entries, and change no response. May raise ``storage_errors``. Never called with ``may_block``."""
     storage_errors: tuple[type[Exception], ...] = ()
     """The exceptions of the state machine's storage engine, if it has one."""
     is_disk_full: Callable[[Exception], bool] = is_out_of_space

@@ -60,7 +60,7 @@ from impl.chat.node.version_gate import VersionGate
 from impl.chat.rules.dispatch import is_short
 from impl.chat.search_index import SearchQuery
 from impl.chat.service import Outcome, execute_each
-from impl.chat.state_machine import StateMachineStatistics
+from impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
 from impl.chat.store.database import is_corruption
 from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
 from impl.node import reasons
@@ -130,6 +130,7 @@ class ChatNode:
             count_writes=batch_entry.count_writes,
             may_block=machine.plugin is not None,
             is_short=partial(is_short, limits=limits),
+            use_idle_time=ChatStateMachine.flush_early,
             storage_errors=(sqlite3.Error,),
             is_disk_full=partial(is_disk_full, database=machine.path),
             missing_file=machine.missing_file,

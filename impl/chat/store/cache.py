@@ -70,6 +70,9 @@ BATCH_INDEX_BASE: Final = 1 << 62
 BATCH_INDEX_SHIFT: Final = 20
 """The number of bits for a command's position in its entry, which leaves 42 bits for the entry's index."""
 
+EARLY_FLUSH_SHARE: Final = 0.03
+"""How full the write buffer must be to be flushed in idle time: enough for several messages to share a statement."""
+
 
 class StoredResponse(msgspec.Struct, frozen=True, gc=False):
     """A reply that is kept to answer retries, with the digest of its request and the log time when it was stored."""
@@ -349,6 +352,10 @@ class TableCache:
         self._pages_characters = 0
 
     # --- the write buffer --------------------------------------------------------------------------------------
+
+    @property
+    def is_worth_flushing(self) -> bool:
+        return self._buffered_bytes > EARLY_FLUSH_SHARE * self.limits.max_buffered_bytes
 
     def flush(self) -> None:
         """Write all buffered rows to their tables. Raises ``sqlite3.Error``."""

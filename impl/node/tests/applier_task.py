@@ -81,6 +81,7 @@ class Task:
             application(
                 may_block=self.machine.plugin is not None,
                 is_short=is_short,
+                use_idle_time=ChatStateMachine.flush_early,
                 storage_errors=(sqlite3.Error,),
                 is_disk_full=partial(is_disk_full, database=self.machine.path),
             ),

@@ -8,6 +8,7 @@ import trio
 
 from impl.chat.commands import ListChats
 from impl.chat.out_of_process.tests.in_thread import served
+from impl.chat.store import cache
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.runtime.limits import Limits
@@ -87,7 +88,10 @@ async def test_a_node_survives_a_full_disk_under_its_database_alone(tmp_path, vi
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_answered_messages_whose_rows_find_no_space_are_neither_lost_nor_left_out(tmp_path, virtual_clock):
+async def test_answered_messages_whose_rows_find_no_space_are_neither_lost_nor_left_out(
+    tmp_path, virtual_clock, monkeypatch
+):
+    monkeypatch.setattr(cache, "EARLY_FLUSH_SHARE", 1)  # all five messages must stay in the buffer
     async with chatting(tmp_path, 1) as chat:
         node, texts = chat.leader, [f"{number} " + "x" * 3000 for number in range(5)]
         await chat.texts(node)

@@ -393,6 +393,17 @@ async def test_the_time_is_that_of_trio_in_simulations(quick, autojump_clock):
     assert event_loop.current_time() == trio.current_time() == 1000
 
 
+def test_the_only_run_of_a_process_leaves_nothing_for_a_later_run():
+    async def check_time(is_installed):
+        if is_installed:
+            event_loop.install(is_only_run=True)
+        assert trio.current_time() <= event_loop.current_time() <= trio.current_time()
+        await event_loop.sleep(0.0001)
+
+    trio.run(check_time, True)
+    trio.run(check_time, False)
+
+
 async def test_a_supported_release_of_trio_logs_nothing():
     with capture_logs() as logs:
         assert event_loop.install()
