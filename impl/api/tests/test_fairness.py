@@ -20,6 +20,7 @@ from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.http.tests.real_sockets import connect as connect_to
 from impl.http.tests.real_sockets import serve
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.runtime import steps as bulk_steps
 from impl.runtime.config import DEFAULT_WRITES_PER_S as RATE
 from impl.runtime.limits import DEFAULT_LIMITS as LIMITS
 
@@ -50,8 +51,8 @@ class Log(FakeService):
     [
         (("PUT", SEND, TEXT), LIMITS.max_cost_in_flight),
         (("PUT", SEND, json.dumps({"text": MENTIONS}).encode()), 5),
-        (("POST", "/v1/messages", batch(120)), 2),
-        (("POST", "/v1/messages", batch(4, MENTIONS)), 2),
+        (("POST", "/v1/messages", batch(120)), 1),
+        (("POST", "/v1/messages", batch(4, MENTIONS)), 1),
         (("GET", "/v1/chats/9/messages?limit=250", b""), 2),
     ],
     ids=["sends", "mentions", "batches", "batches of mentions", "pages"],
@@ -114,7 +115,7 @@ async def test_rejections_are_paced_and_their_bodies_are_not_parsed(autojump_clo
     async with trio.open_nursery() as nursery:
         for _ in range(20):
             nursery.start_soon(ask)
-    assert (statuses, trio.current_time()) == ([429] * 20, pytest.approx(10 * REJECTION_PAUSE_S))
+    assert (statuses, trio.current_time()) == ([429] * 20, pytest.approx(20 * REJECTION_PAUSE_S))
 
 
 @pytest.mark.parametrize(("count", "text", "entries"), [(100, "a", 1), (512, "a", 6), (30, MENTIONS, 10)])
@@ -159,6 +160,30 @@ async def test_the_steps_of_a_deletion_are_paced(refill_s, status, steps, autoju
     assert (await call(create_app(service, quotas=quotas), "DELETE", "/v1/users/me/messages")).status == status
     assert (len(service.commands), quotas.writes._in_flight, quotas.reads._in_flight) == (steps, {}, {})
     assert status == 504 or trio.current_time() >= JOB_STEP.units * refill_s
+
+
+@pytest.mark.parametrize(
+    "request_", [("POST", "/v1/messages", batch(400)), ("DELETE", "/v1/users/me/messages")], ids=["batch", "deletion"]
+)
+@pytest.mark.parametrize(("delay_s", "pause_s"), [(0.0, 0.0), (0.01, 0.04), (0.5, bulk_steps.MAX_ENTRY_PAUSE_S)])
+async def test_bulk_writes_pause_after_a_delayed_entry_but_not_on_a_slow_link(
+    request_, delay_s, pause_s, autojump_clock, monkeypatch
+):
+    monkeypatch.setattr(bulk_steps, "is_installed", lambda: True)
+    entries_s = [0.1, 0.1, 0.1 + delay_s, 0.1]
+    expected_s = sum(entries_s) + pause_s
+
+    class Congested(FakeService):
+        async def execute(self, command, **_):
+            await trio.sleep(entries_s.pop(0))
+            return DoneInPart(1) if entries_s else Done()
+
+        async def execute_many(self, sends, **_):
+            await trio.sleep(entries_s.pop(0))
+            return [*map(default_reply, sends)]
+
+    assert (await call(create_app(Congested(), quotas=Quotas(RATE)), *request_)).status == 200
+    assert trio.current_time() == pytest.approx(expected_s)
 
 
 async def test_a_backup_does_not_lock_out_its_client_at_a_low_rate(autojump_clock):

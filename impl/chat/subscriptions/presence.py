@@ -89,7 +89,10 @@ class Presence:
         self._is_needed.set()
 
     def remove(self, subscriber: Subscriber) -> None:
+        """Unregister any closed subscriber, and begin its user's grace period."""
         self._audience.pop(subscriber, None)
+        if subscriber.user_id in self._seen:
+            self._seen[subscriber.user_id] = trio.current_time() + GRACE_S
 
     def on_unfollow(self, chat_id: int) -> None:
         """Schedule a check of whether a chat's last update is still needed."""

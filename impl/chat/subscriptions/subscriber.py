@@ -153,7 +153,7 @@ class Subscriber:
         """Remove and return up to ``limit`` messages from the queue; none if the first was evicted."""
         queue = self._queue
         if not queue or queue[0].message is None:  # eviction goes oldest first, so otherwise all are intact
-            return ()
+            return []
         events = queue[:limit]
         del queue[:limit]
         self.position = events[-1].message_id

@@ -38,8 +38,7 @@ class Listening:
 
 @pytest.mark.long
 async def test_presence_is_gathered_from_all_nodes(tmp_path, virtual_clock, monkeypatch):
-    # The grace period must exceed the second of a move plus a round on each of the two nodes.
-    for name, seconds in (("REPORT_EXPIRY_S", 6.0), ("REPEAT_S", 3.0), ("GRACE_S", 4.0), ("TYPING_S", 4.0)):
+    for name, seconds in (("REPORT_EXPIRY_S", 6.0), ("REPEAT_S", 3.0), ("GRACE_S", 2.0), ("TYPING_S", 4.0)):
         monkeypatch.setattr(presence, name, seconds)
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
         cluster, ann = chat.cluster, chat.user
@@ -145,6 +144,24 @@ async def test_an_invalid_report_is_ignored(payload, tmp_path, virtual_clock):
         known.receive_report(2, payload)
         known.receive_report(2, msgspec.msgpack.encode(PresenceReport(False, (1,), ())))
         await trio.sleep(3)
+
+
+@pytest.mark.long
+async def test_the_grace_period_begins_when_the_stream_closes_and_not_at_the_last_round(tmp_path, virtual_clock):
+    online = []
+    async with chatting(tmp_path, count=1) as chat:
+        subscriptions = chat.leader.subscriptions
+        known = subscriptions.presence
+        known.broadcast = lambda text: online.append(msgspec.msgpack.decode(text, type=PresenceReport).here)
+        subscriber = subscriptions.subscribe(chat.user, position=ID_MAX)
+        known.receive_report(2, msgspec.msgpack.encode(PresenceReport(True, (), ())))
+        await trio.sleep(0.9 * presence.ROUND_S)
+        subscriber.close()
+
+        await trio.sleep(presence.GRACE_S)
+        assert online == [(chat.user,)]
+        await trio.sleep(presence.ROUND_S)
+        assert online == [(chat.user,), ()]
 
 
 async def test_the_number_of_typing_users_is_limited(tmp_path, virtual_clock, monkeypatch):
