@@ -14,7 +14,7 @@ from typing import Final
 
 from impl.http.parser import list_items
 from impl.http.problems import PRECONDITION_FAILED, Problem
-from impl.runtime.event_loop import give_way
+from impl.runtime.event_loop import current_time, give_way
 from impl.runtime.steps import STEP_BYTES
 
 DIGEST_BYTES: Final = 12
@@ -39,8 +39,9 @@ def etag_of(body: bytes) -> bytes:
 async def etag_in_steps(body: bytes) -> bytes:
     """Return the same as ``etag_of``, and let other tasks run meanwhile."""
     digest = hashlib.blake2b(digest_size=DIGEST_BYTES)
+    began_s = current_time()
     for start in range(0, len(body), STEP_BYTES):
-        await give_way()
+        await give_way(began_s)
         digest.update(memoryview(body)[start : start + STEP_BYTES])
     return b'"%b"' % digest.hexdigest().encode("ascii")
 

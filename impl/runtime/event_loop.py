@@ -60,6 +60,9 @@ SKIPPED_TURNS = 8
 MAX_BULK_PAUSE_S = 0.04
 """The longest pause, so that bulk work advances under any load."""
 
+BULK_PATIENCE_S = 0.3
+"""How long one phase of a request pauses like that. A large page has three, and clients give up after 2 s."""
+
 MAX_EVENTS_PER_POLL = 16
 """The maximum number of events per epoll call. The kernel reports the remaining ones first in the next call."""
 
@@ -118,6 +121,11 @@ def install(*, is_only_run: bool = False) -> bool:
     return IS_SUPPORTED
 
 
+def is_installed() -> bool:
+    """Return whether the current run has the inner loop, as that of a real node does."""
+    return _current_loop() is not None
+
+
 def _current_loop() -> InnerLoop | None:
     loop: InnerLoop | None = _only_loop or getattr(_run, "inner_loop", None)
     return loop
@@ -136,15 +144,16 @@ async def next_turn(*, last: bool = False) -> None:
         await _wait_for_trio(lambda _: trio.lowlevel.Abort.FAILED)
 
 
-async def give_way() -> None:
+async def give_way(began_s: float = math.inf) -> None:
     """Let other tasks run between two steps of bulk work, and pause if they keep the inner loop busy.
 
-    A short request needs several turns. If bulk work took a step in each, it would wait for all of those steps.
+    A short request needs several turns. If bulk work took a step in each, it would wait for all of those steps. Work
+    that is lost if its client times out passes the time at which it began, and stops pausing after ``BULK_PATIENCE_S``.
     """
-    began_s = current_time()
+    yielded_s = current_time()
     await next_turn()
-    turn_s = current_time() - began_s
-    if turn_s > BUSY_TURN_S and _current_loop() is not None:
+    turn_s = current_time() - yielded_s
+    if turn_s > BUSY_TURN_S and yielded_s < began_s + BULK_PATIENCE_S and is_installed():
         await trio.sleep(min(SKIPPED_TURNS * turn_s, MAX_BULK_PAUSE_S))
 
 

@@ -25,8 +25,8 @@ from impl.node import reasons
 from impl.node.disk_io import RunBlocking
 from impl.node.environment import Environment
 from impl.node.service import ClusterService, Consistency, NotDone, OutcomeUnknown
-from impl.runtime.event_loop import give_way
-from impl.runtime.steps import join_in_steps
+from impl.runtime.event_loop import current_time
+from impl.runtime.steps import EntryPacer, join_in_steps
 
 Expected = TypeVar("Expected")
 Item = TypeVar("Item")
@@ -114,9 +114,11 @@ class EndpointGroup(msgspec.Struct):
 
         Raises ``OutcomeUnknown`` if the work stops partway.
         """
+        pacer = EntryPacer()
+        entry_s = self._request_timeout_s  # an upper bound for the first step
         try:
             while isinstance(reply, DoneInPart):
-                await give_way()
+                await pacer.pause(entry_s)
                 # Stop if the client has disconnected. Finishing could end the session that its retry needs.
                 if self._turn.has_ended():
                     raise NotDone(reasons.OVERLOADED, "the client closed the connection")
@@ -124,7 +126,9 @@ class EndpointGroup(msgspec.Struct):
                     command = msgspec.structs.replace(command, after=reply.next)
                 self._turn.release()  # each further step is admitted separately
                 async with self._step(JOB_STEP, timeout_s=self._context.request_timeout_s):
+                    proposed_s = current_time()
                     reply = await self._service.execute(command, timeout_s=self._context.request_timeout_s)
+                    entry_s = current_time() - proposed_s
         except (NotDone, Problem) as error:
             raise OutcomeUnknown(f"a part of the work is done; repeat the request to finish it ({error})") from error
         return reply

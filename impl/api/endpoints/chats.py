@@ -40,7 +40,8 @@ from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
 from impl.node import reasons
 from impl.node.service import Consistency, NotDone, OutcomeUnknown
-from impl.runtime.event_loop import current_time, give_way
+from impl.runtime.event_loop import current_time
+from impl.runtime.steps import EntryPacer
 
 ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
 
@@ -402,15 +403,17 @@ class ChatEndpoints(EndpointGroup):
         cost_before = list(accumulate([costs.text_cost(send.text) for send in sends], initial=0))
         outcomes: list[Outcome] = []
         timeout_s = self._request_timeout_s
+        pacer = EntryPacer()
 
         while len(outcomes) < len(sends):
             begin = len(outcomes)
             affordable_end = bisect_right(cost_before, cost_before[begin] + quotas.max_entry_cost) - 1
             end = max(affordable_end, begin + 1)  # a single message may exceed the limit
+            proposed_s = current_time()
             outcomes += await execute_many(self._service, sends[begin:end], timeout_s=timeout_s)
             if end == len(sends):
                 break
-            await give_way()
+            await pacer.pause(current_time() - proposed_s)
 
             # Give up after a failure, because later messages must not overtake one that may still commit. Also give up
             # when time is short, so that the client learns of the progress before it times out.

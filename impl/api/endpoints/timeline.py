@@ -23,15 +23,7 @@ class TimelineEndpoints(EndpointGroup):
         if seqs is not None:
             query = commands.FindTimelineItems(actor, chat, seqs)
         reply = await self._execute(query, commands.Timeline, consistency)
-
-        empty = schemas.Timeline(
-            items=(),
-            as_of=reply.as_of,
-            position=str(reply.position),
-            previous=reply.previous or None,
-            next=reply.next or None,
-        )
-        return await self._encode_list(empty, reply.items, schemas.timeline_item)
+        return await schemas.timeline_page(reply, self._context.environment.limits.encode_batch)
 
     @Operation("GET", "/v1/chats/{chat}/timeline/{seq}/reactions", problems=(problems.NOT_A_MEMBER,))
     async def reactions(

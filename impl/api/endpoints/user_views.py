@@ -15,6 +15,7 @@ from impl.chat import commands
 from impl.chat.search_index import SearchQuery
 from impl.chat.service import search
 from impl.http import problems
+from impl.runtime.steps import join_in_steps
 
 
 class UserViewEndpoints(EndpointGroup):
@@ -51,12 +52,12 @@ class UserViewEndpoints(EndpointGroup):
     ) -> Annotated[bytes, schemas.Roles, schemas.RolePage]:
         """Get a chat's owner and moderators."""
         reply = await self._execute(commands.ListRoles(actor, chat, one_more(page)), commands.Roles, consistency)
-        owner = str(reply.owner) if reply.owner else None
-        empty = schemas.Roles(owner=owner, moderators=(), as_of=reply.as_of)
         moderators, cursor = cut(reply.moderators, page, int)
-        if page is not None:
-            empty = schemas.RolePage(**dict(empty), next=str(cursor) if cursor else None)
-        return await self._encode_list(empty, moderators, schemas.listed_id)
+        opening = b'{"owner":%b,"moderators":[' % schemas.optional_id(reply.owner)
+        paging = b"" if page is None else b',"next":%b' % schemas.optional_id(cursor)
+        ending = b'],"as_of":%d%b}' % (reply.as_of, paging)
+        step_items = self._context.environment.limits.encode_batch
+        return await join_in_steps(opening, map(schemas.listed_id, moderators), ending, step_items)
 
     @Operation("PUT", "/v1/users/me/profile")
     async def set_profile(self, actor: Caller, body: schemas.NewProfile) -> schemas.Done:

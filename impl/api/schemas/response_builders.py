@@ -5,7 +5,7 @@ Frequent responses are encoded directly as bytes, because models take several ti
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, TypeVar
@@ -28,10 +28,6 @@ from impl.chat.text import CLEANERS, clean_line, clean_paragraph
 from impl.node.service import ClusterView, MemberView, NodeStatus, cluster_status
 from impl.runtime.steps import join_in_steps
 
-MESSAGE_CACHE_SIZE = 1024
-"""Size of the cache of encoded messages, since members read the same recent ones. At 4,000 characters each it takes 32
-MiB."""
-
 PAGE_CACHE_SIZE = 256
 """Size of the cache of encoded pages. The state machine returns the same tuple to all readers of a page, so the tuple's
 identity is the key."""
@@ -39,11 +35,14 @@ identity is the key."""
 CACHED_PAGE_MAX_BYTES = 64 * 1024
 """The largest page to cache, which limits the cache to 16 MiB."""
 
-ITEM_CACHE_SIZE = 2048
-"""Size of the caches of encoded timeline items, users and chats, which clients read again and again."""
+ITEM_CACHE_SIZE = 4096
+"""Size of the caches of encoded messages, timeline items, users and chats, which clients read again and again."""
 
-CACHED_ITEM_MAX_BYTES = 512
-"""The largest such item to cache, which limits each cache to about 5 MiB."""
+ITEM_CACHE_BYTES = 2 * 1024 * 1024
+"""The size of the encodings in one of those caches. The items themselves take up to four times as much."""
+
+MESSAGE_CACHE_BYTES = 8 * 1024 * 1024
+"""The same for messages: enough for a page of the longest texts."""
 
 TIMESTAMP_CACHE_SIZE = 1024
 """Size of the cache of formatted timestamps. The messages on a page often share a few seconds."""
@@ -57,22 +56,25 @@ _pages: dict[int, tuple[commands.Messages, bytes]] = {}
 
 
 class _ItemCache(dict[Any, bytes]):
-    """Immutable items and their encodings. Unlike ``lru_cache``, it does not keep large ones."""
+    """Immutable items and their encodings. Unlike ``lru_cache``, it limits their size too. A full cache is cleared."""
 
-    def __init__(self, encode: Callable[[Any], bytes]) -> None:
+    def __init__(self, encode: Callable[[Any], bytes], max_bytes: int) -> None:
         self._encode = encode
+        self._max_bytes = max_bytes
+        self._size_bytes = 0
 
     def __missing__(self, item: Any) -> bytes:
         encoded = self._encode(item)
-        if len(encoded) <= CACHED_ITEM_MAX_BYTES:
-            if len(self) >= ITEM_CACHE_SIZE:
-                self.clear()
-            self[item] = encoded
+        self._size_bytes += len(encoded)
+        if len(self) >= ITEM_CACHE_SIZE or self._size_bytes > self._max_bytes:
+            self.clear()
+            self._size_bytes = len(encoded)
+        self[item] = encoded
         return encoded
 
 
-def _cached(encode: Callable[[_Item], bytes]) -> Callable[[_Item], bytes]:
-    return _ItemCache(encode).__getitem__
+def _cached(encode: Callable[[_Item], bytes], max_bytes: int = ITEM_CACHE_BYTES) -> Callable[[_Item], bytes]:
+    return _ItemCache(encode, max_bytes).__getitem__
 
 
 def _listed(chat: commands.ChatSummary | commands.OwnChat) -> dict[str, Any]:
@@ -92,6 +94,10 @@ def listed_chat(chat: commands.ChatSummary) -> bytes:
 
 def listed_id(user_id: int) -> bytes:
     return b'"%d"' % user_id
+
+
+def optional_id(number: int | None) -> bytes:
+    return listed_id(number) if number else b"null"
 
 
 @_cached
@@ -147,6 +153,15 @@ def timeline_item(item: commands.TimelineItem) -> bytes:
     if not item.id_ahead_ms:
         del fields["id_ahead_ms"]
     return _json(fields)
+
+
+def timeline_page(reply: commands.Timeline, step_items: int) -> Awaitable[bytes]:
+    """Encode a page of a timeline as JSON (schema ``Timeline``)."""
+    previous = _json(reply.previous or None)
+    following = _json(reply.next or None)
+    ending = b'],"as_of":%d,"position":"%d","previous":%b,"next":%b}'
+    ending %= (reply.as_of, reply.position, previous, following)
+    return join_in_steps(b'{"items":[', map(timeline_item, reply.items), ending, step_items)
 
 
 def reaction_entry(entry: commands.ReactionEntry) -> ReactionEntry:
@@ -241,12 +256,11 @@ def event_page(events: Iterable[bytes], position: int, more: bool) -> bytes:
 async def found_page(reply: commands.FoundMessages) -> bytes:
     """Encode a page of search results or mentions as JSON (schema ``FoundPage``)."""
     items = (event(found.chat_id, found.message) for found in reply.items)
-    cursor = b'"%d"' % reply.next if reply.next else b"null"
+    cursor = optional_id(reply.next)
     return await join_in_steps(b'{"items":[', items, b'],"as_of":%d,"next":%b}' % (reply.as_of, cursor))
 
 
-@lru_cache(MESSAGE_CACHE_SIZE)
-def _message_item(message: commands.Message) -> bytes:
+def _encode_message(message: commands.Message) -> bytes:
     """Encode one message as JSON (schema ``MessageItem``)."""
     text = message.text
     about = b""
@@ -269,6 +283,9 @@ def _message_item(message: commands.Message) -> bytes:
         sent_at(message.message_id, message.id_ahead_ms).encode("ascii"),
         ahead,
     )
+
+
+_message_item = _cached(_encode_message, MESSAGE_CACHE_BYTES)
 
 
 def sent_at(message_id: int, id_ahead_ms: int = 0) -> str:

@@ -22,6 +22,7 @@ from harness.chat.workloads.websocket_client import Socket
 from harness.cluster.ports import free_ports
 from impl.api import openapi
 from impl.api.auth.passwords import Passwords
+from impl.api.schemas import response_builders
 from impl.api.tests.subscription_server import Events
 from impl.api.tests.work_meter import Meter
 from impl.chat import commands
@@ -377,6 +378,8 @@ async def measure(folder, meter, size, fill, cases_of, **options):
         for one in cases_of(data, node.config):
             await settle(node, subscribers)
             node.raft.machine.cache.forget_pages()  # earlier cases have cached a greater share of the smaller data
+            for cached in (response_builders._message_item, response_builders.timeline_item):
+                cached.__self__.clear()
             meter.take()
             with meter.counting("turn"):
                 await trio.to_thread.run_sync(trio.run, send, one, node.config.http, data.tokens.get(one.caller))

@@ -18,8 +18,11 @@ MESSAGES = 3 * JOINED_ITEMS
 def turns_of(module, monkeypatch, progress=int):
     """Return a list that gets the value of ``progress`` whenever the module lets other tasks run."""
     turns = []
+    starts = set()
 
-    async def give_way():
+    async def give_way(began_s):
+        starts.add(began_s)
+        assert len(starts) == 1, "the pauses of a phase share one time limit"
         turns.append(progress())
         await trio.lowlevel.checkpoint()
 
@@ -35,7 +38,8 @@ async def test_a_large_page_takes_several_turns_in_each_phase(path, monkeypatch)
             await service.say(TEXT, txn_id=str(number))
         dated = []
         monkeypatch.setattr(response_builders, "sent_at", lambda *message: dated.append(message) or "")
-        monkeypatch.setattr(response_builders, "_message_item", response_builders._message_item.__wrapped__)
+        for name in ("_message_item", "timeline_item"):  # without their caches
+            monkeypatch.setattr(response_builders, name, getattr(response_builders, name).__self__._encode)
         encoding = turns_of(steps, monkeypatch, lambda: len(dated))
         hashing = turns_of(etags, monkeypatch)
         sending = turns_of(connection, monkeypatch)

@@ -36,3 +36,13 @@ async def test_few_pages_are_kept_and_no_large_ones():
     assert len(response_builders._pages) == 5
     large = Messages(page_of("x" * response_builders.CACHED_PAGE_MAX_BYTES), 1)
     assert await response_builders.message_page(large) is not await response_builders.message_page(large)
+
+
+@pytest.mark.parametrize(("item_bytes", "most_items"), [(8, response_builders.ITEM_CACHE_SIZE), (1000, 100)])
+def test_an_item_cache_is_bounded_in_items_and_in_bytes(item_bytes, most_items):
+    cache = response_builders._ItemCache(lambda number: number.to_bytes(item_bytes), 100_000)
+    lengths = []
+    for number in range(3 * most_items):
+        assert cache[number] is cache[number]
+        lengths.append(len(cache))
+    assert lengths == [*range(1, most_items + 1)] * 3

@@ -23,7 +23,7 @@ def _time_of(message_id: int, id_ahead_ms: int) -> datetime:
     return datetime.fromtimestamp((EPOCH_MS + (message_id >> TIME_SHIFT) - id_ahead_ms) / 1000, UTC)
 
 
-class Message(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
+class Message(msgspec.Struct, frozen=True, cache_hash=True, array_like=True, omit_defaults=True, gc=False):
     """One message in a chat. ``seq`` numbers the messages of a chat from 1, without gaps."""
 
     seq: int
@@ -66,7 +66,7 @@ class ChatSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
     user_id: int = 0  # the other user of a direct chat; 0 in other chats
 
 
-class User(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class User(msgspec.Struct, frozen=True, cache_hash=True, array_like=True, gc=False):
     """A user and the user's profile."""
 
     user_id: int
@@ -232,7 +232,7 @@ class Reaction(msgspec.Struct, frozen=True, array_like=True, gc=False):
     own: tuple[str, ...]  # the spellings that the calling user gives; sending one again takes it back
 
 
-class TimelineItem(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class TimelineItem(msgspec.Struct, frozen=True, cache_hash=True, array_like=True, gc=False):
     """A message or an event such as a join, with its edits, deletion and reactions applied."""
 
     seq: int

@@ -489,8 +489,18 @@ async def test_each_of_several_sleepers_sleeps_for_its_own_time(either_loop):
     assert all(actual_s >= duration_s for duration_s, actual_s in slept_s.items())
 
 
-@pytest.mark.parametrize(("turn_s", "pauses_s"), [(0.0005, []), (0.002, [0.016]), (9.0, [event_loop.MAX_BULK_PAUSE_S])])
-async def test_bulk_work_pauses_only_after_a_long_turn_and_for_a_bounded_time(turn_s, pauses_s, quick, monkeypatch):
+@pytest.mark.parametrize(
+    ("turn_s", "age_s", "pauses_s"),
+    [
+        (0.0005, 0.0, []),
+        (0.002, 0.0, [0.016]),
+        (9.0, 0.0, [event_loop.MAX_BULK_PAUSE_S]),
+        (9.0, event_loop.BULK_PATIENCE_S, []),
+    ],
+)
+async def test_bulk_work_pauses_only_after_a_long_turn_and_for_a_bounded_time(
+    turn_s, age_s, pauses_s, quick, monkeypatch
+):
     slept_s = []
 
     async def sleep(duration_s):
@@ -498,5 +508,5 @@ async def test_bulk_work_pauses_only_after_a_long_turn_and_for_a_bounded_time(tu
 
     monkeypatch.setattr(trio, "sleep", sleep)
     monkeypatch.setattr(event_loop, "current_time", iter([0.0, turn_s]).__next__)
-    await event_loop.give_way()
+    await event_loop.give_way(-age_s)
     assert slept_s == pauses_s
