@@ -169,6 +169,7 @@ class Table(NamedTuple):
     headings: Sequence[str]
     rows: Sequence[Sequence[str | Text]]
     notes: Sequence[str] = ()
+    title: str = ""
 
     def print(self) -> None:
         console = Console(highlight=False, markup=False)
@@ -181,7 +182,13 @@ class Table(NamedTuple):
             table.add_column(heading, justify=justify, no_wrap=heading == "workload", overflow="fold")
         for row in self.rows:
             table.add_row(*row)
-        console.print(*([table] if self.rows else []), *self.notes, sep="\n")
+
+        if self.title:
+            console.print(f"\n{self.title}", style="bold")
+        if self.rows:
+            console.print(table)
+        for note in self.notes:
+            console.print(note, soft_wrap=not console.is_terminal)
 
 
 def summary(figures: Sequence[Figure]) -> str:
@@ -189,7 +196,7 @@ def summary(figures: Sequence[Figure]) -> str:
     targets = sum(figure.met is not None for figure in figures)
     missed = [figure.name for figure in figures if figure.met is False]
     if not missed:
-        return f"all {targets} targets are met"
+        return "the target is met" if targets == 1 else f"all {targets} targets are met"
     return f"{len(missed)} of {targets} targets are NOT MET: {'; '.join(missed)}"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import re
 import sys
 import time
@@ -61,6 +62,12 @@ def wait_until_idle(read_cpu_s: Callable[[], Sequence[float | None]], idle_s: fl
 def total_s(times_s: Sequence[float | None]) -> float:
     """Return the sum of these times, or NaN if one is unknown."""
     return sum(math.nan if time_s is None else time_s for time_s in times_s)
+
+
+def wall_time_s(cpu_times_s: Sequence[float]) -> float:
+    """Return how long nodes need for this work if each uses one thread, and they share the available cores."""
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return max([*cpu_times_s, sum(cpu_times_s) / cores])
 
 
 @contextmanager

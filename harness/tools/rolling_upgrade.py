@@ -120,7 +120,7 @@ async def _lead(api: NodeApi, workload: AuditedWrites, phase: str) -> None:
 
             before = workload.successes.copy()
             fewest = 0
-            while fewest < PHASE_SUCCESSES:
+            while fewest < PHASE_SUCCESSES and not workload.violations:
                 await trio.sleep(POLL_S)
                 fewest = min(workload.successes[key] - count for key, count in before.items())
             last = await api.status()

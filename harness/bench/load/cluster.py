@@ -274,10 +274,15 @@ def run_telegraft(program: Sequence[str], *arguments: object) -> float:
 
 
 def version_of(program: Path) -> str:
-    """Return the version of another installation's ``telegraft`` command. Raises ``BenchmarkError``."""
-    name, _, version = run(str(program), [str(program.absolute()), "--version"]).stdout.partition(" ")
+    """Return the version of another installation's ``telegraft`` command. Raises ``InputError``."""
+    advice = f"{program} is not a `telegraft` command: pass bin/telegraft of another environment"
+    try:
+        output = run(str(program), [str(program.absolute()), "--version"]).stdout
+    except BenchmarkError as error:
+        raise InputError(f"{advice}\n{error}") from None
+    name, _, version = output.partition(" ")
     if name != "telegraft":
-        raise InputError(f"{program} is not a `telegraft` command: pass bin/telegraft of another environment")
+        raise InputError(advice)
     return version.strip()
 
 

@@ -1,7 +1,7 @@
 """The client side of the load generator's protocols: HTTP/1.1, server-sent events, WebSocket and gRPC.
 
 A codec frames requests that are already encoded, and matches responses to them. It performs no I/O, and implements only
-what a load needs, so that each protocol costs the generator about the same.
+what a load needs. gRPC still costs the generator more than HTTP/1.1, because a call takes several frames.
 """
 
 from __future__ import annotations

@@ -123,6 +123,7 @@ class Workload:
 
     per_request: ClassVar[int] = 1  # messages or reads in each request
     shares_connections = False  # whether all clients use one connection to each node
+    changes_nodes = False  # whether a client uses more than one node
     leader = 0
 
     def new_codec(self, node: int) -> Codec:
@@ -255,10 +256,13 @@ class Generator:
     ) -> Stats:
         """Run the load for ``seconds`` after the warm-up, periodically passing the statistics to ``on_tick``.
 
-        ``on_start`` is called before the first request is sent, after the TLS handshakes of a closed loop.
+        ``on_start`` is called before the first request is sent, after the TLS handshakes.
         """
         try:
             self._subscribe()
+            # In other loads, the first requests open all connections.
+            if self._tls is not None and (self._interval_s or self._workload.changes_nodes):
+                self._connect_everywhere()
             now_s = self._due_s = perf_counter()
             for client in self._clients:
                 self._next(client, now_s)
@@ -298,6 +302,13 @@ class Generator:
         self._loop_until(perf_counter() + self._timeout_s, is_done=are_open)
         if not are_open():
             raise BenchmarkError(f"a node did not open an event stream within {self._timeout_s:g} s")
+
+    def _connect_everywhere(self) -> None:
+        """Connect each client to each node, so that no handshake blocks the loop during the run."""
+        for client in self._clients:
+            for node in range(len(self._addresses)):
+                if node not in client.connections:
+                    self._open(client.connections, node, self._workload.new_codec(node))
 
     def _drain(self) -> None:
         """Wait for the outstanding responses and deliveries, and count those that do not come as errors."""

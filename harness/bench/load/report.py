@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from harness.bench.framework import TEXT_COLUMNS, Table, figure_table, format_number
 from harness.bench.load import targets
-from harness.bench.load.results import LoadRun, Report, Row, load_label, workload_label
+from harness.bench.load.results import MAIN_SYSTEM, LoadRun, Report, Row, load_label, workload_label
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped, plural
 from linearizability.report.html_document import Column, document, note, section, stylesheet
@@ -17,23 +17,24 @@ PERCENTILES = ((0.0, "0"), (0.5, "50%"), (0.9, "90%"), (0.99, "99%"), (0.999, "9
 """The ticks of the latency plot's x axis."""
 
 
-def results_table(report: Report) -> Table:
-    """Return the medians of each load, with the verdict, warnings and derived costs as notes."""
-    latencies = ("p50 ms", "p90", "p99", "p99.9")
-    cpu_times = ("leader µs", "follower µs", "generator µs", "left ms", "timers ms")
-    headings = ("workload", "clients", "per second", *latencies, *cpu_times, "errors")
-    rows = [_cells(row, workload_label(row)) for row in report.rows]
-    for system, own in report.others.items():
-        rows += [_cells(row, f"{workload_label(row)} ({system})") for row in own]
+def results_tables(report: Report) -> list[Table]:
+    """Return each system's medians by load, with the verdict, warnings and derived costs as notes."""
+    latencies = ("p50\nms", "p90\nms", "p99\nms", "p99.9\nms")
+    cpu_times = ("leader\nµs", "follower\nµs", "generator\nµs", "left\nms", "timers\nms")
+    headings = ("workload", "clients", "per\nsecond", *latencies, *cpu_times, "errors")
 
-    notes = [f"{load_label(row)}: {row.doubt}." for row in report.rows if row.doubt]
-    notes += token_costs(report.rows) + login_costs(report.rows)
-    if report.check is not None:
-        notes.insert(0, f"The history of a short load is {report.check.verdict}: {report.check.reason}.")
-    return Table(headings, rows, notes)
+    tables = []
+    for system, rows in report.systems.items():
+        notes = [f"{load_label(row)}: {row.doubt}." for row in rows if row.doubt]
+        notes += token_costs(rows) + login_costs(rows)
+        if system == MAIN_SYSTEM and report.check is not None:
+            notes.insert(0, f"The history of a short load is {report.check.verdict}: {report.check.reason}.")
+        tables.append(Table(headings, [_cells(row) for row in rows], notes, title=system if report.others else ""))
+    return tables
 
 
-def _cells(row: Row, label: str) -> list[str]:
+def _cells(row: Row) -> list[str]:
+    label = workload_label(row)
     latencies = row.p50_ms, row.p90_ms, row.p99_ms, row.p999_ms
     cpu_times = row.leader_cpu_us, row.follower_cpu_us, row.generator_cpu_us, row.leftover_ms, row.timers_ms
     errors = row.errors | ({"not sent in time": row.late} if row.late else {})
@@ -88,7 +89,7 @@ def render(report: Report) -> str:
     for load in dict.fromkeys(run.step for run in report.runs):
         runs = sorted((run for run in report.runs if run.step == load), key=lambda run: run.per_s)
         median_runs.append(runs[len(runs) // 2])
-    main = section("results", "Results", _html(results_table(report)))
+    main = section("results", "Results", "".join(map(_html, results_tables(report))))
     if figures := targets.figures(report.systems):
         main += section("targets", "Targets", _html(figure_table(figures)))
     for heading in dict.fromkeys(workload_label(run.step) for run in median_runs):
@@ -102,10 +103,11 @@ def render(report: Report) -> str:
 
 
 def _html(table: Table) -> str:
-    columns = [Column(heading, "" if heading in TEXT_COLUMNS else "n") for heading in table.headings]
+    columns = [Column(heading.replace("\n", " "), "" if heading in TEXT_COLUMNS else "n") for heading in table.headings]
     notes = "".join(f'<p class="warning">{escaped(text)}</p>' for text in table.notes if text)
     rows = [[str(cell).replace("\n ", ";") for cell in row] for row in table.rows]  # a figure has two lines
-    return html_document.table(columns, rows) + notes
+    title = f"<h3>{escaped(table.title)}</h3>" if table.title else ""
+    return title + html_document.table(columns, rows) + notes
 
 
 def _nodes_table(runs: Sequence[LoadRun]) -> Table:

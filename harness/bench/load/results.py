@@ -5,7 +5,6 @@ None stands for a counter that a node did not report.
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
@@ -18,6 +17,7 @@ import msgspec
 from harness.bench.framework import InputError
 from harness.bench.load.cluster import Counters
 from harness.bench.load.generator import Stats
+from harness.bench.processes import wall_time_s
 from harness.run.checker_process import HistoryCheck
 from linearizability.report.formatting import plural
 
@@ -116,6 +116,7 @@ class Row(msgspec.Struct, frozen=True):
     net_per_s: float | None = None
     peak_rss_mb: float | None = None  # the highest of any node
     timers_ms: float | None = None  # the mean, because such work is rare
+    rounds: list[Row] = []  # the same for each run, if there are several
 
     @property
     def load(self) -> Load:
@@ -131,12 +132,14 @@ def summarize_run(
     *,
     logins_s: Sequence[float] = (),
     quiet: Stats | None = None,
-    leftover_s: float | None = None,
+    leftover_s: Sequence[float] = (),
 ) -> LoadRun:
-    """Summarize a run. ``nodes`` has each node's id, whether it leads, and its counters before and after the run."""
+    """Summarize a run. ``nodes`` has each node's id, whether it leads, and its counters before and after the run.
+
+    ``leftover_s`` has each node's CPU time after the last response, if that is known.
+    """
     times = stats.times
-    cores = min(len(nodes), os.cpu_count() or 1)  # for the leftover work, which each node does on one thread
-    overtime_s = leftover_s / cores if leftover_s else 0.0
+    overtime_s = wall_time_s(leftover_s)
     changes = [_increase(before.leader_changes, after.leader_changes) for _, _, before, after in nodes]
     return LoadRun(
         step=load,
@@ -160,7 +163,7 @@ def summarize_run(
         log_ins_ms=[round(taken_s * 1000, 1) for taken_s in logins_s],
         quiet_p99_ms=None if quiet is None else _ms(quiet.times.percentile(0.99)),
         generator_cpu_us=round(stats.cpu_s / stats.responses * 1e6, 1) if stats.responses else None,
-        leftover_ms=None if leftover_s is None else round(leftover_s * 1000, 1),
+        leftover_ms=round(sum(leftover_s) * 1000, 1) if leftover_s else None,
         net_per_s=round(stats.per_s * per_request * elapsed_s / (elapsed_s + overtime_s), 1),
         deliveries=stats.deliveries,
     )
@@ -252,6 +255,7 @@ def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
         net_per_s=_median_if_known(run.net_per_s for run in runs),
         peak_rss_mb=max((node.peak_rss_mb for node in nodes if node.peak_rss_mb), default=None),
         timers_ms=fmean(timers_ms) if timers_ms else None,
+        rounds=[_row(load, [run]) for run in runs] if len(runs) > 1 else [],
     )
 
 

@@ -34,7 +34,7 @@ from harness.bench.load.generator import Address, RawRequest, Workload
 from harness.bench.load.http1 import encode_http
 from harness.bench.load.results import MAIN_SYSTEM, Load, LoadRun, Row, summarize_systems
 from harness.bench.load.systems import System, baseline_system, temporary_system
-from harness.bench.load.targets import throughput_ratio
+from harness.bench.load.targets import net_throughput_ratio
 from harness.bench.load.tls import tls_context
 from harness.bench.load.workloads import PAGE, TEXT
 from harness.cluster.fault_interface import NodeFailed
@@ -267,7 +267,7 @@ class SystemResult(msgspec.Struct, frozen=True):
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """The results of one load on all systems. ``ratio`` is Telegraft's net throughput divided by etcd's."""
+    """The results of one load on all systems. ``ratio`` is Telegraft's median throughput divided by etcd's."""
 
     workload: str
     clients: int
@@ -276,8 +276,9 @@ class Comparison(msgspec.Struct, frozen=True):
     ratio: float | None  # None after errors or a leader change
     pysyncobj: SystemResult | None  # if it is installed and supports the workload
     doubt: str
-    bound: float | None = None  # the target for ``ratio``, if the load has one
+    bound: float | None = None  # the target for both ratios, if the load has one
     system: str = MAIN_SYSTEM  # the installation of Telegraft that ``ours`` is about
+    net_ratio: float | None = None  # of net throughput; the median of the rounds
 
 
 @contextmanager
@@ -306,14 +307,15 @@ def compare(runs: Sequence[tuple[str, LoadRun]]) -> list[Comparison]:
     comparisons = []
     for system, rows in systems.items():
         for ours, theirs in zip(rows, etcd, strict=True):
-            figure = throughput_ratio(ours, theirs, "etcd")
+            figure = net_throughput_ratio(ours, theirs, "etcd")
             has_failed = math.isnan(figure.value)
             comparison = Comparison(
                 workload=ours.workload,
                 clients=ours.clients,
                 ours=_result(ours),
                 etcd=_result(theirs),
-                ratio=None if has_failed else round(figure.value, 2),
+                ratio=None if has_failed else round(ours.per_s / theirs.per_s, 2),
+                net_ratio=None if has_failed else round(figure.value, 2),
                 pysyncobj=pysyncobj.get(ours.load),
                 doubt=figure.detail if has_failed else ours.doubt or theirs.doubt,
                 bound=figure.target,

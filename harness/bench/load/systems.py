@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
@@ -13,7 +14,7 @@ from typing import NamedTuple
 import trio
 from msgspec.structs import replace
 
-from harness.bench.framework import BenchmarkError
+from harness.bench.framework import BenchmarkError, run
 from harness.bench.load.accounts import ACCOUNTS, CALL_TIMEOUT_S, CONCURRENCY, Sessions, Setup, run_concurrently
 from harness.bench.load.cluster import (
     Counters,
@@ -97,7 +98,17 @@ def temporary_system(name: str, deployment: Deployment, loads: Sequence[Load]) -
 def baseline_system(program: Path, deployment: Deployment, loads: Sequence[Load]) -> AbstractContextManager[System]:
     """Do the same with the ``telegraft`` command of another installation."""
     deployment = deployment._replace(program=[str(program.absolute())])
-    return temporary_system(f"{BASELINE} {version_of(program)}", deployment, loads)
+    return temporary_system(baseline_name(program), deployment, loads)
+
+
+def baseline_name(program: Path) -> str:
+    """Name an installation by its version, and by its Python if that is another build. Raises ``BenchmarkError``."""
+    name = f"{BASELINE} {version_of(program)}"
+    interpreter = program.resolve().with_name("python3")
+    if not interpreter.exists():
+        return name
+    build = run(str(interpreter), [str(interpreter), "-c", "import sys; print(sys.version)"]).stdout.split()
+    return name if build == sys.version.split() else f"{name} on Python {build[0]}"
 
 
 class _ChatData:
@@ -150,7 +161,7 @@ class Usage(NamedTuple):
     """What a system used in one turn."""
 
     elapsed_s: float
-    leftover_s: float | None  # CPU time after the last response
+    leftover_s: list[float]  # each node's CPU time after the last response; empty if unknown
     nodes: list[tuple[int, bool, Counters, Counters]]  # the id, whether it leads, and its counters before and after
 
 
@@ -161,7 +172,8 @@ class Meter:
         """Wait until the system is idle. Raises ``BenchmarkError``."""
         self._system = system
         self._endpoints = endpoints
-        self._settle()
+        self._first_flush_s = self._flush()
+        self._wait_until_idle()
         self._before = self._fetch_counters()
         self.start()
 
@@ -174,28 +186,42 @@ class Meter:
         """Wait until the system is idle again, and return what it has used. Raises ``BenchmarkError``."""
         elapsed_s = perf_counter() - self._began_s
         ended_cpu_s = self._system.cpu_times_s()
-        idle_cpu_s = self._settle()
+        self._flush()
+        idle_cpu_s = self._wait_until_idle()
+        last_flush_s = self._flush()
         before = self._before
         after = self._fetch_counters()
 
-        leftover_s = None
-        if idle_cpu_s and None not in idle_cpu_s:
-            leftover_s = total_s(idle_cpu_s) - total_s(ended_cpu_s)
-            for number, node in enumerate(self._system.nodes):
-                before[number] = replace(before[number], cpu_s=self._began_cpu_s[number])
-                after[number] = replace(after[number], cpu_s=idle_cpu_s[number], peak_rss_mb=peak_rss_mb(node))
+        leftover_s = []
+        for number, spent_s in enumerate(_increases(ended_cpu_s, idle_cpu_s)):
+            # What a flush costs an idle node is not the load's work. Other work may have inflated one of the samples.
+            overhead_s = min(self._first_flush_s[number], last_flush_s[number], spent_s)
+            leftover_s.append(spent_s - overhead_s)
+            cpu_s = total_s([ended_cpu_s[number], leftover_s[number]])
+            before[number] = replace(before[number], cpu_s=self._began_cpu_s[number])
+            after[number] = replace(after[number], cpu_s=cpu_s, peak_rss_mb=peak_rss_mb(self._system.nodes[number]))
 
         ids = self._endpoints.ids
         leads = [number == self._endpoints.leader for number in range(len(ids))]
         return Usage(elapsed_s, leftover_s, list(zip(ids, leads, before, after, strict=True)))
 
-    def _settle(self) -> Sequence[float | None]:
-        """Have the nodes finish their background work, and return their CPU times."""
+    def _flush(self) -> list[float]:
+        """Have the nodes do the work that they have postponed, and return the CPU time that each used meanwhile."""
         if not self._system.nodes:
             return []
+        before = self._system.cpu_times_s()
         self._system.flush()
-        return wait_until_idle(self._system.cpu_times_s, IDLE_S)
+        return _increases(before, self._system.cpu_times_s()) or [0.0] * len(before)
+
+    def _wait_until_idle(self) -> Sequence[float | None]:
+        return wait_until_idle(self._system.cpu_times_s, IDLE_S) if self._system.nodes else []
 
     def _fetch_counters(self) -> list[Counters]:
         use_tls = self._endpoints.tls is not None
         return [fetch_counters(address, use_tls=use_tls) for address in self._endpoints.addresses]
+
+
+def _increases(before: Sequence[float | None], after: Sequence[float | None]) -> list[float]:
+    """Return the increase of each node's CPU time, or nothing if one is unknown."""
+    known = [last - first for first, last in zip(before, after, strict=True) if first is not None and last is not None]
+    return known if len(known) == len(before) else []

@@ -1,6 +1,7 @@
-"""Compares the medians of loads that were interleaved, and states the targets of those comparisons.
+"""Compares loads that were interleaved, and states the targets of those comparisons.
 
-A comparison has no value, and misses its target, if either side had errors or changed its leader.
+A comparison is the median of the ratios within each round, so that a change of the machine's speed between rounds
+cancels out. It has no value, and misses its target, if either side had errors or changed its leader.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import attrgetter
+from statistics import median
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -47,23 +49,43 @@ class Measure(NamedTuple):
     of: Callable[[Row], float | None]
 
 
-THROUGHPUT = Measure("net throughput", "per second", "at least", attrgetter("net_per_s"))
+THROUGHPUT = Measure("throughput", "per second", "at least", attrgetter("per_s"))
+NET_THROUGHPUT = Measure("net throughput", "per second", "at least", attrgetter("net_per_s"))
 LEADER_CPU = Measure("leader's CPU time", "µs", "at most", attrgetter("leader_cpu_us"))
-CLUSTER_CPU = Measure("CPU time of all nodes", "µs", "at most", attrgetter("cluster_cpu_us"))
+CLUSTER_CPU = Measure("all nodes' CPU time", "µs", "at most", attrgetter("cluster_cpu_us"))
 
 
 def ratio(measure: Measure, ours: Row, theirs: Row, their_name: str, target: float | None) -> Figure:
     """Return a quantity of one load divided by that of another."""
-    dividend = measure.of(ours)
-    divisor = measure.of(theirs)
-    value = dividend / divisor if dividend is not None and divisor else math.nan
+    rounds = zip(ours.rounds or [ours], theirs.rounds or [theirs], strict=True)
+    ratios = [_quotient(measure, *pair) for pair in rounds]
+    value = math.nan if any(map(math.isnan, ratios)) else median(ratios)
+
     name = f"{load_label(ours)}: {measure.name} against {their_name}"
-    detail = f"{format_number(dividend)} against {format_number(divisor)} {measure.unit}"
+    detail = f"{format_number(measure.of(ours))} against {format_number(measure.of(theirs))} {measure.unit}"
+    if len(ratios) > 1:
+        spread = f"{format_number(min(ratios))} to {format_number(max(ratios))}"
+        detail = f"rounds: {spread}; medians: {detail} ({format_number(_quotient(measure, ours, theirs))})"
     return _unless_failed(Figure(name, value, "", measure.sense, target, detail), ours, theirs)
 
 
-def throughput_ratio(ours: Row, theirs: Row, their_name: str) -> Figure:
-    return ratio(THROUGHPUT, ours, theirs, their_name, THROUGHPUT_TARGETS.get((their_name, ours.load)))
+def _quotient(measure: Measure, ours: Row, theirs: Row) -> float:
+    dividend = measure.of(ours)
+    divisor = measure.of(theirs)
+    return dividend / divisor if dividend is not None and divisor else math.nan
+
+
+def net_throughput_ratio(ours: Row, theirs: Row, their_name: str) -> Figure:
+    """Return the ratio that a target applies to: unlike plain throughput, it gains nothing from postponed work."""
+    return ratio(NET_THROUGHPUT, ours, theirs, their_name, THROUGHPUT_TARGETS.get((their_name, ours.load)))
+
+
+def _system_ratios(ours: Row, theirs: Row, their_name: str) -> Iterator[Figure]:
+    yield ratio(THROUGHPUT, ours, theirs, their_name, None)
+    yield net_throughput_ratio(ours, theirs, their_name)
+    if their_name == "etcd":
+        # gRPC costs the generator more than HTTP/1.1, which lowers etcd's throughput on shared cores, but not this.
+        yield ratio(CLUSTER_CPU, ours, theirs, their_name, None)
 
 
 def figures(systems: Mapping[str, Sequence[Row]]) -> list[Figure]:
@@ -73,8 +95,8 @@ def figures(systems: Mapping[str, Sequence[Row]]) -> list[Figure]:
     found = [figure for row in ours for figure in _figures_of(row, rows)]
     for (system, load), row in rows.items():
         if system.startswith(BASELINE) and ("etcd", load) in rows:
-            figure = throughput_ratio(row, rows["etcd", load], "etcd")
-            found.append(replace(figure, name=f"{system}, {figure.name}"))
+            ratios = _system_ratios(row, rows["etcd", load], "etcd")
+            found += [replace(figure, name=f"{system}, {figure.name}") for figure in ratios]
     if peak_mb := max((row.peak_rss_mb or 0 for row in ours), default=0):
         found.append(Figure("peak RSS", peak_mb, "MB", "below", MAX_RSS_MB))
     return found
@@ -98,7 +120,7 @@ def _figures_of(row: Row, rows: Mapping[tuple[str, Load], Row]) -> Iterator[Figu
             for measure in (LEADER_CPU, CLUSTER_CPU):
                 yield ratio(measure, row, other, "a cluster without TLS", TLS_TARGETS.get(load))
         elif load == row.load and system != MAIN_SYSTEM:
-            yield throughput_ratio(row, other, system)
+            yield from _system_ratios(row, other, system)
 
 
 def _unless_failed(figure: Figure, *rows: Row) -> Figure:

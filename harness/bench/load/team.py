@@ -155,6 +155,7 @@ class Team(BrowserWorkload):
     async def before_run(self, setup: Setup, clients: int, seconds: float) -> None:
         # With fewer clients than people, each acts for several, so that the mix stays the same.
         self._actors = [cycle(self._people[client % PEOPLE :: clients]) for client in range(clients)]
+        self.changes_nodes = clients < PEOPLE
 
     def new_streams(self) -> list[tuple[int, EventStreamCodec]]:
         streams = []

@@ -288,6 +288,8 @@ class ManyChats(ChatWorkload):
 class RandomReadsAndSends(ChatWorkload):
     """Each client is a user in several chats, and alternates reads and sends in a random chat at a random node."""
 
+    changes_nodes = True
+
     def __init__(self, endpoints: Endpoints, run: str) -> None:
         super().__init__(endpoints, run)
         self._random = Random(run)

@@ -1,6 +1,7 @@
 """The load generator: request pacing, error counts and latency accuracy."""
 
 import random
+import socket
 import threading
 from collections import Counter
 from itertools import pairwise
@@ -181,3 +182,20 @@ def test_a_large_request_is_sent_in_pieces():
         stats = until(lambda stats: stats.times.count, Generator([address], SendLarge(), 1))
     assert stats.errors == {}
     assert bodies[0]
+
+
+@pytest.mark.parametrize(("rate", "nodes"), [(0, 1), (0, 2), (1000, 1)])
+def test_tls_handshakes_end_before_the_run_starts(rate, nodes, monkeypatch):
+    events = []
+
+    def connect(address, tls):
+        events.append("handshake")
+        return socket.create_connection(address)
+
+    monkeypatch.setattr(generator, "connect", connect)
+    workload = FixedWorkload(nodes)
+    workload.changes_nodes = nodes > 1
+    with served(lambda request: answer()) as address:
+        load = Generator([address] * nodes, workload, 2, rate=rate, tls=object())
+        load.run(0.02, on_start=lambda: events.append("start"))
+    assert events == ["handshake"] * 2 * nodes + ["start"]

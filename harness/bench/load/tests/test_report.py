@@ -48,6 +48,7 @@ def test_the_page_is_complete_and_escaped_and_runs_nothing():
     page = render(results.make_report(["http://x/<i>"], RUNS, HistoryCheck("valid", "explained")))
     assert "<b>&timeout" not in page
     assert "1 &lt;b&gt;&amp;timeout" in page
+    assert ">per second</th>" in page
     assert "<i>" not in page
     assert "<script" not in page
     assert re.findall(r"(?:src|href)=|url\((?!#)", page) == []

@@ -130,5 +130,6 @@ def test_browser_workloads_succeed_on_a_real_node_with_tls(tmp_path, monkeypatch
     for run in report["runs"]:
         assert run["errors"] == {}
         assert (run["deliveries"] > 0) == run["step"]["workload"].startswith("team")
-        assert min(run["generator_cpu_us"], run["leftover_ms"], run["nodes"][0]["cpu_us"]) > 0
+        assert min(run["generator_cpu_us"], run["nodes"][0]["cpu_us"]) > 0
+        assert run["leftover_ms"] >= 0
     assert [figure["bound"] for figure in report["figures"]] == [1.3, 1.3, 1.3, 1.3, 300]
