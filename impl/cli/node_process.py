@@ -15,7 +15,8 @@ import shlex
 import signal
 import sqlite3
 import sys
-from functools import partial
+from collections.abc import Callable
+from functools import cache, partial
 from pathlib import Path
 
 import structlog
@@ -23,7 +24,6 @@ import trio
 
 from impl.api.app import create_app
 from impl.api.auth.sessions import Authenticator
-from impl.api.metrics import metrics_of
 from impl.api.quotas import Quotas
 from impl.chat.node.node import ChatNode
 from impl.chat.store.database import StateUnusable
@@ -175,13 +175,25 @@ def make_application(
     """Create a node's HTTP application, including metrics."""
     static_files.assets()  # reads the files, which a request should not wait for
     environment = environment or Environment()
+    proc_dir = environment.proc_dir
+
+    @cache
+    def metrics_renderer() -> Callable[[], bytes]:
+        from impl.api.metrics import metrics_of  # takes 30 ms, so it waits for the first scrape
+
+        return metrics_of(node.statistics, network.statistics, node.status, counters.statistics, proc_dir)
+
+    def render_metrics() -> bytes:
+        render = metrics_renderer()
+        return render()
+
     return create_app(
         node,
         authenticator=authenticator,
         quotas=quotas,
         cluster=node,
         request_timeout_s=environment.limits.request_timeout_s,
-        metrics=metrics_of(node.statistics, network.statistics, node.status, counters.statistics, environment.proc_dir),
+        metrics=render_metrics,
         allowed_origins=node.config.allowed_origins,
         proxies=node.config.proxies,
         environment=environment,

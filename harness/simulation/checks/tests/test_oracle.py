@@ -233,7 +233,7 @@ def test_a_query_is_shown_with_the_write_that_ended_its_access(tmp_path):
         "PUT /v1/administrators/ID as ID -> 200",
         "GET /v1/cluster -> 200",
         "node 1 answers with success, but the specification requires the error session-needed: "
-        "it misses SetAdministrator (entry 13), committed before the request",
+        "it misses SetAdministrator (entry 14), committed before the request",
     ]
 
 

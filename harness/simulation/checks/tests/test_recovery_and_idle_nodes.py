@@ -8,6 +8,7 @@ from impl.node.applier import Applier
 from impl.node.futures import Future
 from impl.node.group_commit import LogWriter
 from impl.node.snapshots import Snapshotter
+from impl.node.writes import Writes
 from impl.storage.recovery import Recovery
 from impl.storage.segments import Segments
 from impl.storage.snapshots import SnapshotStore
@@ -70,6 +71,16 @@ def test_a_wrong_figure_of_an_idle_node_is_found(replacement, figure):
 
 def test_a_future_that_is_never_closed_is_found():
     failure = outcome_with(skipped(Future, "close")).failure
+    assert failure.property == "leak"
+    assert "node 1 still holds waiting reads" in failure.detail
+
+
+def test_a_record_of_an_applied_entry_that_is_never_released_is_found():
+    def keeping_record(original, self, entries, replies):
+        original(self, entries, replies)
+        self._extra_writes[entries[-1].index] = 0
+
+    failure = outcome_with(wrap(Writes, "applied", keeping_record)).failure
     assert failure.property == "leak"
     assert "node 1 still holds waiting writes" in failure.detail
 
