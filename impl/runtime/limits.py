@@ -200,11 +200,11 @@ class Limits:
     """Items of a complete list that are encoded per step: about 2 ms."""
     backup_piece_bytes: int = 256 * 1024
     """The part of a snapshot that a download reads and sends at a time."""
-    max_cost_in_flight: int = 100
+    max_cost_in_flight: int = 128
     """The weight of a client's writes, or reads, in progress at which its next ones wait: 5 to 10 ms of work."""
     max_entry_cost: int = 100
-    """The cost of the messages that share a log entry. It equals ``max_cost_in_flight``, so a client has one full
-    entry on its way at a time. Two would keep all nodes busy, and nearly double the latency of other clients."""
+    """The cost of the messages that share a log entry. It is below ``max_cost_in_flight``, so that a client can have
+    two entries on their way."""
     read_cost_per_s: int = 8000
     """A client's rate limit for reads: thousands of small pages, or 8 MB, per second."""
     token_cache_ttl_s: float = 15 * 60.0

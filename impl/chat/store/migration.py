@@ -7,6 +7,7 @@ additions under a release that does not know them, or they are rebuilt afterward
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -175,10 +176,10 @@ FORMAT_6_SCHEMA: Final[dict[str, tuple[str, ...]]] = {
     "tenures": ("CREATE TABLE tenures (issuer INTEGER PRIMARY KEY, tenure INTEGER NOT NULL) STRICT",),
 }
 
-ADDITIONS: Final = {3: FORMAT_3_SCHEMA, 5: FORMAT_5_SCHEMA, 6: FORMAT_6_SCHEMA}
+ADDITIONS: Final[dict[int, Mapping[str, Sequence[str]]]] = {3: FORMAT_3_SCHEMA, 5: FORMAT_5_SCHEMA, 6: FORMAT_6_SCHEMA}
 """The additions of each format."""
 
-REPLACEMENTS: Final = {
+REPLACEMENTS: Final[dict[int, Mapping[str, Sequence[str]]]] = {
     8: {"reaction_taken_back": ("DROP TRIGGER reaction_added", "DROP TRIGGER reaction_erased", *reactions.TRIGGERS)},
 }
 """Like ``ADDITIONS``, but only for files in which an earlier release has made an addition in its older form."""

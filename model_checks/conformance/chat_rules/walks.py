@@ -112,7 +112,7 @@ class _Walk:
     def _batch(self) -> None:
         """Put messages and markers of any users and chats into one entry, at times with another write."""
         values = self._values()
-        writes = []
+        writes: list[Command] = []
         for _ in range(self._random.randint(1, 5)):
             if self._chance(0.4):
                 values = self._values()
