@@ -6,16 +6,14 @@ import re
 
 import pytest
 
-from impl.chat.out_of_process import proxy
-from impl.chat.out_of_process.tests.in_thread import InThread
 from impl.node.service import NotDone
+from impl.node.tests.scripted_cluster import OPTIONS
 
 
 @pytest.fixture(params=["in the node", "apart"])
 def everywhere(request, monkeypatch):
     """The same test with the state machine in the node, and as if it were in another process."""
-    monkeypatch.setenv("TELEGRAFT_CHAT_PROCESS", "none" if request.param == "in the node" else "child")
-    monkeypatch.setattr(proxy, "Process", InThread)
+    monkeypatch.setitem(OPTIONS, "chat_process", "none" if request.param == "in the node" else "separate")
 
 
 @pytest.fixture(autouse=True)
