@@ -165,11 +165,14 @@ async def _best_latency_s(process: NodeProcess) -> float:
 
 
 def _ended_with_session(record: dict[str, Any], revoked_transactions: Collection[str]) -> bool:
-    """Return whether an operation in the history has an unknown outcome because its session ended.
+    """Return whether an operation in the history failed, or has an unknown outcome, because its session ended.
 
-    When a session ends, the node closes its WebSocket and rejects retries, so the client cannot learn the outcome.
+    When a session ends, the node closes its WebSocket and rejects retries, so the client cannot learn the outcome. A
+    batch that arrives later is rejected, and the workload does not repeat it in the next session.
     """
-    return record["type"] == "info" and record["value"].get("request", {}).get("txn_id") in revoked_transactions
+    value = record["value"]
+    fits_an_end = record["type"] == "info" or value["error"] == "session-ended"
+    return fits_an_end and value.get("request", {}).get("txn_id") in revoked_transactions
 
 
 class CalmChecks:

@@ -152,7 +152,7 @@ async def test_every_node_reports_who_leads_and_where_also_after_a_change(tmp_pa
         async def told():
             """By all nodes, as their status has it too."""
             await cluster.settled()
-            found = {node.leadership()[1:] for node in cluster.nodes.values()}
+            found = {node.leadership()[1:4] for node in cluster.nodes.values()}
             assert found == {(s.term, s.leader_id, s.leader_url) for s in (n.status() for n in cluster.nodes.values())}
             return found
 
@@ -163,6 +163,8 @@ async def test_every_node_reports_who_leads_and_where_also_after_a_change(tmp_pa
         view = await chat.leader.cluster(timeout_s=3)
         await chat.leader.reconfigure(view.configuration_index, view.configuration_term, moved, (1, 2, 3), timeout_s=3)
         assert await told() == {(term, chat.leader_id, f"http://moved-{chat.leader_id}")}
+        for node in cluster.nodes.values():
+            assert set(node.leadership().urls) == {node.config.url, *(member.url for member in moved)}
         successor = chat.followers[0]
         await chat.leader.transfer(successor, timeout_s=3)
         await cluster.leader(among={successor})

@@ -163,9 +163,10 @@ def test_a_calm_run_fails_if_a_client_operation_does(outcome, tmp_path):
     assert journal.failure.property == "calm-request-failed"
 
 
-def test_calm_run_allows_an_unknown_outcome_only_if_its_session_has_ended(tmp_path):
-    value = {"error": "unknown", "detail": "closed", "request": {"txn_id": "a"}}
-    history = json.dumps({"type": "info", "f": "send", "value": value}).encode()
+@pytest.mark.parametrize(("outcome", "error"), [("info", "unknown"), ("fail", "session-ended")])
+def test_calm_run_allows_an_unanswered_or_rejected_send_only_if_its_session_has_ended(tmp_path, outcome, error):
+    value = {"error": error, "detail": "closed", "request": {"txn_id": "a"}}
+    history = json.dumps({"type": outcome, "f": "send", "value": value}).encode()
     clock = VirtualClock()
     journal = Journal(clock)
     checks = CalmChecks(SimulatedCluster(clock, tmp_path, 1), journal)
