@@ -39,5 +39,5 @@ def test_scrubbed_database_is_locked_after_its_node_reconnects_during_a_large_qu
         is_reopened.set()
 
     with closing(process.machine):
-        other = subprocess.run([sys.executable, "-Sc", READ_USERS, path], capture_output=True, check=False)
+        other = subprocess.run([sys.executable, "-I", "-Sc", READ_USERS, path], capture_output=True, check=False)
     assert b"database is locked" in other.stderr

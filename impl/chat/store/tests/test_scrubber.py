@@ -204,7 +204,7 @@ def test_database_stays_locked_after_a_pass(tmp_path):
     with closing(chat.machine):
         chat.scrub()
         program = "import sqlite3, sys; sqlite3.connect(sys.argv[1], timeout=0).execute('SELECT * FROM users')"
-        other = subprocess.run([sys.executable, "-Sc", program, chat.path], capture_output=True, check=False)
+        other = subprocess.run([sys.executable, "-I", "-Sc", program, chat.path], capture_output=True, check=False)
     assert b"database is locked" in other.stderr
 
 
