@@ -49,6 +49,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "step_units": (1, 4),
     "max_cached_members": (1, 5),
     "max_cached_page_characters": (1, 5000),
+    "max_cached_positions": (1, 4),
     "max_cached_sessions": (1, 2),
     "max_buffered_responses": (1, 3),
     "max_buffered_bytes": (1, 300),

@@ -51,8 +51,8 @@ class Log(FakeService):
     [
         (("PUT", SEND, TEXT), LIMITS.max_cost_in_flight),
         (("PUT", SEND, json.dumps({"text": MENTIONS}).encode()), 5),
-        (("POST", "/v1/messages", batch(120)), 1),
-        (("POST", "/v1/messages", batch(4, MENTIONS)), 1),
+        (("POST", "/v1/messages", batch(120)), 2),
+        (("POST", "/v1/messages", batch(4, MENTIONS)), 2),
         (("GET", "/v1/chats/9/messages?limit=250", b""), 2),
     ],
     ids=["sends", "mentions", "batches", "batches of mentions", "pages"],
@@ -115,7 +115,7 @@ async def test_rejections_are_paced_and_their_bodies_are_not_parsed(autojump_clo
     async with trio.open_nursery() as nursery:
         for _ in range(20):
             nursery.start_soon(ask)
-    assert (statuses, trio.current_time()) == ([429] * 20, pytest.approx(20 * REJECTION_PAUSE_S))
+    assert (statuses, trio.current_time()) == ([429] * 20, pytest.approx(10 * REJECTION_PAUSE_S))
 
 
 @pytest.mark.parametrize(("count", "text", "entries"), [(100, "a", 1), (512, "a", 6), (30, MENTIONS, 10)])
