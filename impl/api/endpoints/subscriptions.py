@@ -105,6 +105,7 @@ class SubscriptionEndpoints(EndpointGroup):
             events = await _read(subscriber, subscriber.read())
             with trio.move_on_after(wait_s):
                 while not events and await _wait_for_news(subscriber, disconnect):
+                    await trio.lowlevel.checkpoint_if_cancelled()  # before the caller is charged for another query
                     events = await _read(subscriber, subscriber.read())
 
             assert not isinstance(events, Gap)

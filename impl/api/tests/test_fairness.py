@@ -229,6 +229,18 @@ async def test_waiting_long_polls_hold_no_turn_and_end_when_their_clients_close(
         assert (await PlainClient(streams[0]).answer()).json["items"] == []
 
 
+async def test_a_poll_without_a_wait_is_not_charged_for_a_query_that_it_has_no_time_for(autojump_clock, monkeypatch):
+    quotas = Quotas(RATE)
+    charges = []
+    monkeypatch.setattr(quotas.reads.rate, "take", lambda client, units, **_: charges.append(units) or 0.0)
+    async with subscription_server(LIMITS, quotas) as (service, connect):
+        monkeypatch.setattr(service.subscriptions, "follow", lambda *_: None)  # as if a write had overtaken the query
+        client = PlainClient(connect())
+        await client.stream.send_all(request_bytes("GET", "/v1/sync", Telegraft_User=str(service.bob)))
+        assert (await client.answer()).json["items"] == []
+    assert sum(charges) == 2 * READ.units  # the request, and its one query
+
+
 async def test_a_request_that_is_pipelined_behind_a_long_poll_does_not_end_it(autojump_clock):
     async with subscription_server() as (service, connect):
         client = PlainClient(connect())
