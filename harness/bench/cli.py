@@ -187,7 +187,7 @@ def load_command(
     stream must deliver it. `team` and the `browser` workloads imply --tls; add `send` to compare the latter with it.
 
     With --baseline or --tls-cost, the clusters take turns, and each is suspended during those of the others. A ratio
-    is the median of those within each round. Targets apply to net throughput, which also counts the time for the work
+    divides the medians of their rounds. Targets apply to net throughput, which also counts the time for the work
     that is left after a turn. Errors void a comparison.
 
     In `noisy-neighbor`, one user makes 50 requests per second, first alone and then beside a user in 3,000 chats. On

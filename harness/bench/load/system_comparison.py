@@ -278,7 +278,7 @@ class Comparison(msgspec.Struct, frozen=True):
     doubt: str
     bound: float | None = None  # the target for both ratios, if the load has one
     system: str = MAIN_SYSTEM  # the installation of Telegraft that ``ours`` is about
-    net_ratio: float | None = None  # of net throughput; the median of the rounds
+    net_ratio: float | None = None  # of net throughput
 
 
 @contextmanager

@@ -1,7 +1,7 @@
 """Compares loads that were interleaved, and states the targets of those comparisons.
 
-A comparison is the median of the ratios within each round, so that a change of the machine's speed between rounds
-cancels out. It has no value, and misses its target, if either side had errors or changed its leader.
+A comparison is a ratio of medians, and shows the range of the ratios within each round. It has no value, and misses its
+target, if either side had errors or changed its leader.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import attrgetter
-from statistics import median
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -59,13 +58,13 @@ def ratio(measure: Measure, ours: Row, theirs: Row, their_name: str, target: flo
     """Return a quantity of one load divided by that of another."""
     rounds = zip(ours.rounds or [ours], theirs.rounds or [theirs], strict=True)
     ratios = [_quotient(measure, *pair) for pair in rounds]
-    value = math.nan if any(map(math.isnan, ratios)) else median(ratios)
+    value = math.nan if any(map(math.isnan, ratios)) else _quotient(measure, ours, theirs)
 
     name = f"{load_label(ours)}: {measure.name} against {their_name}"
     detail = f"{format_number(measure.of(ours))} against {format_number(measure.of(theirs))} {measure.unit}"
     if len(ratios) > 1:
         spread = f"{format_number(min(ratios))} to {format_number(max(ratios))}"
-        detail = f"rounds: {spread}; medians: {detail} ({format_number(_quotient(measure, ours, theirs))})"
+        detail = f"rounds: {spread}; medians: {detail}"
     return _unless_failed(Figure(name, value, "", measure.sense, target, detail), ours, theirs)
 
 

@@ -115,7 +115,7 @@ def test_medians_of_all_rounds_are_compared():
     assert send["ours"]["per_s"] == 50
     assert send["etcd"]["per_s"] == 25
     assert send["ratio"] == 2.0
-    assert send["net_ratio"] == 2.4
+    assert send["net_ratio"] == 2.0
     assert send["ours"]["p50_ms"] == pytest.approx(2, rel=0.01)
     assert send["etcd"]["p99_ms"] == pytest.approx(4, rel=0.01)
     assert send["pysyncobj"]["per_s"] == 5

@@ -142,12 +142,12 @@ def test_plain_throughput_ratio_is_reported_beside_the_net_one():
     assert (comparison.ratio, comparison.net_ratio) == (2.0, 1.0)
 
 
-def test_slowdown_between_two_turns_does_not_decide_a_verdict():
+def test_comparison_divides_medians_and_shows_the_range_of_its_rounds():
     ours = summarize_loads([run("send", 64, count) for count in (20, 20, 10)])
     etcd = summarize_loads([run("send", 64, count) for count in (20, 10, 10)])
     figure = targets.net_throughput_ratio(*ours, *etcd, "etcd")
-    assert (figure.value, figure.met) == (1.0, False)
-    assert figure.detail == "rounds: 1.00 to 2.00; medians: 20.0 against 10.0 per second (2.00)"
+    assert (figure.value, figure.met) == (2.0, True)
+    assert figure.detail == "rounds: 1.00 to 2.00; medians: 20.0 against 10.0 per second"
 
 
 def test_tables_of_three_systems_fit_into_120_columns(capsys):
