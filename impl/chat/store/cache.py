@@ -128,7 +128,7 @@ class TableCache:
         self._paged: dict[int, dict[int, Message]] = {}  # the messages of those pages, by chat and seq
         self.timelines = TimelineCache()
         self.users: dict[int, User] = {}
-        self._pages_characters = 0  # of the last four
+        self._pages_characters = 0  # of the cached pages, timeline items and users
 
         # Loaded for the current batch.
         self.unused_scopes: set[bytes] = set()  # known to have no response, not even an expired one

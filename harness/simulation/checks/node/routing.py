@@ -198,7 +198,7 @@ class ForwardingCheck:
 class Served:
     """What the leader does for one forwarded request."""
 
-    outcomes: list[object] = field(default_factory=list)  # reported by whoever observes its kind
+    outcomes: list[object] = field(default_factory=list)  # from the check of its request kind
     replies: list[ForwardReply] = field(default_factory=list)
 
 
