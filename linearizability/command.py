@@ -16,7 +16,7 @@ import shlex
 import sys
 import time
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -25,21 +25,17 @@ from typing import Any, NamedTuple
 from linearizability import formats, models
 from linearizability.checker import check
 from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
-from linearizability.explanation import format_state
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed
-from linearizability.models.register import Register
 from linearizability.models.reply_modes import MEANINGS
 from linearizability.online.follow import StopReason, follow
 from linearizability.output import OutputLost, writing_to
-from linearizability.report import contradiction_text, write_report
-from linearizability.report.cycle import cycle_lines
-from linearizability.report.formatting import NS_PER_S, clock_of
-from linearizability.report.headline import allowed_sentence, counts_sentence, split_reason
+from linearizability.report import write_report
+from linearizability.summary import json_summary, text_summary
 from linearizability.transactions.levels import KNOWN_LEVELS
 from linearizability.transactions.list_append import ListAppend
-from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict, describe_check, reason_lines
+from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict
 
 DEADLINE_S = 60.0
 """The default deadline: enough for any history that can be decided in practice."""
@@ -48,14 +44,6 @@ OPERATION_ERROR = re.compile(r"operation (-?\d+)\b")
 """Matches the start of a model's error message about one operation."""
 
 STANDARD_INPUT = Path("/dev/stdin")
-
-
-STOP_MESSAGES = {
-    StopReason.VIOLATION: "followed up to the first violation",
-    StopReason.MARK: "followed up to the end-of-run mark",
-    StopReason.INTERRUPT: "followed until interrupted",
-}
-
 
 DESCRIPTION = (
     "Check a recorded history for linearizability, an isolation level or eventual consistency.\n\n"
@@ -151,7 +139,7 @@ def _guarded(arguments: Arguments, work: Callable[[], _Outcome]) -> _Outcome:
         traceback.clear_frames(error.__traceback__)  # free memory, in case running out of it was the cause
         why = f"the checker crashed, no verdict: {type(error).__name__}: {error}"
     gc.collect()  # the traceback has kept the history alive until here
-    _print_json(arguments, verdict=str(Verdict.UNKNOWN), history=str(arguments.history), reason=why)
+    _print_json(arguments, verdict=str(Verdict.UNKNOWN), complete=False, history=str(arguments.history), reason=why)
     _print_stderr(why)
     return _Outcome(ExitCode.UNKNOWN, why)
 
@@ -209,8 +197,8 @@ def _run(arguments: Arguments) -> _Outcome:
             result = model.check_recording(recorded, result, arguments.deadline_s)
         if before := initial_operations(model, initial, recorded.operations):  # a contradiction may name them
             recorded = replace(recorded, operations=(*before, *recorded.operations))
-        reported = _json_report(model, recorded, result, arguments, end)
-        text = _text_report(model, recorded, result, arguments.explain, end)
+        reported = json_summary(model, recorded, result, end, partition=arguments.partition, explain=arguments.explain)
+        text = text_summary(model, recorded, result, end, explain=arguments.explain)
     except HistoryError as error:
         return _report_error(_add_line_number(error, model, arguments), arguments)
     except OSError as error:
@@ -222,8 +210,8 @@ def _run(arguments: Arguments) -> _Outcome:
         reason = f"the model {name_of(model)!r} failed on this history: {exception}"
         recorded = recorded or History(str(file), ())
         result = Result(Verdict.UNKNOWN, name_of(model), len(recorded.operations), 0.0, reason=reason, progress=reason)
-        reported = _json_report(model, recorded, result, arguments, end)
-        text = _text_report(model, recorded, result, False, end)
+        reported = json_summary(model, recorded, result, end, partition=arguments.partition, explain=arguments.explain)
+        text = text_summary(model, recorded, result, end, explain=False)
 
     write_error = _write_report(model, recorded, result, arguments)
     write_error = _print_result(result, reported, text, as_json=arguments.as_json) or write_error
@@ -275,63 +263,6 @@ def _write_report(model: Model[Any], recorded: History, result: Result, argument
     return ""
 
 
-def _json_report(
-    model: Model[Any], recorded: History, result: Result, arguments: Arguments, end: StopReason | None
-) -> dict[str, Any]:
-    """Return the object that ``--json`` prints. ``core`` holds the indices of the contradicting operations; ``seconds``
-    excludes the time to read the file."""
-    offending = result.offending
-    reported: dict[str, Any] = {
-        "verdict": str(result.verdict),
-        "model": result.model,
-        "history": recorded.source,
-        "format": recorded.format,
-        "partition": arguments.partition or None,
-        "operations": result.operations,
-        "partitions": len(result.partitions),
-        "where": _invalid_partition(model, result),
-        "seconds": round(result.seconds, 6),
-        "class": result.anomaly,
-        "clock_error_ns": result.clock_error,
-        "core": [op.index for op in result.core],
-        "core_is_minimal": result.core_is_minimal,
-        "offending": offending.index if offending is not None else None,
-        "reason": result.reason,
-        "progress": result.progress,
-    }
-
-    reported |= _guarantee_fields(model, result)
-
-    if result.evidence:
-        reported["evidence"] = [call.input for call in result.evidence]
-    if result.coverage:
-        reported["coverage"] = result.coverage
-    if result.warnings:
-        reported["warnings"] = list(result.warnings)
-    if end is not None:
-        reported["followed_to"] = str(end)
-
-    if arguments.explain:
-        reported["contradiction"] = [_format_operation(model, op) for op in result.core]
-        reported["explained_order"] = [op.index for op in result.explained_order]
-        reported["states"] = [format_state(model, state) for state in result.states]
-    return reported
-
-
-def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
-    """Return the JSON fields that only guarantees other than linearizability have."""
-    reported: dict[str, Any] = {}
-    if result.guarantee:
-        reported["guarantee"] = result.guarantee
-        reported["anomalies"] = dict(result.anomalies)
-        reported["allowed_anomalies"] = list(result.allowed_anomalies)
-    if isinstance(model, ListAppend):
-        reported["level"] = model.level.name
-        reported["weakest_violated"] = result.weakest_violated
-        reported["cycle"] = [edge._asdict() for edge in result.cycle]
-    return reported
-
-
 def _require_distinct_files(arguments: Arguments) -> None:
     """Raise ``CheckError`` if a report would overwrite the history or another report."""
     files = {"the history itself": arguments.history}
@@ -363,65 +294,6 @@ def _find_model(arguments: Arguments) -> Model[Any]:
             "Check the file without --follow; calls that are still open count as unknown"
         )
     return Keyed(model, arguments.partition) if arguments.partition else model
-
-
-def _invalid_partition(model: Model[Any], result: Result) -> str | None:
-    """Describe the partition that is invalid. Return None if none is, or if the history has a single partition."""
-    bad = [part.label for part in result.partitions if part.verdict is Verdict.INVALID]
-    return model.describe_partition(bad[0]) if bad and len(result.partitions) > 1 else None
-
-
-def _text_report(
-    model: Model[Any], recorded: History, result: Result, explain: bool, end: StopReason | None
-) -> list[str]:
-    reason, *more = reason_lines(result)
-    if result.cycle:  # the drawing has the other sentences
-        reason = split_reason(reason, None)[0]
-        more = ["", *cycle_lines(result.cycle), ""]
-    where = _invalid_partition(model, result)
-    is_named = where is None or where in reason
-    text = [
-        f"{result.verdict} ({describe_check(result)}, {result.seconds:.2f} s)",
-        reason if is_named else f"in {where}: {reason}",
-        *more,
-    ]
-
-    if result.anomalies:
-        text.append(counts_sentence(result.anomalies))
-    if result.allowed_anomalies:
-        text.append(allowed_sentence(result))
-    if result.verdict is Verdict.INVALID and (first := _likely_initial_value(model, recorded)):
-        text.append(f"if the register held {first} before the first call, add --initial {shlex.quote(first)}")
-    if result.clock_error is not None:
-        skew = clock_of(recorded).duration(result.clock_error)
-        text.append(f"a clock error of {skew} in each direction would explain the violation")
-    if end is not None:
-        text.append(STOP_MESSAGES[end])
-    text += [f"warning: {warning}" for warning in result.warnings]
-
-    if explain and result.core:
-        heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
-        text.append("the reply, and the calls that produced the state:" if result.core_is_of_state else f"{heading}:")
-        text += ["", *contradiction_text(model, recorded, result)]
-    return text
-
-
-def _likely_initial_value(model: Model[Any], recorded: History) -> str:
-    """Return, as JSON, a number or string that was read from a register before any write, or "" if there is none."""
-    if not isinstance(model, Register):
-        return ""
-    written_from = min((op.call for op in recorded.operations if op.input[0] != "read"), default=None)
-    early: Sequence[Operation] = recorded.operations
-    if written_from is not None:
-        early = [op for op in early if op.ret is not None and op.ret < written_from]
-    values = (op.output for op in early if isinstance(op.output, int | float | str))
-    return next(map(json.dumps, values), "")
-
-
-def _format_operation(model: Model[Any], op: Operation) -> str:
-    call_s = op.call / NS_PER_S
-    span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
-    return f"operation {op.index}, process {op.process}, {span}: {model.describe_operation(op)}"
 
 
 def _add_line_number(error: HistoryError, model: Model[Any], arguments: Arguments) -> HistoryError:

@@ -141,6 +141,11 @@ class Result:
     """From ``Model.check_recording``: counts of what was checked, by type of request."""
 
     @property
+    def is_complete(self) -> bool:
+        """Whether the check decided the history. A check that could have missed a violation is never valid."""
+        return self.verdict is not Verdict.UNKNOWN
+
+    @property
     def offending(self) -> Operation | None:
         """The operation at whose return the history becomes invalid, if known."""
         candidates = [part.offending for part in self.partitions if part.offending is not None]

@@ -34,6 +34,7 @@ def test_a_linearizable_history_is_valid(run: Run, tmp_path: Path) -> None:
     assert isinstance(seconds, float)
     assert found == {
         "verdict": "valid",
+        "complete": True,
         "model": "register",
         "history": str(tmp_path / "history.jsonl"),
         "format": "jsonl",

@@ -33,7 +33,7 @@ def junit_tag(path):
 )
 @pytest.mark.parametrize(
     ("owner", "name"),
-    [(formats, "read"), (Register, "partition"), (command, "_text_report"), (command, "write_report")],
+    [(formats, "read"), (Register, "partition"), (command, "text_summary"), (command, "write_report")],
 )
 def test_a_crash_gives_no_verdict(owner, name, error, cause, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(owner, name, failing(error))

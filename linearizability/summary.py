@@ -1,0 +1,144 @@
+"""Formats the result of the ``check`` command as lines of text and as a JSON object."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Sequence
+from typing import Any
+
+from linearizability.explanation import format_state
+from linearizability.history import History, Operation
+from linearizability.model import Model
+from linearizability.models.register import Register
+from linearizability.online.follow import StopReason
+from linearizability.report import contradiction_text
+from linearizability.report.cycle import cycle_lines
+from linearizability.report.formatting import NS_PER_S, clock_of
+from linearizability.report.headline import allowed_sentence, counts_sentence, split_reason
+from linearizability.transactions.list_append import ListAppend
+from linearizability.verdict import Result, Verdict, describe_check, reason_lines
+
+STOP_MESSAGES = {
+    StopReason.VIOLATION: "followed up to the first violation",
+    StopReason.MARK: "followed up to the end-of-run mark",
+    StopReason.INTERRUPT: "followed until interrupted",
+}
+
+
+def json_summary(
+    model: Model[Any], recorded: History, result: Result, end: StopReason | None, *, partition: str, explain: bool
+) -> dict[str, Any]:
+    """Return the object that ``--json`` prints. ``core`` holds the indices of the contradicting operations; ``seconds``
+    excludes the time to read the file."""
+    offending = result.offending
+    reported: dict[str, Any] = {
+        "verdict": str(result.verdict),
+        "complete": result.is_complete,
+        "model": result.model,
+        "history": recorded.source,
+        "format": recorded.format,
+        "partition": partition or None,
+        "operations": result.operations,
+        "partitions": len(result.partitions),
+        "where": _invalid_partition(model, result),
+        "seconds": round(result.seconds, 6),
+        "class": result.anomaly,
+        "clock_error_ns": result.clock_error,
+        "core": [op.index for op in result.core],
+        "core_is_minimal": result.core_is_minimal,
+        "offending": offending.index if offending is not None else None,
+        "reason": result.reason,
+        "progress": result.progress,
+    }
+
+    reported |= _guarantee_fields(model, result)
+
+    if result.evidence:
+        reported["evidence"] = [call.input for call in result.evidence]
+    if result.coverage:
+        reported["coverage"] = result.coverage
+    if result.warnings:
+        reported["warnings"] = list(result.warnings)
+    if end is not None:
+        reported["followed_to"] = str(end)
+
+    if explain:
+        reported["contradiction"] = [_format_operation(model, op) for op in result.core]
+        reported["explained_order"] = [op.index for op in result.explained_order]
+        reported["states"] = [format_state(model, state) for state in result.states]
+    return reported
+
+
+def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
+    """Return the JSON fields that only guarantees other than linearizability have."""
+    reported: dict[str, Any] = {}
+    if result.guarantee:
+        reported["guarantee"] = result.guarantee
+        reported["anomalies"] = dict(result.anomalies)
+        reported["allowed_anomalies"] = list(result.allowed_anomalies)
+    if isinstance(model, ListAppend):
+        reported["level"] = model.level.name
+        reported["weakest_violated"] = result.weakest_violated
+        reported["cycle"] = [edge._asdict() for edge in result.cycle]
+    return reported
+
+
+def _invalid_partition(model: Model[Any], result: Result) -> str | None:
+    """Describe the partition that is invalid. Return None if none is, or if the history has a single partition."""
+    bad = [part.label for part in result.partitions if part.verdict is Verdict.INVALID]
+    return model.describe_partition(bad[0]) if bad and len(result.partitions) > 1 else None
+
+
+def text_summary(
+    model: Model[Any], recorded: History, result: Result, end: StopReason | None, *, explain: bool
+) -> list[str]:
+    """Return the lines that the command prints: the verdict, its reason, and then the details."""
+    reason, *more = reason_lines(result)
+    if result.cycle:  # the drawing has the other sentences
+        reason = split_reason(reason, None)[0]
+        more = ["", *cycle_lines(result.cycle), ""]
+    where = _invalid_partition(model, result)
+    is_named = where is None or where in reason
+    text = [
+        f"{result.verdict} ({describe_check(result)}, {result.seconds:.2f} s)",
+        reason if is_named else f"in {where}: {reason}",
+        *more,
+    ]
+
+    if result.anomalies:
+        text.append(counts_sentence(result.anomalies))
+    if result.allowed_anomalies:
+        text.append(allowed_sentence(result))
+    if result.verdict is Verdict.INVALID and (first := _likely_initial_value(model, recorded)):
+        text.append(f"if the register held {first} before the first call, add --initial {shlex.quote(first)}")
+    if result.clock_error is not None:
+        skew = clock_of(recorded).duration(result.clock_error)
+        text.append(f"a clock error of {skew} in each direction would explain the violation")
+    if end is not None:
+        text.append(STOP_MESSAGES[end])
+    text += [f"warning: {warning}" for warning in result.warnings]
+
+    if explain and result.core:
+        heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
+        text.append("the reply, and the calls that produced the state:" if result.core_is_of_state else f"{heading}:")
+        text += ["", *contradiction_text(model, recorded, result)]
+    return text
+
+
+def _likely_initial_value(model: Model[Any], recorded: History) -> str:
+    """Return, as JSON, a number or string that was read from a register before any write, or "" if there is none."""
+    if not isinstance(model, Register):
+        return ""
+    written_from = min((op.call for op in recorded.operations if op.input[0] != "read"), default=None)
+    early: Sequence[Operation] = recorded.operations
+    if written_from is not None:
+        early = [op for op in early if op.ret is not None and op.ret < written_from]
+    values = (op.output for op in early if isinstance(op.output, int | float | str))
+    return next(map(json.dumps, values), "")
+
+
+def _format_operation(model: Model[Any], op: Operation) -> str:
+    call_s = op.call / NS_PER_S
+    span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
+    return f"operation {op.index}, process {op.process}, {span}: {model.describe_operation(op)}"
