@@ -53,6 +53,22 @@ class Dependency(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
+class AnomalyExample:
+    """One occurrence of a class of anomaly."""
+
+    anomaly: str
+    """The name of the class."""
+    sentence: str
+    """What was seen. For a cycle, the sentences of its first edges."""
+    core: tuple[Operation, ...]
+    """The operations involved, in call order."""
+    cycle: tuple[Dependency, ...] = ()
+    """The dependencies among them, if the anomaly is a cycle."""
+    is_allowed: bool = False
+    """Whether the guarantee allows this class."""
+
+
+@dataclass(frozen=True, slots=True)
 class Decision:
     """The answer of ``Model.decide``. ``counts`` becomes ``Result.anomalies``, and ``order`` the witness of a valid
     history. The other fields are those of ``Result``."""
@@ -69,6 +85,7 @@ class Decision:
     allowed_anomalies: tuple[str, ...] = ()
     weakest_violated: str | None = None
     cycle: tuple[Dependency, ...] = ()
+    examples: tuple[AnomalyExample, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +156,8 @@ class Result:
     on one line."""
     coverage: Mapping[str, Mapping[str, int]] = field(default_factory=dict, hash=False)
     """From ``Model.check_recording``: counts of what was checked, by type of request."""
+    examples: tuple[AnomalyExample, ...] = ()
+    """One example of each class in ``anomalies`` and then in ``allowed_anomalies``."""
 
     @property
     def is_complete(self) -> bool:

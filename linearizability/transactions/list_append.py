@@ -18,7 +18,7 @@ from linearizability.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEV
 from linearizability.transactions.sentences import describe_transaction, explain_cycle, show
 from linearizability.transactions.steps import APPEND, function_of
 from linearizability.values import as_key
-from linearizability.verdict import Decision, Verdict
+from linearizability.verdict import AnomalyExample, Decision, Verdict
 
 Lists: TypeAlias = frozenset[tuple[Hashable, tuple[Hashable, ...]]]
 
@@ -76,9 +76,13 @@ class ListAppend(Model[Lists]):
         anomalies = sorted(counts, key=Anomaly.rank)
         forbidden = {anomaly: counts[anomaly] for anomaly in anomalies if self.level.implies(anomaly.level)}
         allowed = tuple(anomaly.name for anomaly in anomalies if anomaly not in forbidden)
+        examples = [_example(inferred, anomaly, cycles, anomaly not in forbidden) for anomaly in anomalies]
+        examples.sort(key=lambda example: example.is_allowed)
         if forbidden:
-            return replace(self._violation(inferred, forbidden, cycles), allowed_anomalies=allowed)
-        return self._confirm(inferred, order, allowed, tick)
+            decision = self._violation(forbidden, examples[0])
+        else:
+            decision = self._confirm(inferred, order, allowed, tick)
+        return replace(decision, allowed_anomalies=allowed, examples=tuple(examples))
 
     def _confirm(
         self, inferred: Inference, order: Sequence[int], allowed: tuple[str, ...], tick: Callable[[], None]
@@ -106,40 +110,43 @@ class ListAppend(Model[Lists]):
             f"the last appends to {where}. End the workload with a read of each key"
         )
 
-    def _violation(
-        self, inferred: Inference, counts: Mapping[Anomaly, int], cycles: Mapping[Anomaly, set[Cycle]]
-    ) -> Decision:
+    def _violation(self, counts: Mapping[Anomaly, int], first: AnomalyExample) -> Decision:
         """Return the decision for the anomalies ``counts``, with an example of the first."""
-        operations = inferred.operations
-        first = next(iter(counts))
         weakest = levels.weakest_violated(counts)
-        if first in cycles:
-            examples = cycles[first]
-            if first.form == levels.SESSION:
-                examples = {with_session_shortcuts(cycle, operations) for cycle in examples}
-            shortest = min(examples, key=lambda cycle: (len(cycle), cycle))
-            involved = tuple(node for node, _ in shortest)
-            cycle = tuple(explain_cycle(operations, inferred.keys, shortest, inferred.tick))
-            details = " ".join(edge.sentence for edge in cycle[:MAX_EDGES_IN_REASON])
-            if len(cycle) > MAX_EDGES_IN_REASON:
-                details += f" The cycle has {len(cycle):,} edges in all."
-            example = f", a cycle of {len(cycle):,} transactions"
-        else:
-            involved, details = inferred.examples[first.base]
-            cycle = ()
-            example = ""
-
+        details = first.sentence
+        example = f", a cycle of {len(first.cycle):,} transactions" if first.cycle else ""
         names = " and ".join(level.name for level in weakest)
         return Decision(
             Verdict.INVALID,
-            f"{self.guarantee} is violated by {first.name}{example}; the weakest "
+            f"{self.guarantee} is violated by {first.anomaly}{example}; the weakest "
             f"{'level violated is' if len(weakest) == 1 else 'levels violated are'} {names}. {details.rstrip('.')}",
-            core=tuple(operations[node] for node in sorted(set(involved))),
-            anomaly=first.name,
+            core=first.core,
+            anomaly=first.anomaly,
             counts={anomaly.name: count for anomaly, count in counts.items()},
             weakest_violated=weakest[0].name,
-            cycle=cycle,
+            cycle=first.cycle,
         )
+
+
+def _example(
+    inferred: Inference, anomaly: Anomaly, cycles: Mapping[Anomaly, set[Cycle]], is_allowed: bool
+) -> AnomalyExample:
+    operations = inferred.operations
+    if anomaly in cycles:
+        examples = cycles[anomaly]
+        if anomaly.form == levels.SESSION:
+            examples = {with_session_shortcuts(cycle, operations) for cycle in examples}
+        shortest = min(examples, key=lambda cycle: (len(cycle), cycle))
+        involved = tuple(node for node, _ in shortest)
+        cycle = tuple(explain_cycle(operations, inferred.keys, shortest, inferred.tick))
+        details = " ".join(edge.sentence for edge in cycle[:MAX_EDGES_IN_REASON])
+        if len(cycle) > MAX_EDGES_IN_REASON:
+            details += f" The cycle has {len(cycle):,} edges in all."
+    else:
+        involved, details = inferred.examples[anomaly.base]
+        cycle = ()
+    core = tuple(operations[node] for node in sorted(set(involved)))
+    return AnomalyExample(anomaly.name, details, core, cycle, is_allowed)
 
 
 def _replays(inferred: Inference, order: Sequence[int], tick: Callable[[], None]) -> bool:
