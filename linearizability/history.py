@@ -20,7 +20,7 @@ import enum
 import math
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from operator import attrgetter
 from typing import Any, Final, TypeAlias
 
@@ -54,6 +54,15 @@ class Outcome(enum.StrEnum):
 OK = Outcome.OK
 FAIL = Outcome.FAIL
 PENDING = Outcome.PENDING
+
+
+class Order(enum.IntEnum):
+    """What a recording shows about the order of its operations. Each member includes those before it."""
+
+    NONE = 0  # there are only completions, and they name no process
+    PROCESS = 1  # there are only completions, which show the order of each process's operations
+    REAL_TIME = 2  # there are invocations too, which show whether one operation ended before another began
+
 
 by_call = attrgetter("call", "index")
 """The sort key of all lists of operations in this package: call time, then index."""
@@ -93,6 +102,8 @@ class Operation:
     input: Any  # the request, which the model interprets; built-in models take a pair such as ``("write", 1)``
     output: Any = UNKNOWN  # the reply, or ``UNKNOWN``
     outcome: Outcome = Outcome.OK  # whether it happened; an ok operation needs a ``ret``, and a pending one has none
+    is_final: bool = field(default=False, repr=False)  # Jepsen's ``:final?``: called after the system had converged
+    known_order: Order = field(default=Order.REAL_TIME, repr=False)  # below real time, ``call`` is only a sort key
 
     def __init__(
         self,
@@ -103,6 +114,8 @@ class Operation:
         input: Any,
         output: Any = UNKNOWN,
         outcome: Outcome = Outcome.OK,
+        is_final: bool = False,
+        known_order: Order = Order.REAL_TIME,
     ) -> None:
         # Setting the slots directly is much faster than the method that a frozen dataclass generates.
         _set_index(self, index)
@@ -112,15 +125,25 @@ class Operation:
         _set_input(self, input)
         _set_output(self, output)
         _set_outcome(self, outcome)
+        _set_is_final(self, is_final)
+        _set_known_order(self, known_order)
 
     def precedes(self, other: Operation) -> bool:
         """Return whether this operation returned strictly before ``other`` was called."""
         return self.ret is not None and self.ret < other.call
 
 
-_set_index, _set_process, _set_call, _set_ret, _set_input, _set_output, _set_outcome = (
-    vars(Operation)[field.name].__set__ for field in fields(Operation)
-)
+(
+    _set_index,
+    _set_process,
+    _set_call,
+    _set_ret,
+    _set_input,
+    _set_output,
+    _set_outcome,
+    _set_is_final,
+    _set_known_order,
+) = (vars(Operation)[slot.name].__set__ for slot in fields(Operation))
 
 
 def rewrite(op: Operation, input: Any, output: Any) -> Operation:
@@ -133,6 +156,8 @@ def rewrite(op: Operation, input: Any, output: Any) -> Operation:
     _set_input(copy, input)
     _set_output(copy, output)
     _set_outcome(copy, op.outcome)
+    _set_is_final(copy, op.is_final)
+    _set_known_order(copy, op.known_order)
     return copy
 
 

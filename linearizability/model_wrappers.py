@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.fast_check import FastCheck, FastResult, Monitor, decided
-from linearizability.history import Operation
+from linearizability.history import Operation, Order
 from linearizability.model import Accessed, Model, name_of
 from linearizability.search.step_cache import reject_ok_state_pairs, validate_step_result
 from linearizability.search.witness import replay_error
@@ -34,6 +34,7 @@ class ModelWrapper(Model[Any]):
         self.model = model
         self.name = name_of(model)
         self.guarantee = model.guarantee
+        self.needs_order = model.needs_order
         self._no_lookahead = not is_valid_for_step(model, type(model).leads_to)
 
     def init(self) -> Any:
@@ -44,6 +45,9 @@ class ModelWrapper(Model[Any]):
 
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
         return self.model.decide(operations, tick)
+
+    def order_advice(self, known: Order) -> str:
+        return self.model.order_advice(known)
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         return self.model.partition(operations)

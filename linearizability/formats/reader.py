@@ -1,12 +1,15 @@
 """The base of all format readers: decodes a file, validates its records, and pairs calls with completions.
 
 Every record has ``process``, ``type`` and ``f``. A missing ``value`` is null, and other keys are ignored. As in
-Elle's files, a transaction (a list of three-element steps) may omit ``f``, which is "txn", and ``process``, which is 0.
+Elle's files, a transaction (a list of steps) may omit ``f``, which is "txn", and ``process``, which is 0.
 
 An integer process is a client, which makes one call at a time: an ``invoke``, then at most one of ``ok``, ``fail`` and
 ``info`` (unknown). An operation's ``input`` is ``(f, value)`` of its invoke record, and its ``output`` is the value of
 its ok record. If that value has the keys ``request`` and ``reply``, the output is the reply, and the request must
 match. Records of the process ``cluster`` are observations; those of any other name, such as ``nemesis``, are faults.
+
+A history may also have no ``invoke`` at all. Each completion is then an operation whose value is both request and
+reply, and whose ``known_order`` says that real time is missing. ``final?`` in either record of a call marks it final.
 
 Either all client records have an ``index`` or none has, and likewise for ``time``; null and Jepsen's -1 mean none. The
 default for both is the record number, from 0. Indices must increase. Times need to be in order only within a process,
@@ -35,6 +38,7 @@ from linearizability.history import (
     History,
     HistoryError,
     Operation,
+    Order,
     Outcome,
     Process,
     Record,
@@ -51,7 +55,9 @@ END_OF_RUN = "end-of-run"
 
 TRANSACTION = "txn"
 
-KEYS = ("index", "time", "process", "type", "f", "value")
+FINAL = "final?"
+
+KEYS = ("index", "time", "process", "type", "f", "value", FINAL)
 REQUIRED_KEYS = ("process", "type", "f")
 TYPES = ("invoke", "ok", "fail", "info")
 OUTCOMES = {"ok": Outcome.OK, "fail": Outcome.FAIL, "info": Outcome.UNKNOWN}
@@ -61,6 +67,8 @@ NOT_REPEATED: Final = object()
 
 NO_NUMBER = (None, -1)
 UNITS = {"index": "", "time": ", in nanoseconds"}
+
+MONOTONIC_CLOCK = "A process makes one call at a time: take all instants from one monotonic clock"
 
 MANY_RECORDS = 50_000
 """From this size on, reading bypasses the young generations of the garbage collector. That also restarts its counters,
@@ -83,13 +91,15 @@ class RecordReader(ABC):
 
     ``is_over`` means that no record can follow: the enclosing list was closed, or the *end-of-run mark* was read, a
     record ``end-of-run`` of the process ``cluster``. ``next_instant`` is the earliest possible instant of the next
-    record, if records are in time order.
+    record, if records are in time order. ``first_uninvoked`` is the error for the first record of a client if that is a
+    completion. It applies as soon as an invocation follows.
     """
 
     def __init__(self, source: str, format: str, notation: Notation) -> None:
         self.source = source
         self.is_over = False
         self.next_instant = 0
+        self.first_uninvoked: HistoryError | None = None
         self._format = format
         self._notation = notation
         self._pending: dict[Process, tuple[Operation, int]] = {}  # each open call with its line
@@ -99,6 +109,7 @@ class RecordReader(ABC):
         self._faults: list[Record] = []
         self._observations: list[Record] = []
         self._count = 0
+        self._has_transactions = False  # whether a record was recognized as one by its steps
         self._clients_have: dict[str, bool] = {}  # an index, a time: set by the first record of a client
         self._previous: dict[str, int] = {}  # the last index and time that were given
         self._last: tuple[Any, ...] = ()
@@ -176,19 +187,47 @@ class RecordReader(ABC):
             (self._observations if process == CLUSTER else self._faults).append(Record(*self._last))
             self.is_over = process == CLUSTER and f == END_OF_RUN
             return ()
+
+        is_final = FINAL in found and self._parse_final(line, found)
         if kind == "invoke":
-            return (self._invoke(line, index, time, process, f, value),)
+            return (self._invoke(line, index, time, process, f, value, is_final),)
 
         request = NOT_REPEATED
+        reply = value
         if kind != "ok":
-            value = UNKNOWN
+            reply = UNKNOWN
         elif isinstance(value, dict) and "request" in value and "reply" in value:
             request = value["request"]
-            value = value["reply"]
-        return (self._complete(line, time, process, f, OUTCOMES[kind], value, repeated=request),)
+            reply = value["reply"]
+        if self._pending or (self._last_completion and self.first_uninvoked is None):
+            return (self._complete(line, time, process, f, OUTCOMES[kind], reply, request, is_final),)
 
-    def _invoke(self, line: int, index: int, time: int, process: Process, f: str, value: Any) -> Operation:
+        input = (f, value if request is NOT_REPEATED else request)
+        ret = None if kind == "info" else time
+        order = Order.PROCESS if "process" in found else Order.NONE
+        operation = Operation(index, process, time, ret, input, reply, OUTCOMES[kind], is_final, order)
+        self._add_uninvoked(line, operation)
+        return (operation,)
+
+    def _add_uninvoked(self, line: int, op: Operation) -> None:
+        """Record an operation of a history without invocations. Raise ``HistoryError`` if its time goes backward."""
+        if self.first_uninvoked is None:
+            self.first_uninvoked = self._no_open_call(line, op.process, op.input[0])
+        last_line, last_time = self._last_completion.get(op.process, (0, op.call))
+        if op.call < last_time and op.known_order is Order.PROCESS:
+            fault = (
+                f"process {op.process} ends a call at {op.call}, before its last end at {last_time} (line {last_line})"
+            )
+            raise self.error(line, fault, MONOTONIC_CLOCK)
+        self._last_completion[op.process] = line, op.call
+        (self._failed if op.outcome is FAIL else self._completed).append(op)
+
+    def _invoke(
+        self, line: int, index: int, time: int, process: Process, f: str, value: Any, is_final: bool = False
+    ) -> Operation:
         """Record a new call and return it as pending. Raise ``HistoryError`` if it overlaps its process's last call."""
+        if self.first_uninvoked is not None:
+            raise self.first_uninvoked
         if process in self._pending:
             other, other_line = self._pending[process]
             fault = f"process {process} starts {f!r} while its {other.input[0]!r} of line {other_line} is still open"
@@ -197,14 +236,21 @@ class RecordReader(ABC):
         last_line, last_time = self._last_completion.get(process, (0, time))
         if time < last_time:
             fault = f"process {process} starts {f!r} at {time}, before its last end at {last_time} (line {last_line})"
-            advice = "A process makes one call at a time: take all instants from one monotonic clock"
-            raise self.error(line, fault, advice)
-        operation = Operation(index, process, time, None, (f, value), UNKNOWN, PENDING)
+            raise self.error(line, fault, MONOTONIC_CLOCK)
+        operation = Operation(index, process, time, None, (f, value), UNKNOWN, PENDING, is_final)
         self._pending[process] = operation, line
         return operation
 
     def _complete(
-        self, line: int, time: int, process: Process, f: str, outcome: Outcome, output: Any, repeated: Any
+        self,
+        line: int,
+        time: int,
+        process: Process,
+        f: str,
+        outcome: Outcome,
+        output: Any,
+        repeated: Any,
+        is_final: bool = False,
     ) -> Operation:
         """Complete a call and return its operation. ``repeated`` is the echoed request, or ``NOT_REPEATED``.
 
@@ -212,10 +258,7 @@ class RecordReader(ABC):
         later start.
         """
         if process not in self._pending:
-            last = self._last_completion.get(process)
-            past = f"; its last call ended at line {last[0]}" if last is not None else ""
-            advice = "Every call starts with an invoke record and ends at most once"
-            raise self.error(line, f"process {process} ends {f!r} but has no open call{past}", advice)
+            raise self._no_open_call(line, process, f)
 
         op, call_line = self._pending.pop(process)
         called, request = op.input
@@ -233,14 +276,26 @@ class RecordReader(ABC):
 
         self._last_completion[process] = line, time
         ret = time if outcome is OK or outcome is FAIL else None
-        operation = Operation(op.index, process, op.call, ret, op.input, output, outcome)
+        operation = Operation(op.index, process, op.call, ret, op.input, output, outcome, is_final or op.is_final)
         (self._failed if outcome is FAIL else self._completed).append(operation)
         return operation
+
+    def _no_open_call(self, line: int, process: Process, f: str) -> HistoryError:
+        last = self._last_completion.get(process)
+        past = f"; its last call ended at line {last[0]}" if last is not None else ""
+        advice = "Every call starts with an invoke record and ends at most once"
+        return self.error(line, f"process {process} ends {f!r} but has no open call{past}", advice)
+
+    def _parse_final(self, line: int, record: Mapping[Any, Any]) -> bool:
+        if record[FINAL] not in (True, False, None):
+            raise self._invalid_field(line, record, FINAL, "Give true or false")
+        return bool(record[FINAL])
 
     def _parse_required(self, line: int, record: Mapping[Any, Any]) -> tuple[int | str, str, str]:
         """Return a record's validated process, type and operation name, with keywords as strings."""
         if ("f" not in record or "process" not in record) and self._is_transaction(record):
             record = {"process": 0, "f": TRANSACTION, **record}
+            self._has_transactions = True
         try:
             process = _keyword_name(record["process"])
             kind = _keyword_name(record["type"])
@@ -273,9 +328,11 @@ class RecordReader(ABC):
             return False
         if type(process) is int and process in self._pending:
             return bool(self._pending[process][0].input[0] == TRANSACTION)
-        if not isinstance(steps, list | tuple) or not steps:
+        if not isinstance(steps, list | tuple):
             return False
-        return all(isinstance(step, list | tuple) and len(step) == 3 for step in steps)
+        if not steps:
+            return self._has_transactions
+        return all(map(_is_step, steps))
 
     def _parse_number(self, line: int, record: Mapping[Any, Any], key: str, is_client: bool) -> int:
         """Return a record's index or time. A fault or an observation without one inherits the previous record's."""
@@ -318,6 +375,12 @@ class RecordReader(ABC):
 def _as_int(number: float) -> int | float:
     """Convert a float such as 12.0, as data frames write them, to an integer, unless it may have lost digits."""
     return int(number) if number.is_integer() and abs(number) < 2**53 else number
+
+
+def _is_step(step: Any) -> bool:
+    if not isinstance(step, list | tuple):
+        return False
+    return len(step) == 3 or (len(step) == 2 and _keyword_name(step[0]) == "r")  # a read may omit its value
 
 
 def _keyword_name(value: Any) -> Any:

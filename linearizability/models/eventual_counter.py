@@ -1,22 +1,28 @@
-"""Checks that the reads of a counter lie within the bounds that its adds allow.
+"""Checks that the reads of a counter are sums that its adds allow.
 
 Inputs are those of ``counter``, and ``("final-read", anything)`` (see ``final_reads``). A read *may* reflect every add
 that did not fail and was called before the read returned. A *fresh* read *must* reflect every add that was acknowledged
-before its call. Its bounds are the sum of what it must reflect, plus the other negative or positive amounts. A value
-between the bounds is accepted even if no subset of the amounts has that sum.
+before its call. Its value is the sum of those and of some subset of the others (``subset_sums``). Of a read that need
+not be fresh, only the bounds are required: the sums of the negative and of the positive amounts that it may reflect.
 
 ``eventual-counter`` requires only final reads to be fresh, like Maelstrom. ``counter-bounds`` requires it of every
-read, like Jepsen's ``counter`` checker.
+read, like Jepsen's ``counter`` checker, so it needs no final read.
+
+Final reads may differ by adds of unknown outcome, because such an add may take effect too late to reach every node.
 """
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left, bisect_right
 from collections import Counter as Counts
+from collections import deque
 from collections.abc import Callable, Hashable, Mapping, Sequence
+from dataclasses import replace
 from itertools import accumulate
+from typing import NamedTuple
 
-from linearizability.history import FAIL, OK, Operation
+from linearizability.history import FAIL, OK, Operation, by_call
 from linearizability.limits import ticking
 from linearizability.model import INITIAL, WHOLE
 from linearizability.models.counter import Counter, normalize
@@ -24,11 +30,32 @@ from linearizability.models.final_reads import (
     ASSUMED_FINAL,
     EVENTUAL_CONSISTENCY,
     NO_FINAL_READ,
+    AddsAndReads,
     adds_and_reads,
     as_plain_read,
     returned_at,
 )
+from linearizability.models.subset_sums import SubsetSums
+from linearizability.values import literal, shorten
 from linearizability.verdict import Decision, Verdict
+
+UNDERCOUNT = "undercount"
+OVERCOUNT = "overcount"
+IMPOSSIBLE_SUM = "impossible-sum"
+
+# The limit on the work for subset sums: a few seconds, and more in proportion to the history.
+MAX_STEPS = 5_000_000
+MAX_STEPS_PER_READ = 200
+
+NO_LATER_READ = "nothing to check: no read was answered after an add had taken effect. Add reads to the workload"
+
+
+class _Miscount(NamedTuple):
+    """A ``read`` whose value is impossible. ``allowed`` completes a sentence that says which values are possible."""
+
+    anomaly: str
+    read: Operation
+    allowed: str
 
 
 class EventualCounter(Counter):
@@ -37,55 +64,83 @@ class EventualCounter(Counter):
     allows_stale_reads = True
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        return {WHOLE: [normalize(as_plain_read(op)) for op in operations]}
+        return {WHOLE: [_normalize(op) for op in operations]}
 
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
-        history = adds_and_reads(operations, normalize, tick)
-        bounds = _Bounds(history.adds)
+        history = adds_and_reads(operations, _normalize, tick)
+        adds = _Adds(history.adds)
 
-        wrong: list[tuple[str, Operation, str]] = []
+        wrong: list[_Miscount] = []
+        fresh: list[Operation] = []  # the reads that must be fresh and are within their bounds
         stale = 0
         for read in ticking(history.reads, tick):
-            low, high = bounds.of(read, is_fresh=True)
-            is_final = read.index in history.final
-            if not low <= read.output <= high and self.allows_stale_reads and not is_final:
-                low, high = bounds.of(read, is_fresh=False)
-                if low <= read.output <= high:
-                    stale += 1
-            if not low <= read.output <= high:
-                anomaly = "undercount" if read.output < low else "overcount"
-                wrong.append((anomaly, read, _describe_miscount(read, low, high, is_final=is_final)))
+            must_be_fresh = read.index in history.final or not self.allows_stale_reads
+            if miscount := adds.outside_bounds(read, is_fresh=must_be_fresh):
+                wrong.append(miscount)
+            elif must_be_fresh:
+                fresh.append(read)
+            elif adds.outside_bounds(read, is_fresh=True):
+                stale += 1
+        impossible, undecided = adds.check_sums(fresh, tick)
+        wrong += impossible
 
-        allowed = ("stale-read",) if stale else ()
-        depends_on_final = self.allows_stale_reads and (stale or any(op.index in history.final for _, op, _ in wrong))
-        warnings = (ASSUMED_FINAL,) if depends_on_final and history.is_assumed else ()
         if wrong:
-            anomaly, read, text = wrong[0]
-            counts = dict(Counts(name for name, _, _ in wrong))
-            reason = f"{self.guarantee} is violated: {text}"
-            return Decision(
-                Verdict.INVALID,
-                reason,
-                core=(read,),
-                anomaly=anomaly,
-                offending=read,
-                counts=counts,
-                warnings=warnings,
-                core_is_minimal=False,
-                allowed_anomalies=allowed,
-            )
+            decision = self._violation(history, wrong)
+        else:
+            decision = self._missing_evidence(history, adds, undecided, tick) or self._confirmation(history, stale)
+        if decision.verdict is Verdict.UNKNOWN:
+            return decision
 
-        if not history.is_complete:
-            return Decision(Verdict.UNKNOWN, NO_FINAL_READ)
+        warnings = decision.warnings
+        depends_on_final = stale or any(miscount.read.index in history.final for miscount in wrong)
+        if self.allows_stale_reads and depends_on_final and not history.marked:
+            warnings += (ASSUMED_FINAL,)
+        return replace(decision, warnings=warnings, allowed_anomalies=("stale-read",) if stale else ())
+
+    def _violation(self, history: AddsAndReads, wrong: list[_Miscount]) -> Decision:
+        wrong = sorted(wrong, key=lambda miscount: by_call(miscount.read))
+        anomaly, read, allowed = wrong[0]
+        kind = ", a final read," if read.index in history.final else ""
+        return Decision(
+            Verdict.INVALID,
+            f"{self.guarantee} is violated: operation {read.index} of process {read.process}{kind} "
+            f"read {read.output}, but {allowed}",
+            core=(read,),
+            anomaly=anomaly,
+            offending=read,
+            counts=dict(Counts(miscount.anomaly for miscount in wrong)),
+            core_is_minimal=False,
+        )
+
+    def _missing_evidence(
+        self, history: AddsAndReads, adds: _Adds, undecided: Sequence[Operation], tick: Callable[[], None]
+    ) -> Decision | None:
+        """Return the unknown verdict for a history without a wrong read, or None if it is valid."""
+        if undecided:
+            return Decision(Verdict.UNKNOWN, _too_many_sums(undecided[0]))
+
+        is_seen = any(read.output != adds.initial for read in history.reads)
+        has_only_initial = history.has_only_initial_value()
+        if not (adds.acknowledged or is_seen or has_only_initial):
+            return history.nothing_added()
+
+        if self.allows_stale_reads:
+            is_closed = adds.are_all_read(history, tick)
+            return None if is_closed else Decision(Verdict.UNKNOWN, NO_FINAL_READ)
+        is_tested = any(adds.acknowledged_before(read) or has_only_initial for read in history.reads)
+        return None if is_seen or is_tested else Decision(Verdict.UNKNOWN, NO_LATER_READ)
+
+    def _confirmation(self, history: AddsAndReads, stale: int) -> Decision:
+        warnings = history.coverage_warnings()
+        values = sorted({read.output for read in history.final_reads()})
+        if len(values) > 1:
+            warnings += (
+                f"the final reads differ: {shorten(literal(values))}. Adds that were unanswered or still in progress "
+                "explain that, but the nodes were not seen to converge",
+            )
         summary = f"Reads: {len(history.reads):,}, of which {stale:,} stale"
         reason = f"{self.guarantee} holds: every read is within its bounds. {summary}"
-        return Decision(Verdict.VALID, reason, warnings=warnings, allowed_anomalies=allowed)
-
-
-def _describe_miscount(read: Operation, low: int, high: int, *, is_final: bool) -> str:
-    name = f"operation {read.index} of process {read.process}{', a final read,' if is_final else ''}"
-    expected = str(low) if low == high else f"{low} to {high}"
-    return f"{name} read {read.output}, but the adds allow only {expected}"
+        return Decision(Verdict.VALID, reason, warnings=warnings)
 
 
 class CounterBounds(EventualCounter):
@@ -94,23 +149,110 @@ class CounterBounds(EventualCounter):
     allows_stale_reads = False
 
 
-class _Bounds:
-    """Running sums of the adds, by call and by acknowledgment."""
+def _normalize(op: Operation) -> Operation:
+    return normalize(as_plain_read(op))
+
+
+def _too_many_sums(read: Operation) -> str:
+    return (
+        f"operation {read.index} of process {read.process} read {read.output}, and the unanswered and concurrent adds "
+        "have too many different sums to tell whether that is one of them. Use smaller amounts"
+    )
+
+
+class _Adds:
+    """The adds that may have changed a counter, with running sums by call and by acknowledgment."""
 
     def __init__(self, adds: Sequence[Operation]) -> None:
-        self._initial: int = sum(op.input[1] for op in adds if op.process is INITIAL)
-        called = [op for op in adds if op.outcome is not FAIL and op.process is not INITIAL]
-        acknowledged = sorted((op for op in called if op.outcome is OK), key=returned_at)
-        self._calls = [op.call for op in called]
-        self._called = _running_sums(called)
-        self._returns = list(map(returned_at, acknowledged))
-        self._acknowledged = _running_sums(acknowledged)
+        self.initial: int = sum(op.input[1] for op in adds if op.process is INITIAL)
+        self._called = [op for op in adds if op.outcome is not FAIL and op.process is not INITIAL and op.input[1]]
+        self.acknowledged = sorted((op for op in self._called if op.outcome is OK), key=returned_at)
+        self._calls = [op.call for op in self._called]
+        self._returns = list(map(returned_at, self.acknowledged))
+        self._called_sums = _running_sums(self._called)
+        self._acknowledged_sums = _running_sums(self.acknowledged)
+        sizes = {abs(op.input[1]) for op in self._called}
+        self._unit = math.gcd(*sizes) or 1
+        self._has_no_gaps = len(sizes) <= 1  # every multiple of the unit between the bounds is a sum
 
-    def of(self, read: Operation, *, is_fresh: bool) -> tuple[int, int]:
-        """Return the least and the greatest value that a read may return."""
-        may_fall, may_rise = self._called[bisect_right(self._calls, returned_at(read))]
-        must_fall, must_rise = self._acknowledged[bisect_left(self._returns, read.call) if is_fresh else 0]
-        return self._initial + must_rise + may_fall, self._initial + may_rise + must_fall
+    def acknowledged_before(self, read: Operation) -> int:
+        return bisect_left(self._returns, read.call)
+
+    def outside_bounds(self, read: Operation, *, is_fresh: bool) -> _Miscount | None:
+        """Return the violation if a read is below the least or above the greatest value that it may return."""
+        may_fall, may_rise = self._called_sums[bisect_right(self._calls, returned_at(read))]
+        must_fall, must_rise = self._acknowledged_sums[self.acknowledged_before(read) if is_fresh else 0]
+        low = self.initial + must_rise + may_fall
+        high = self.initial + may_rise + must_fall
+        if low <= read.output <= high:
+            return None
+        expected = str(low) if low == high else f"{low} to {high}"
+        return _Miscount(UNDERCOUNT if read.output < low else OVERCOUNT, read, f"the adds allow only {expected}")
+
+    def check_sums(
+        self, reads: Sequence[Operation], tick: Callable[[], None]
+    ) -> tuple[list[_Miscount], list[Operation]]:
+        """Of fresh reads within their bounds, return those that no subset of the adds explains, and the undecided."""
+        sums = SubsetSums(MAX_STEPS + MAX_STEPS_PER_READ * len(reads), tick)  # of the adds of unknown outcome
+        uncalled = deque(self._called)
+        in_progress: dict[int, Operation] = {}  # the acknowledged adds that span the return of the read
+        returned = 0
+        impossible = []
+        undecided = []
+        for read in ticking(sorted(reads, key=returned_at), tick):
+            required = self.acknowledged_before(read)
+            certain = self.initial + sum(self._acknowledged_sums[required])
+            units, remainder = divmod(read.output - certain, self._unit)
+            if remainder:
+                impossible.append(_impossible_sum(read, certain))
+            if remainder or not units or self._has_no_gaps:
+                continue
+            if sums.is_exhausted:
+                undecided.append(read)
+                continue
+
+            while uncalled and not read.precedes(uncalled[0]):
+                add = uncalled.popleft()
+                if add.outcome is OK:
+                    in_progress[add.index] = add
+                else:
+                    sums.add(add.input[1] // self._unit)
+            while returned < len(self._returns) and self._returns[returned] < returned_at(read):
+                del in_progress[self.acknowledged[returned].index]
+                returned += 1
+
+            concurrent = [*self.acknowledged[required:returned], *in_progress.values()]
+            is_sum = sums.has(units, [add.input[1] // self._unit for add in concurrent])
+            if is_sum is None:
+                undecided.append(read)
+            elif not is_sum:
+                impossible.append(_impossible_sum(read, certain))
+        return impossible, undecided
+
+    def are_all_read(self, history: AddsAndReads, tick: Callable[[], None]) -> bool:
+        """Return whether the last closing read of a history without violations includes every acknowledged add."""
+        closing = history.closing_reads()
+        if not closing:
+            return False
+        read = closing[-1]
+        if read.index in history.final and self.acknowledged_before(read) == len(self.acknowledged):
+            return True
+        if any(read.precedes(add) for add in self.acknowledged):
+            return False
+
+        # Judge the value as that of a fresh read after the last acknowledgment, without the adds that began too late.
+        begun = _Adds([add for add in history.adds if not read.precedes(add)])
+        instant = int(max([returned_at(read), *self._returns[-1:]])) + 1
+        late = replace(read, call=instant, ret=instant)
+        return begun.outside_bounds(late, is_fresh=True) is None and begun.check_sums([late], tick) == ([], [])
+
+
+def _impossible_sum(read: Operation, certain: int) -> _Miscount:
+    allowed = (
+        f"the adds acknowledged before it give {certain}, "
+        f"and no subset of the other adds makes up the difference of {read.output - certain}"
+    )
+    return _Miscount(IMPOSSIBLE_SUM, read, allowed)
 
 
 def _running_sums(adds: Sequence[Operation]) -> list[tuple[int, int]]:

@@ -1,7 +1,8 @@
 """Checks an eventually consistent grow-only set, like Jepsen's ``set-full``.
 
-Inputs are ``("add", element)``, and ``("read", anything)`` or ``("final-read", anything)``, which return all elements
-(see ``final_reads``). An element is *known* once an add of it is acknowledged or a read has returned it. It is
+Inputs are ``("add", element)`` or ``("broadcast", element)``, and ``("read", anything)`` or ``("final-read",
+anything)``, which return all elements (see ``final_reads``). An element is *known* once an add of it is acknowledged or
+a read has returned it. It is
 
 * **lost** if a final read that was called after that lacks it;
 * otherwise **stable** if a read returned it, and also **stale** if another read, called after it was known, lacked it;
@@ -19,7 +20,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from linearizability.history import FAIL, OK, Operation, by_call
-from linearizability.model import WHOLE
+from linearizability.model import INITIAL, WHOLE
 from linearizability.models.final_reads import (
     ASSUMED_FINAL,
     EVENTUAL_CONSISTENCY,
@@ -29,9 +30,11 @@ from linearizability.models.final_reads import (
     as_plain_read,
     returned_at,
 )
-from linearizability.models.set import Repeated, Set, normalize
+from linearizability.models.set import BROADCAST, Repeated, Set, normalize
 from linearizability.values import literal, shorten, sorted_for_display
 from linearizability.verdict import Decision, Verdict
+
+ADDS = ("add", BROADCAST)
 
 LOST = "lost-write"
 UNEXPECTED = "phantom"
@@ -52,13 +55,13 @@ class EventualSet(Set):
     guarantee = EVENTUAL_CONSISTENCY
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        return {WHOLE: [_normalize(as_plain_read(op)) for op in operations]}
+        return {WHOLE: [_normalize(op) for op in operations]}
 
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
         history = adds_and_reads(operations, _normalize, tick)
         violations = list(_impossible_elements(history, tick))
         missed = _absences(history, history.reads, tick).keys()
-        lost = _absences(history, [read for read in history.reads if read.index in history.final], tick)
+        lost = _absences(history, history.final_reads(), tick)
         violations += lost.values()
 
         added = {op.input[1] for op in history.adds if op.outcome is not FAIL}
@@ -69,10 +72,15 @@ class EventualSet(Set):
             f"{len(added - stable - lost.keys()):,} never read"
         )
         allowed = ("stale-read",) if stale else ()
-        warnings = (ASSUMED_FINAL,) if missed and history.is_assumed else ()
-        if not violations and not history.is_complete:
-            return Decision(Verdict.UNKNOWN, f"{NO_FINAL_READ}. {summary}")
+        warnings: tuple[str, ...] = (ASSUMED_FINAL,) if missed and not history.marked else ()
         if not violations:
+            has_acknowledged = any(op.outcome is OK and op.process is not INITIAL for op in history.adds)
+            initial = {op.input[1] for op in history.adds if op.process is INITIAL}
+            if not (has_acknowledged or stable - initial or history.has_only_initial_value()):
+                return history.nothing_added()
+            if not _are_all_read(history, tick):
+                return Decision(Verdict.UNKNOWN, f"{NO_FINAL_READ}. {summary}")
+            warnings += history.coverage_warnings()
             reason = f"{self.guarantee} holds: the final reads have every acknowledged element. {summary}"
             return Decision(Verdict.VALID, reason, warnings=warnings, allowed_anomalies=allowed)
 
@@ -103,7 +111,20 @@ class EventualSet(Set):
 
 def _normalize(op: Operation) -> Operation:
     """Normalize an add or a read. An add that returned false found its element present, so it acknowledges it too."""
-    return normalize(replace(op, output=None) if op.output is False and op.input[0] == "add" else op)
+    op = as_plain_read(op, ADDS)
+    return normalize(replace(op, output=None) if op.output is False and op.input[0] in ADDS else op)
+
+
+def _are_all_read(history: AddsAndReads, tick: Callable[[], None]) -> bool:
+    """Return whether the reads at the end of a history without violations show that no acknowledged add was lost."""
+    closing = history.closing_reads()
+    if not closing or _absences(history, closing, tick):
+        return False
+
+    # The last read may lack an element that was not yet known at its call, if a concurrent read has it.
+    reads = closing if history.marked else history.reads
+    seen = set().union(*(read.output for read in reads))
+    return all(op.input[1] in seen for op in history.adds if op.outcome is OK)
 
 
 def _impossible_elements(history: AddsAndReads, tick: Callable[[], None]) -> Iterator[_Violation]:

@@ -1,21 +1,24 @@
 """Finds the final reads of an eventually consistent object: those that must reflect every acknowledged add.
 
 The checker cannot know how long a system needs to converge, so the recorder says when it has. Reads recorded as
-``final-read`` are final. In a history without any, the last answered read is final, if it was called after
-every acknowledged add had returned. Without an answered final read after the last acknowledged add, a lost add looks
-like a slow one, so the verdict cannot be valid.
+``final-read`` or marked ``:final?`` are final. In a history without any, the last answered read is final, if it was
+called after every acknowledged add had returned.
+
+A lost add looks like a slow one until a read reflects it. So a valid verdict needs *closing* reads that reflect every
+acknowledged add: the final reads or, if none is marked, the last read, whenever it was called.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
-from linearizability.history import OK, UNKNOWN, Operation
+from linearizability.history import OK, UNKNOWN, Operation, rewrite
 from linearizability.limits import ticking
+from linearizability.model import INITIAL
 from linearizability.models.operation_parsing import parse_request
+from linearizability.verdict import Decision, Verdict
 
 EVENTUAL_CONSISTENCY = "eventual consistency"
 
@@ -27,46 +30,89 @@ NO_FINAL_READ = (
 )
 
 ASSUMED_FINAL = (
-    "no read is recorded as final-read, so the last one was taken as final and all others were allowed to be stale. "
-    "Record each read that follows convergence as final-read; Maelstrom's :final? is ignored"
+    "no read is marked as final, so the last one was taken as final and all others were allowed to be stale. "
+    "Record each read that follows convergence as final-read, or mark it with :final?"
 )
+
+ONLY_SEEN = "no add was acknowledged, so the verdict rests on adds that only a read has shown"
+
+ONLY_READS = Decision(Verdict.UNKNOWN, "nothing to check: the history has no add. Add some to the workload")
+"""The decision for an object that nobody tried to change. Among other keys, such a key does not count."""
 
 
 class AddsAndReads(NamedTuple):
-    """All ``adds`` and the answered ``reads``, in call order, and the indices of the ``final`` reads. ``is_complete``
-    means that one of those was called after every acknowledged add had returned, and ``is_assumed`` that it was not
-    recorded as final."""
+    """All ``adds`` and the answered ``reads``, in call order, and the indices of the ``final`` reads among them.
+    ``marked`` is the number of reads, answered or not, that were recorded as final."""
 
     adds: list[Operation]
     reads: list[Operation]
     final: set[int]
-    is_complete: bool
-    is_assumed: bool
+    marked: int
+
+    def final_reads(self) -> list[Operation]:
+        return [read for read in self.reads if read.index in self.final]
+
+    def closing_reads(self) -> list[Operation]:
+        return self.final_reads() if self.marked else self.reads[-1:]
+
+    def has_only_initial_value(self) -> bool:
+        """Return whether the reads are all there is to check, against an initial value."""
+        return bool(self.adds) and all(op.process is INITIAL for op in self.adds)
+
+    def coverage_warnings(self) -> tuple[str, ...]:
+        """Return what a valid verdict does not cover."""
+        warnings = []
+        if not any(op.outcome is OK for op in self.adds):
+            warnings.append(ONLY_SEEN)
+        if len(self.final) < self.marked:
+            warnings.append(
+                f"only {len(self.final):,} of {self.marked:,} final reads were answered. "
+                "A node that answered none was not checked for lost adds"
+            )
+        return tuple(warnings)
+
+    def nothing_added(self) -> Decision:
+        """Return the decision for a history in which no add is known to have had an effect."""
+        if not self.adds:
+            return ONLY_READS
+        attempts = sum(op.process is not INITIAL for op in self.adds)
+        reason = (
+            f"nothing to check: no add that changes the value was acknowledged or seen by a read (adds: {attempts:,}). "
+            "Find out why the system accepts none"
+        )
+        return Decision(Verdict.UNKNOWN, reason)
 
 
-def as_plain_read(op: Operation) -> Operation:
-    """Rename a final read to a read. Raise ``HistoryError`` for an operation that is neither an add nor a read."""
-    f, value = parse_request(op.input, ("add", "read", FINAL_READ), op.index)
-    return replace(op, input=("read", value)) if f == FINAL_READ else op
+def as_plain_read(op: Operation, adds: tuple[str, ...] = ("add",)) -> Operation:
+    """Rename a final read to a read. Raise ``HistoryError`` for an operation that is no read and none of ``adds``."""
+    f, value = parse_request(op.input, (*adds, "read", FINAL_READ), op.index)
+    return rewrite(op, ("read", value), op.output) if f == FINAL_READ else op
 
 
 def adds_and_reads(
     operations: Sequence[Operation], normalize: Callable[[Operation], Operation], tick: Callable[[], None]
 ) -> AddsAndReads:
-    """Split a history in call order. ``normalize`` validates and rewrites an add or a read."""
+    """Split a history in call order. ``normalize`` validates an operation, and rewrites it to an add or a read."""
     adds = []
     reads = []
-    for op in map(normalize, map(as_plain_read, ticking(operations, tick))):
+    marked = set()
+    for recorded in ticking(operations, tick):
+        op = normalize(recorded)
         if op.input[0] == "add":
             adds.append(op)
-        elif op.outcome is OK and op.output is not UNKNOWN:
+            continue
+        if recorded.is_final or recorded.input[0] == FINAL_READ:
+            marked.add(op.index)
+        if op.outcome is OK and op.output is not UNKNOWN:
             reads.append(op)
             tick()  # a read may be long
-    last_ack = max(map(returned_at, (op for op in adds if op.outcome is OK)), default=-math.inf)
-    marked = {op.index for op in operations if op.input[0] == FINAL_READ}
-    final = marked or {op.index for op in reads[-1:] if op.call > last_ack}
-    is_complete = any(op.index in final and op.call > last_ack for op in reads)
-    return AddsAndReads(adds, reads, final, is_complete, is_assumed=is_complete and not marked)
+
+    if marked:
+        final = marked.intersection(op.index for op in reads)
+    else:
+        last_ack = max(map(returned_at, (op for op in adds if op.outcome is OK)), default=-math.inf)
+        final = {op.index for op in reads[-1:] if op.call > last_ack}
+    return AddsAndReads(adds, reads, final, len(marked))
 
 
 def returned_at(op: Operation) -> float:

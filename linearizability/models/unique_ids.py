@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, rewrite
+from linearizability.history import UNKNOWN, HistoryError, Operation, Order, Outcome, rewrite
 from linearizability.limits import ticking
 from linearizability.model import WHOLE, Model
 from linearizability.models.initial_value_matching import match_values, require_initial
@@ -27,6 +27,7 @@ class UniqueIds(Model[Issued]):
     """Models an identifier generator. The state is the set of identifiers generated so far."""
 
     name = "unique-ids"
+    needs_order = Order.NONE
 
     def init(self) -> Issued:
         return frozenset()

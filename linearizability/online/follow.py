@@ -230,7 +230,10 @@ class Tail:
                 text = raw.decode("utf-8") + "\n"
             except UnicodeDecodeError as error:
                 raise encoding_error(self.source, self._line, error.start) from None
-            yield self._line, self._reader.take(self._line, text)
+            operations = self._reader.take(self._line, text)
+            if self._reader.first_uninvoked is not None:  # following needs real time
+                raise self._reader.first_uninvoked
+            yield self._line, operations
 
     def history(self) -> History | None:
         """Return the history up to the last newline, or None until the format is detected."""

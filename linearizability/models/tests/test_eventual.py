@@ -60,6 +60,13 @@ def in_sequence(calls: Sequence[Call]) -> list[Operation]:
         ([add(1), read([True])], "invalid", {"lost-write": 1, "phantom": 1}, "added 1"),
         ([add([1]), read([[1], [1.0]])], "invalid", {"duplicate-element": 1}, "read [1] twice"),
         ([add(1)], "unknown", {}, "no final read"),
+        ([add(1, INFO), add(2, FAIL), final([])], "unknown", {}, "acknowledged or seen by a read (adds: 2)"),
+        ([final([])], "unknown", {}, "the history has no add"),
+        ([add(1, INFO), final([1])], "valid", {}, "1 stable"),
+        ([add(1), read([1]), add(1)], "valid", {}, "1 stable"),
+        ([add(1), read([1]), read([]), add(1)], "unknown", {}, "no final read"),
+        ([read(None), ("broadcast", 1, 1, OK), final([1])], "valid", {}, "1 stable"),
+        ([("broadcast", 1, 1, OK), final(None)], "invalid", {"lost-write": 1}, "added 1"),
         ([add(1), read([]), add(2)], "unknown", {}, "2 never read"),
         ([add(1), read([]), final(UNKNOWN, FAIL), final(UNKNOWN, INFO)], "unknown", {}, "no final read"),
     ],
@@ -81,7 +88,19 @@ def test_set_examples_have_their_known_verdicts(
         ([add(2), add(-5), read(2)], "overcount", "overcount"),
         ([add(2), add(-5, INFO), final(-3), final(2)], "valid", "valid"),
         ([add(2), add(1, FAIL), read(3), read(2)], "overcount", "overcount"),
-        ([add(None), read(1), add(1)], "unknown", "unknown"),
+        ([add(None), read(1), add(1)], "unknown", "valid"),
+        ([read(0), add(1)], "unknown", "unknown"),
+        ([add(3), read(3), add(0)], "valid", "valid"),
+        ([add(3), add(-3), read(0)], "valid", "valid"),
+        ([add(3), add(4), add(-50, INFO), final(3)], "impossible-sum", "impossible-sum"),
+        ([add(3), add(4), add(50, INFO), final(11)], "impossible-sum", "impossible-sum"),
+        ([add(2), add(2, INFO), final(3)], "impossible-sum", "impossible-sum"),
+        ([add(3), add(50, INFO), add(-9, INFO), final(44)], "valid", "valid"),
+        ([add(3, INFO), add(4, FAIL), final(0)], "unknown", "unknown"),
+        ([add(0), add(3, INFO), final(0)], "unknown", "unknown"),
+        ([add(3, INFO), final(3)], "valid", "valid"),
+        ([final(0)], "unknown", "unknown"),
+        ([add(3), read(3), final(UNKNOWN, INFO)], "unknown", "valid"),
     ],
 )
 def test_counter_examples_have_their_known_verdicts(calls: list[Call], eventual: str, bounded: str) -> None:
@@ -165,14 +184,14 @@ def drawn(rng: random.Random, value: Callable[[], Any], output: Callable[[], Any
     return operations
 
 
-def parts(operations: list[Operation]) -> tuple[list[Operation], list[Operation], list[Operation], bool]:
-    """Return the adds that may have happened, the reads, the final reads, and whether one follows all adds."""
+def parts(operations: list[Operation]) -> tuple[list[Operation], list[Operation], list[Operation], list[Operation]]:
+    """Return the adds that may have happened, the reads, the final reads, and the closing reads."""
     adds = [op for op in operations if op.input[0] == "add" and op.outcome is not FAIL]
     reads = sorted((op for op in operations if op.input[0] != "add" and op.outcome is OK), key=lambda op: op.call)
     late = [op for op in reads if all(each.precedes(op) for each in adds if each.outcome is OK)]
     is_marked = any(op.input[0] == "final-read" for op in operations)
     finals = [op for op in reads if op.input[0] == "final-read"] if is_marked else late[-1:]
-    return adds, reads, finals, any(op in late for op in finals)
+    return adds, reads, finals, finals if is_marked else reads[-1:]
 
 
 @pytest.mark.long
@@ -180,21 +199,34 @@ def test_the_set_agrees_with_its_definition() -> None:
     rng, seen = random.Random(1), Counter[str]()
     for _ in range(2_000):
         operations = drawn(rng, lambda: rng.randrange(2), lambda: rng.choices(range(2), k=rng.choice((0, 1, 1, 2))))
-        adds, reads, finals, is_complete = parts(operations)
+        adds, reads, finals, closing = parts(operations)
+        is_marked = any(op.input[0] == "final-read" for op in operations)
         expected = Counter[str]()
+        is_complete = bool(closing)
+        has_effect = False
         for element in range(2):
             own = [op for op in adds if op.input[1] == element]
             showing = [op for op in reads if element in op.output]
             proofs = [op for op in own if op.outcome is OK] + (showing if own else [])
             expected["lost-write"] += any(op.precedes(last) for op in proofs for last in finals if last not in showing)
+            has_effect |= bool(proofs)
+            is_complete &= not any(op.precedes(last) for op in proofs for last in closing if last not in showing)
+            if any(op.outcome is OK for op in own):
+                is_complete &= any(op in closing or not is_marked for op in showing)
             expected["phantom"] += any(all(op.precedes(each) for each in own) for op in showing)
             expected["duplicate-element"] += any(op.output.count(element) > 1 for op in reads)
         result = check(find("eventual-set"), operations)
-        verdict = "invalid" if +expected else "valid" if is_complete else "unknown"
+        verdict = "invalid" if +expected else "valid" if is_complete and has_effect else "unknown"
         assert (result.verdict, result.anomalies) == (verdict, +expected), operations
         seen[result.anomaly or verdict] += 1
     assert len(seen) == 5
     assert min(seen.values()) > 50
+
+
+def possible_sums(adds, read, must):
+    may = [each for each in adds if each not in must and not read.precedes(each)]
+    subsets = (subset for size in range(len(may) + 1) for subset in combinations(may, size))
+    return {sum(each.input[1] for each in (*must, *subset)) for subset in subsets}
 
 
 @pytest.mark.long
@@ -203,21 +235,29 @@ def test_the_counter_agrees_with_the_sums_of_all_subsets(name: str) -> None:
     rng, seen = random.Random(2), Counter[str]()
     for _ in range(2_000):
         operations = drawn(rng, lambda: rng.randint(-2, 3), lambda: rng.randint(-1, 3))
-        adds, reads, finals, is_complete = parts(operations)
+        adds, reads, finals, closing = parts(operations)
+        acknowledged = [op for op in adds if op.outcome is OK and op.input[1]]
         expected = Counter[str]()
         for op in reads:
             is_fresh = name == "counter-bounds" or op in finals
             must = [each for each in adds if is_fresh and each.outcome is OK and each.precedes(op)]
-            may = [each for each in adds if each not in must and not op.precedes(each)]
-            subsets = (subset for size in range(len(may) + 1) for subset in combinations(may, size))
-            sums = [sum(each.input[1] for each in (*must, *subset)) for subset in subsets]
+            sums = possible_sums(adds, op, must)
             expected["undercount"] += op.output < min(sums)
             expected["overcount"] += op.output > max(sums)
+            expected["impossible-sum"] += is_fresh and min(sums) < op.output < max(sums) and op.output not in sums
+        is_seen = any(op.output for op in reads)
+        if name == "counter-bounds":
+            is_complete = is_seen or any(each.precedes(op) for each in acknowledged for op in reads)
+        else:
+            is_complete = (is_seen or acknowledged) and any(
+                op.output in possible_sums(adds, op, acknowledged) and not any(map(op.precedes, acknowledged))
+                for op in closing[-1:]
+            )
         result = check(find(name), operations)
         verdict = "invalid" if +expected else "valid" if is_complete else "unknown"
         assert (result.verdict, result.anomalies) == (verdict, +expected), operations
         seen[result.anomaly or verdict] += 1
-    assert len(seen) == 4
+    assert len(seen) == 5
     assert min(seen.values()) > 50
 
 
