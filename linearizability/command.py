@@ -33,8 +33,8 @@ from linearizability.online.follow import StopReason, follow
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import write_report
 from linearizability.summary import json_summary, text_summary
+from linearizability.transactions.isolation import IsolationModel
 from linearizability.transactions.levels import KNOWN_LEVELS
-from linearizability.transactions.list_append import ListAppend
 from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict
 
 DEADLINE_S = 60.0
@@ -69,7 +69,7 @@ _MEANINGS = ", ".join(MEANINGS)
 
 OPTIONS = (
     Option("--model", "model", str, "NAME", f"The model: {_MODELS}, one from a plug-in, or FILE.py:CLASS."),
-    Option("--level", "level", str, "LEVEL", f"The isolation level for list-append: {KNOWN_LEVELS} (the default)."),
+    Option("--level", "level", str, "LEVEL", f"The isolation level of transactions: {KNOWN_LEVELS} (the default)."),
     Option("--format", "format", str, "NAME", f"The file format, detected by default: {_FORMATS}."),
     Option("--partition", "partition", str, "KEY", "Check each KEY separately: a field name, or a position from 0."),
     Option("--deadline", "deadline_s", float, "SECONDS", "Give up with the verdict unknown after this time."),
@@ -286,7 +286,7 @@ def _find_model(arguments: Arguments) -> Model[Any]:
         known = ", ".join(models.names())
         raise CheckError(f"no model was given. Select one with --model; known models: {known}")
     model = models.find(arguments.model, replies=arguments.replies, level=arguments.level)
-    if arguments.partition and isinstance(model, ListAppend):
+    if arguments.partition and isinstance(model, IsolationModel):
         raise CheckError(f"--partition does not apply to the model {model.name}, whose transactions span keys. Omit it")
     if model.guarantee and arguments.follow:
         raise CheckError(

@@ -16,7 +16,7 @@ from linearizability.report import contradiction_text
 from linearizability.report.cycle import cycle_lines
 from linearizability.report.formatting import NS_PER_S, clock_of
 from linearizability.report.headline import allowed_sentence, counts_sentence, split_reason
-from linearizability.transactions.list_append import ListAppend
+from linearizability.transactions.isolation import IsolationModel
 from linearizability.verdict import Result, Verdict, describe_check, reason_lines
 
 STOP_MESSAGES = {
@@ -77,7 +77,7 @@ def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
         reported["guarantee"] = result.guarantee
         reported["anomalies"] = dict(result.anomalies)
         reported["allowed_anomalies"] = list(result.allowed_anomalies)
-    if isinstance(model, ListAppend):
+    if isinstance(model, IsolationModel):
         reported["level"] = model.level.name
         reported["weakest_violated"] = result.weakest_violated
         reported["cycle"] = [edge._asdict() for edge in result.cycle]

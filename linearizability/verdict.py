@@ -158,6 +158,10 @@ class Result:
     """From ``Model.check_recording``: counts of what was checked, by type of request."""
     examples: tuple[AnomalyExample, ...] = ()
     """One example of each class in ``anomalies`` and then in ``allowed_anomalies``."""
+    failed_writes: tuple[Operation, ...] = ()
+    """Operations recorded as failed that would explain the violation if they took effect. ``reason`` names them."""
+    suggested_initial: Any = field(default=None, hash=False)
+    """From the ``check`` command: a value for ``--initial`` that would explain the violation, or None."""
 
     @property
     def is_complete(self) -> bool:

@@ -26,6 +26,7 @@ from linearizability.models.log import Log, Logs
 from linearizability.models.multi_register import MultiRegister
 from linearizability.models.queue import PriorityQueue, Queue, Stack, UnorderedQueue
 from linearizability.models.register import CasRegister, Register
+from linearizability.models.register_transactions import RegisterTransactions
 from linearizability.models.reply_modes import WithReplies
 from linearizability.models.set import Set
 from linearizability.models.sparse_log import SparseLog
@@ -69,6 +70,12 @@ OTHER_GUARANTEES: dict[str, Callable[[], Model[Any]]] = {
 }
 """The built-in models that have a ``Model.guarantee``."""
 
+WITH_LEVELS: dict[str, Callable[[str], Model[Any]]] = {
+    "list-append": ListAppend,
+    "multi-register": RegisterTransactions,
+}
+"""The built-in models that take an isolation level."""
+
 
 def names() -> list[str]:
     """Return the names of all available models, sorted."""
@@ -83,10 +90,12 @@ def find(name: str, *, replies: str = "", level: str = "") -> Model[Any]:
     """
     if replies:
         return WithReplies(find(name, level=level), replies)
-    if name == ListAppend.name and level:
-        return ListAppend(level)
     if level:
-        raise ModelError(f"--level applies only to the model {ListAppend.name}, not to {name!r}. Omit it")
+        if name not in WITH_LEVELS:
+            raise ModelError(
+                f"--level applies only to the models {' and '.join(WITH_LEVELS)}, not to {name!r}. Omit it"
+            )
+        return WITH_LEVELS[name](level)
     if built_in := BUILT_IN.get(name) or OTHER_GUARANTEES.get(name):
         return built_in()
     external = _external().get(name)

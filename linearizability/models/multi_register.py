@@ -3,30 +3,38 @@
 The input is ``("txn", steps)``. The steps ``["r", key, null]`` and ``["w", key, value]`` run in order; ``"read"`` and
 ``"write"`` are synonyms. The output repeats the steps with the values read, or is null if those are unknown. An aborted
 transaction is a ``fail``. Each group of registers that transactions connect is a partition.
+
+If every value that was read names its writer, the checker of isolation levels decides a partition. Otherwise the search
+does. For other levels than strict serializability, see ``register_transactions``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, TypeAlias
 
-from linearizability.fast_check import Monitor
-from linearizability.history import UNKNOWN, Operation, rewrite
-from linearizability.model import WHOLE, Accessed, Model, outcome_suffix
+from linearizability.fast_check import Contradiction, FastResult, Monitor
+from linearizability.history import OK, UNKNOWN, Operation, Order, Process, rewrite
+from linearizability.model import INITIAL, WHOLE, Accessed, Model, outcome_suffix
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
-from linearizability.models.operation_parsing import invalid_value, is_word, parse_request, reject_reply
+from linearizability.models.register_steps import normalize, parse_steps
 from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.subclass_overrides import built_in
-from linearizability.values import as_key, as_value, literal, sorted_for_display
+from linearizability.transactions.findings import analyze
+from linearizability.transactions.isolation import decide, level_advice
+from linearizability.transactions.levels import DEFAULT_LEVEL, LEVELS, SERIALIZABLE, STRONG
+from linearizability.transactions.register_inference import AmbiguousRead, RegisterInference
+from linearizability.values import literal, sorted_for_display
+from linearizability.verdict import Verdict
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
 """The registers that are not null, with their values."""
 
-Step: TypeAlias = tuple[str, Hashable, Any]
+METHOD = "dependency graph"
 
-SYNONYMS = {"r": "read", "w": "write"}
-
-ADVICE = 'Give a list of steps: ["r", key, null] reads a register, ["w", key, value] writes it'
+MAX_OPERATIONS_FOR_SEARCH = 100
+"""A violation in a partition this short is left to the search, which finds a minimal core and the states before it."""
 
 
 @built_in
@@ -38,7 +46,7 @@ class MultiRegister(Model[Values]):
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
         requests = (op.input[1] for op in operations if type(op.input) is tuple and len(op.input) == 2)
-        keys = (key for value in requests for _, key, _ in _steps(value) or ())
+        keys = (key for value in requests for _, key, _ in parse_steps(value) or ())
         return match_keys(match_values(initial, operations), keys)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
@@ -46,7 +54,7 @@ class MultiRegister(Model[Values]):
         return [(("txn", [["w", key, value]]), None) for key, value in initial.items()]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        rewritten = [_normalize(op) for op in operations]
+        rewritten = [normalize(op) for op in operations]
         group: dict[Hashable, Hashable] = {}
 
         def root(key: Hashable) -> Hashable:
@@ -66,7 +74,7 @@ class MultiRegister(Model[Values]):
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
         """Use a single partition, because a later transaction may connect any registers."""
-        return {WHOLE: _normalize(operation)}
+        return {WHOLE: normalize(operation)}
 
     def step(self, state: Values, input: Any, output: Any) -> Iterable[Values]:
         values = dict(state)
@@ -80,6 +88,29 @@ class MultiRegister(Model[Values]):
 
     def is_read_only(self, input: Any) -> bool:
         return all(f == "r" for f, _, _ in input[1])
+
+    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        if any(op.outcome is not OK and op.output is not UNKNOWN for op in operations):
+            return None  # its reads count if it happened
+
+        # Linearizability knows no sessions: calls of one process that share an instant are concurrent.
+        infer = partial(RegisterInference, operations, STRONG, tick, has_sessions=False)
+        level = LEVELS[DEFAULT_LEVEL]
+        try:
+            decision = decide(analyze(infer, level, finds_weakest=False), level, operations)
+        except AmbiguousRead:
+            return None
+
+        if decision.verdict is not Verdict.INVALID:
+            return FastResult(decision.verdict, METHOD, decision.order or (), is_replayed=True)
+        if len(operations) <= MAX_OPERATIONS_FOR_SEARCH:
+            return None
+        first = decision.examples[0]
+        words = f"strict serializability is violated by {first.anomaly}. {first.sentence.rstrip('.')}"
+        return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(first.core, words, is_minimal=False))
+
+    def order_advice(self, known: Order) -> str:
+        return level_advice(SERIALIZABLE, known)
 
     def new_monitor(self) -> Monitor:
         return LastWrites(_accesses, None, self.describe_operation)
@@ -101,6 +132,13 @@ class MultiRegister(Model[Values]):
             seen[operation.input[1][0][1]] = object()  # it contradicts itself, so it needs a value that nobody writes
         return seen, _written(operation)
 
+    def excerpt(self, core: Sequence[Operation], operations: Sequence[Operation]) -> Sequence[Operation]:
+        """Drop the reads of what other transactions wrote, and read initial values as null."""
+        indices = {op.index for op in core}
+        outside = (normalize(op) for op in operations if op.index not in indices)
+        writers = {(key, value): op.process for op in outside for f, key, value in op.input[1] if f == "w"}
+        return [_without_foreign_reads(op, writers) for op in core]
+
     def describe_operation(self, operation: Operation) -> str:
         seen = iter(() if operation.output is UNKNOWN else operation.output)
         text = [
@@ -117,6 +155,23 @@ class MultiRegister(Model[Values]):
 
     def describe_partition(self, label: Hashable) -> str:
         return f"the registers connected to {literal(label)}"
+
+
+def _without_foreign_reads(op: Operation, writers: Mapping[tuple[Hashable, Any], Process]) -> Operation:
+    """Return a recorded transaction without its reads of the values that have one of these ``writers``."""
+    parsed = normalize(op)
+    if parsed.output is UNKNOWN:
+        return op
+
+    values = iter(parsed.output)
+    request = []
+    reply = []
+    for (f, key, _), sent, answered in zip(parsed.input[1], op.input[1], op.output, strict=True):
+        writer = writers.get((key, next(values))) if f == "r" else None
+        if writer is None or writer == INITIAL:
+            request.append([f, *sent[1:]])
+            reply.append([f, answered[1], None if writer == INITIAL else answered[2]])
+    return rewrite(op, (op.input[0], request), reply)
 
 
 def _accesses(op: Operation) -> dict[Hashable, Access]:
@@ -138,48 +193,3 @@ def _observed(op: Operation) -> dict[Hashable, Any]:
         value = next(reported, UNKNOWN) if f == "r" else UNKNOWN
         found.setdefault(key, value)
     return {key: value for key, value in found.items() if value is not UNKNOWN}
-
-
-def _steps(value: Any) -> list[Step] | None:
-    """Parse the steps of a transaction. Return None if they are invalid."""
-    if not isinstance(value, list | tuple):
-        return None
-    found: list[Step] = []
-    for step in value:
-        if not isinstance(step, list | tuple) or len(step) not in (2, 3):
-            return None
-        f = next((f for f in ("r", "w") if is_word(step[0], f) or is_word(step[0], SYNONYMS[f])), None)
-        if f is None or (f == "w" and len(step) == 2):
-            return None
-        found.append((f, as_key(step[1]), as_value(step[2] if len(step) == 3 else None)))
-    return found
-
-
-def _is_reply(reported: Sequence[Step], request: Sequence[Step]) -> bool:
-    """Return whether a reply lists the requested steps. A write repeats its value, or has null."""
-    if len(reported) != len(request):
-        return False
-    for (kind, key, value), (sent_kind, sent_key, sent_value) in zip(reported, request, strict=True):
-        if (kind, key) != (sent_kind, sent_key):
-            return False
-        if kind != "r" and value not in (None, sent_value):
-            return False
-    return True
-
-
-def _normalize(op: Operation) -> Operation:
-    """Rewrite the output to the tuple of values read. Raise ``HistoryError`` for an invalid operation."""
-    f, value = parse_request(op.input, ("txn",), op.index)
-    steps = _steps(value)
-    if steps is None:
-        raise invalid_value(op, ADVICE)
-
-    output: Any = UNKNOWN
-    reported = _steps(op.output) if op.output is not None and op.output is not UNKNOWN else None
-    if reported is not None and _is_reply(reported, steps) and all(len(step) == 3 for step in op.output):
-        output = tuple(value for kind, _, value in reported if kind == "r")
-    elif op.output is not None and op.output is not UNKNOWN:
-        reject_reply(op, 'null, and the same steps with the values that were read, as in ["r", key, value]')
-
-    request = tuple((kind, key, value if kind == "w" else None) for kind, key, value in steps)
-    return rewrite(op, (f, request), output)

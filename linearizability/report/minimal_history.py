@@ -6,9 +6,10 @@ read of values that nobody wrote. A violation is the same if it has the same cla
 contain two operations that are each possible alone, and that belong to the original core or are updates that mention
 that core's values.
 
-The candidates are the core alone, and the core plus: the updates that mention its values, the last few updates, or all.
-Each is minimized by delta debugging, and the first that shows the same violation is returned. If none does within
-``MAX_WORK``, the result is the entire prefix if that is short, and otherwise the core alone.
+The candidates are the core alone, as ``Model.excerpt`` cuts it loose from the rest, and the core plus: the updates that
+mention its values, the last few updates, or all. Each is minimized by delta debugging, and the first that shows the
+same violation is returned. If none does within ``MAX_WORK``, the result is the entire prefix if that is short, and
+otherwise the core alone.
 
 Every result has been written as JSON Lines, parsed again and found invalid, because that format cannot express
 everything (such as ok without a recorded response). Limits count work, not time, so the result is deterministic.
@@ -29,7 +30,7 @@ from typing import Any
 from linearizability.checker import check
 from linearizability.explanation import MAX_CORE_SIZE
 from linearizability.formats import jsonl
-from linearizability.history import UNKNOWN, CheckError, History, Operation, Outcome, Process, by_call
+from linearizability.history import UNKNOWN, CheckError, History, Operation, Order, Outcome, Process, by_call
 from linearizability.model import INITIAL, Model
 from linearizability.report.history_view import name_of
 from linearizability.verdict import Result, Verdict
@@ -86,6 +87,9 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
     trials = _Trials(model, core, result.anomaly)
     alone: Reproduction | None = None
     with suppress(_NotJson):
+        excerpt = model.excerpt(recorded, operations)
+        if excerpt is not recorded and (candidate := _minimize(trials, excerpt)) is not None:
+            return candidate
         alone = trials.check(recorded)
         if alone is not None and alone.is_same:
             return alone
@@ -252,6 +256,9 @@ def to_json_lines(operations: Sequence[Operation]) -> tuple[str, bool]:
 
     Indices are kept unless they leave no room for the completion records, or are negative, as for initial values.
     """
+    if any(op.known_order < Order.REAL_TIME for op in operations):
+        return "".join(_json_line(_completion(op)) for op in operations), False
+
     start = min(0, *(op.call for op in operations))
     numbers = _process_numbers(operations)
     events: list[tuple[tuple[int, int, int, int], Operation, str]] = []
@@ -279,10 +286,27 @@ def to_json_lines(operations: Sequence[Operation]) -> tuple[str, bool]:
             "f": name_of(op),
             "value": _value(op) if kind == "invoke" else _reply(op, kind),
         }
+        if op.is_final:
+            record["final?"] = True
         if not keeps_indices and kind == "invoke":
             record["was"] = op.index
         lines.append(_json_line(record))
     return "".join(lines), not keeps_indices
+
+
+def _completion(op: Operation) -> dict[str, Any]:
+    """Return the only record of an operation that had no invocation. An invocation would invent real time."""
+    value = op.output if op.outcome is Outcome.OK else _value(op)
+    record = {
+        "index": op.index,
+        "process": op.process,
+        "type": RECORD_TYPES[op.outcome],
+        "f": name_of(op),
+        "value": value,
+    }
+    if op.known_order is Order.NONE:
+        del record["process"]
+    return record
 
 
 def _json_line(record: dict[str, Any]) -> str:

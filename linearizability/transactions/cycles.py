@@ -16,7 +16,7 @@ from typing import NamedTuple, TypeAlias
 from linearizability.history import OK, Operation, Process
 from linearizability.limits import ticking
 from linearizability.transactions.graph import Edges, on_cycles, on_snapshot_cycles
-from linearizability.transactions.levels import ORDER_EDGES, PROCESS, REALTIME, RW, WR, WW, Anomaly
+from linearizability.transactions.levels import FRACTURED_READ, ORDER_EDGES, OTV, PROCESS, REALTIME, RW, WR, WW, Anomaly
 
 Cycle: TypeAlias = tuple[tuple[int, str], ...]
 """Each transaction with the kind of the edge to the next one. A cycle starts at its lowest transaction."""
@@ -49,13 +49,20 @@ PATTERNS = {
     "G-single": Pattern(({RW: 1}, _not_rw(1)), 1),
     "G-nonadjacent": Pattern(({RW: 1}, _not_rw(2), _not_rw(2) | {RW: 3}, _not_rw(4), _not_rw(4) | {RW: 3}), 4),
     "G2-item": Pattern(({RW: 1}, _not_rw(1) | {RW: 2}, _not_rw(1) | {RW: 2}), 2),
+    OTV: Pattern(({OTV: 1}, _not_rw(1) | {OTV: 1}), 1),
+    FRACTURED_READ: Pattern(({FRACTURED_READ: 1}, _not_rw(1) | {OTV: 1, FRACTURED_READ: 1}), 1),
 }
 
 
 def classify(cycle: Cycle) -> Anomaly:
     """Return the anomaly that a simple cycle shows."""
     kinds = [kind for _, kind in cycle]
-    form = next(form for form, added in enumerate(ORDER_EDGES) if set(kinds) <= {WW, WR, RW, *added})
+    form = next(
+        form for form, added in enumerate(ORDER_EDGES) if set(kinds) <= {WW, WR, RW, OTV, FRACTURED_READ, *added}
+    )
+    for kind in (FRACTURED_READ, OTV):
+        if kind in kinds:
+            return Anomaly(kind, form)
     if RW not in kinds:
         return Anomaly("G1c" if WR in kinds else "G0", form)
     if kinds.count(RW) == 1:
@@ -73,13 +80,11 @@ def find_cycles(edges: Edges, transactions: int, form: int, tick: Callable[[], N
 
     for cyclic in by_form:
         known = {anomaly.base for anomaly in by_anomaly}
-        snapshot = on_snapshot_cycles(cyclic, transactions, tick)
-        committed = on_cycles(_without(snapshot, RW), tick)
-        uncommitted = on_cycles(_without(committed, WR), tick)
-        for base, usable in zip(PATTERNS, (uncommitted, committed, snapshot, snapshot, cyclic), strict=True):
+        usable_by_base = _usable_edges(cyclic, transactions, tick)
+        for base, usable in usable_by_base.items():
             if base not in known:
                 # A walk through its start is cut into cycles, which may be of a weaker kind if there is one.
-                may_revisit = base != "G2-item" or not any(snapshot.values())
+                may_revisit = base != "G2-item" or not any(usable_by_base["G-single"].values())
                 for walk in _Search(usable, transactions, PATTERNS[base], may_revisit, tick).walks():
                     for cycle in _simple_cycles(walk):
                         by_anomaly[classify(cycle)].add(cycle)
@@ -90,12 +95,27 @@ def find_cycles(edges: Edges, transactions: int, form: int, tick: Callable[[], N
     return {anomaly: cycles for anomaly, cycles in by_anomaly.items() if not has_weaker_form(anomaly)}
 
 
+def _usable_edges(cyclic: Edges, transactions: int, tick: Callable[[], None]) -> dict[str, Edges]:
+    """Return, for each pattern, the edges on cycles that its weakest level forbids."""
+    atomic: Edges = {}
+    monotonic: Edges = {}
+    if cyclic.get(OTV) or cyclic.get(FRACTURED_READ):
+        atomic = on_cycles(_without(cyclic, RW), tick)
+        monotonic = on_cycles(_without(atomic, FRACTURED_READ), tick)
+        cyclic = on_cycles(_without(cyclic, OTV, FRACTURED_READ), tick)
+    snapshot = on_snapshot_cycles(cyclic, transactions, tick)
+    committed = on_cycles(_without(snapshot, RW), tick)
+    uncommitted = on_cycles(_without(committed, WR), tick)
+    return dict(zip(PATTERNS, (uncommitted, committed, snapshot, snapshot, cyclic, monotonic, atomic), strict=True))
+
+
 def with_session_shortcuts(cycle: Cycle, operations: Sequence[Operation]) -> Cycle:
     """Replace each path between two transactions of a process by one edge; the graph links only neighbors.
 
     The edges that name the cycle are kept.
     """
-    naming = RW if any(kind == RW for _, kind in cycle) else WR
+    kinds = {kind for _, kind in cycle}
+    naming = next((kind for kind in (FRACTURED_READ, OTV, RW) if kind in kinds), WR)
     path: dict[int, str] = {}
     earliest: dict[Process, int] = {}  # since the last naming edge
     for node, kind in cycle:
@@ -113,8 +133,8 @@ def with_session_shortcuts(cycle: Cycle, operations: Sequence[Operation]) -> Cyc
     return tuple(path.items())
 
 
-def _without(edges: Edges, kind: str) -> Edges:
-    return {other: pairs for other, pairs in edges.items() if other != kind}
+def _without(edges: Edges, *kinds: str) -> Edges:
+    return {other: pairs for other, pairs in edges.items() if other not in kinds}
 
 
 def _simple_cycles(walk: Cycle) -> Iterator[Cycle]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import NamedTuple
 
-READ_UNCOMMITTED, READ_COMMITTED, SNAPSHOT_ISOLATION, SERIALIZABLE = range(4)
+READ_UNCOMMITTED, READ_COMMITTED, MONOTONIC_ATOMIC_VIEW, READ_ATOMIC, SNAPSHOT_ISOLATION, SERIALIZABLE = range(6)
 PLAIN, SESSION, STRONG = range(3)
 
 # The kinds of edge.
@@ -18,6 +18,11 @@ WR = "wr"
 RW = "rw"
 PROCESS = "process"
 REALTIME = "realtime"
+
+# Overwrites that follow from atomic visibility: a reader saw one writer, but read a key of that writer from another.
+# Each kind is named for the anomaly of its cycles. In the first, the reader saw the writer before it read the key.
+OTV = "OTV"
+FRACTURED_READ = "fractured-read"
 
 ORDER_EDGES = ((), (PROCESS,), (PROCESS, REALTIME))
 """By form: the kinds of edge that it adds."""
@@ -39,7 +44,9 @@ FORBIDDEN_FROM = {
     "G-single": SNAPSHOT_ISOLATION,
     "G-nonadjacent": SNAPSHOT_ISOLATION,
     "lost-update": SNAPSHOT_ISOLATION,
-    "non-repeatable-read": SNAPSHOT_ISOLATION,
+    OTV: MONOTONIC_ATOMIC_VIEW,
+    FRACTURED_READ: READ_ATOMIC,
+    "non-repeatable-read": READ_ATOMIC,
     "G2-item": SERIALIZABLE,
 }
 """The lowest strength that forbids each anomaly. Anomalies are reported in this order."""
@@ -61,6 +68,8 @@ class Level(NamedTuple):
 _BASES = (
     ("read-uncommitted", "read uncommitted", READ_UNCOMMITTED),
     ("read-committed", "read committed", READ_COMMITTED),
+    ("monotonic-atomic-view", "monotonic atomic view", MONOTONIC_ATOMIC_VIEW),
+    ("read-atomic", "read atomic", READ_ATOMIC),
     ("snapshot-isolation", "snapshot isolation", SNAPSHOT_ISOLATION),
     ("repeatable-read", "repeatable read", SERIALIZABLE),  # they differ only in reads by predicate
     ("serializable", "serializability", SERIALIZABLE),
@@ -81,11 +90,25 @@ KNOWN_LEVELS = (
 _CANONICAL = {(level.strength, level.form): level for level in LEVELS.values()}  # of two synonyms, the later one
 
 
+def level_of(strength: int, form: int) -> Level:
+    return _CANONICAL[strength, form]
+
+
+def searched_levels(level: Level) -> list[Level]:
+    """Return the levels from snapshot isolation up to ``level``. None implies a later one."""
+    strengths = range(SNAPSHOT_ISOLATION, level.strength + 1)
+    return [level_of(strength, form) for form in range(level.form + 1) for strength in strengths]
+
+
 class Anomaly(NamedTuple):
-    """A class of anomaly: a key of ``FORBIDDEN_FROM``, and the form whose edges it needs."""
+    """A class of anomaly: a key of ``FORBIDDEN_FROM``, and the form whose edges it needs.
+
+    ``min_strength`` is set if weaker levels can explain the history without this anomaly.
+    """
 
     base: str
     form: int = PLAIN
+    min_strength: int = READ_UNCOMMITTED
 
     @property
     def name(self) -> str:
@@ -94,7 +117,7 @@ class Anomaly(NamedTuple):
     @property
     def level(self) -> Level:
         """Return the weakest level that forbids this anomaly."""
-        return _CANONICAL[FORBIDDEN_FROM[self.base], self.form]
+        return level_of(max(FORBIDDEN_FROM[self.base], self.min_strength), self.form)
 
     def rank(self) -> tuple[int, int]:
         """Return a sort key that puts the anomalies of weaker levels first."""

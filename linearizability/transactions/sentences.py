@@ -1,20 +1,17 @@
-"""Describes transactions, lists and the edges of a cycle. ``T12`` is the transaction whose call has the index 12."""
+"""Describes lists, transactions on them and their dependencies. ``T12`` is the one whose call has the index 12."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
-from functools import cache
+from collections.abc import Hashable, Iterator, Sequence
 from itertools import pairwise
+from math import inf
 from typing import Any
 
 from linearizability.history import Operation
 from linearizability.model import NO_REPLY
-from linearizability.transactions.cycles import Cycle
-from linearizability.transactions.levels import PROCESS, REALTIME, RW, WR, WW
 from linearizability.transactions.steps import APPEND, Key, function_of, is_answered, request_of
-from linearizability.values import as_key, literal, shorten
-from linearizability.verdict import Dependency
+from linearizability.values import literal, shorten
 
 MAX_WHOLE_LIST = 6
 """Longer lists are shown in part."""
@@ -36,7 +33,8 @@ def excerpt(values: Sequence[Any], *positions: int) -> str:
 def describe_transaction(op: Operation) -> str:
     """Describe the steps of a transaction on one line."""
     parts = []
-    for function, key, value in op.output if is_answered(op) else request_of(op):
+    for function, key, *rest in op.output if is_answered(op) else request_of(op):
+        value = rest[0] if rest else None
         if function_of(function) == APPEND:
             parts.append(f"append {show(value)} to {show(key)}")
         else:
@@ -44,30 +42,11 @@ def describe_transaction(op: Operation) -> str:
     return ("; ".join(parts) or "no steps") + ("" if is_answered(op) else f" ({NO_REPLY[op.outcome]})")
 
 
-def explain_cycle(
-    operations: Sequence[Operation], keys: Mapping[Hashable, Key], cycle: Cycle, tick: Callable[[], None]
-) -> Iterator[Dependency]:
-    """Yield the edges of a cycle with the evidence for each, which the graph does not store."""
-    evidence = cache(lambda name: _Evidence(keys[name], operations))
-    for (source, kind), (target, _) in pairwise((*cycle, cycle[0])):
-        tick()
-        before = operations[source]
-        after = operations[target]
-        if kind == PROCESS:
-            sentence = f"T{before.index} came before T{after.index} in process {before.process}"
-        elif kind == REALTIME:
-            sentence = f"T{before.index} returned before T{after.index} was called"
-        else:
-            explain = {WW: _Evidence.overwrites, WR: _Evidence.observations, RW: _Evidence.misses}[kind]
-            names = dict.fromkeys(as_key(name) for _, name, _ in request_of(before))
-            sentence = next(text for name in names for text in explain(evidence(name), source, target))
-        yield Dependency(before.index, after.index, kind, sentence + ".")
-
-
-class _Evidence:
+class Evidence:
     """The steps on one key by transaction, so that a long cycle is explained in linear time.
 
-    The public methods yield the sentences that justify an edge of one kind from ``source`` to ``target``.
+    ``full_lengths`` has, by writer, the length that a read needs to include all its elements. The methods that take a
+    ``source`` and a ``target`` yield the sentences that justify an edge of one kind.
     """
 
     def __init__(self, key: Key, operations: Sequence[Operation]) -> None:
@@ -80,8 +59,28 @@ class _Evidence:
         self.read_lengths: defaultdict[int, list[int]] = defaultdict(list)
         for element, writer in key.writers.items():
             self.appends[writer].append(element)
-        for reader, values, _ in key.reads if key.order is not None else ():
+        for reader, values, _, _ in key.reads if key.order is not None else ():
             self.read_lengths[reader].append(len(values))
+        self.ordered_writers = [key.writers[element] for element in self.order]
+        self.full_lengths = {writer: self.positions.get(element, inf) + 1 for element, writer in key.writers.items()}
+
+    def read(self, reader: int) -> str:
+        values, _ = next(self._reads(reader))
+        return f"{self._name(reader)} read key {self.key} as {excerpt(values)}"
+
+    def append(self, writer: int) -> str:
+        return f"{self._name(writer)} appended {show(self.appends[writer][-1])} to key {self.key}"
+
+    def sighting(self, reader: int, seen: int, writer: int) -> str:
+        """Say that a read of the first ``seen`` elements has one of ``writer``."""
+        at = self.ordered_writers.index(writer)
+        start = f"{self._name(reader)} saw the {show(self.order[at])} of {self._name(writer)}"
+        return f"{start} in key {self.key}, {excerpt(self.order[:seen], at)}"
+
+    def miss(self, seen: int, writer: int) -> str:
+        """Say that a read of the first ``seen`` elements lacks the last one of ``writer``."""
+        start = f"read key {self.key} as {excerpt(self.order[:seen])}"
+        return f"{start}, without the {show(self.appends[writer][-1])} that {self._name(writer)} appended"
 
     def overwrites(self, source: int, target: int) -> Iterator[str]:
         for one in filter(self.positions.__contains__, self.appends[source]):

@@ -1,14 +1,15 @@
-"""Validates the steps of transactions and groups them by key.
+"""Validates the steps of transactions on lists and groups them by key.
 
-A transaction is an operation whose value is a list of steps, ``["append", key, element]`` and ``["r", key, list]``. Its
-reply repeats the steps with the lists filled in. Within this package a transaction's number is its position in the
-history, in call order.
+A transaction is an operation whose value is a list of steps, ``["append", key, element]`` and ``["r", key, list]``. A
+call may omit the list. The reply repeats the steps with the lists filled in. Within this package a transaction's number
+is its position in the history, in call order.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Sequence
-from typing import Any, TypeAlias
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from typing import Any, NamedTuple, TypeAlias
 
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation
 from linearizability.limits import ticking
@@ -21,15 +22,15 @@ SEQUENCES = (list, tuple)
 
 EXPECTED = 'Give a list of steps, such as [["append", "x", 1], ["r", "y", null]]'
 
-Read: TypeAlias = tuple[int, Sequence[Any], int]
-"""The reader, the list that it got, and the number of entries that ``Key.writers`` had at that step."""
+Read: TypeAlias = tuple[int, Sequence[Any], int, int]
+"""The reader, the list that it got, the number of entries that ``Key.writers`` had then, and the step's position."""
 
 
 class Key:
     """The steps on one key, in the order of transactions and of their steps.
 
-    ``writers`` maps each element to the transaction that appended it. ``inference`` sets ``order``, the longest list
-    that was read, if all reads agree with it.
+    ``writers`` maps each element to the transaction that appended it. ``list_inference`` sets ``order``, the longest
+    list that was read, if all reads agree with it.
     """
 
     __slots__ = ("name", "order", "reads", "writers")
@@ -39,6 +40,14 @@ class Key:
         self.writers: dict[Hashable, int] = {}
         self.reads: list[Read] = []
         self.order: Sequence[Any] | None = None
+
+
+class View(NamedTuple):
+    """A read at position ``step`` of its transaction, which saw the first ``seen`` elements of others."""
+
+    step: int
+    key: Key
+    seen: int
 
 
 def request_of(op: Operation) -> Sequence[Any]:
@@ -71,7 +80,7 @@ def group_by_key(operations: Sequence[Operation], tick: Callable[[], None]) -> d
         reply = _reply_of(op, request) if is_answered(op) else None
         for position, step in enumerate(request):
             if not isinstance(step, SEQUENCES) or len(step) != 3:
-                raise _error(op, f"the step {_shown(step)} is not a list of three values", EXPECTED)
+                step = _complete_read(op, step)
             function, name, element = step
             if type(function) is Keyword:
                 function = function.name
@@ -102,8 +111,27 @@ def group_by_key(operations: Sequence[Operation], tick: Callable[[], None]) -> d
                 if not isinstance(values, SEQUENCES):
                     fault = f"the read of key {literal(name)} returned {_shown(values)}, which is not a list"
                     raise _error(op, fault, "Record the whole list in its order, or null if it is empty")
-                key.reads.append((number, values, len(key.writers)))
+                key.reads.append((number, values, len(key.writers), position))
     return keys
+
+
+def views_by_reader(keys: Iterable[Key]) -> dict[int, list[View]]:
+    """Return each transaction's reads of the keys that have an order, in the order of its steps."""
+    views: defaultdict[int, list[View]] = defaultdict(list)
+    for key in keys:
+        for reader, values, _, step in key.reads if key.order is not None else ():
+            seen = len(values)
+            while seen and key.writers[values[seen - 1]] == reader:
+                seen -= 1
+            views[reader].append(View(step, key, seen))
+    return {reader: sorted(views[reader]) for reader in sorted(views)}
+
+
+def _complete_read(op: Operation, step: Any) -> tuple[Any, Any, None]:
+    """Return a step that lacks its third value, which only a read may omit, with null for it."""
+    if isinstance(step, SEQUENCES) and len(step) == 2 and function_of(step[0]) == READ:
+        return step[0], step[1], None
+    raise _error(op, f"the step {_shown(step)} is not a list of three values", EXPECTED)
 
 
 def _reply_of(op: Operation, request: Sequence[Any]) -> Sequence[Any]:

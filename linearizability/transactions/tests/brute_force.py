@@ -1,22 +1,34 @@
-"""Decides small list-append histories by trying every execution. It uses no graph and no code of the checker.
+"""Decides small histories of transactions by trying every execution. It uses no graph and no code of the checker.
 
 An execution is a commit order of the ok transactions and of any of those without a reply. A key's list is the
 concatenation of its appends in that order. The levels differ in what a read may return:
 
     serializable         all earlier commits
     snapshot isolation   the commits up to one point, which follows every earlier writer of the transaction's own keys
+    read atomic          as below, and each read includes the writes of every transaction that the reader sees
+    monotonic atomic     as below, but only if it saw that write in an earlier read
     read committed       the commits up to any earlier point, chosen for each read
-    read uncommitted     any prefix of the final list, with elements of failed transactions anywhere
+    read uncommitted     any prefix of the final list, with elements of transactions that did not commit anywhere
+
+A register is a list of which a read shows only the last element.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import combinations, permutations
+from typing import Any
 
 from linearizability.history import Operation
 
-BASES = ("read-uncommitted", "read-committed", "snapshot-isolation", "serializable")
+BASES = (
+    "read-uncommitted",
+    "read-committed",
+    "monotonic-atomic-view",
+    "read-atomic",
+    "snapshot-isolation",
+    "serializable",
+)
 FORMS = ("", "strong-session-", "strong-")
 
 
@@ -51,8 +63,15 @@ def _commit_orders(history: Sequence[Operation]) -> Iterator[tuple[Operation, ..
             yield from permutations([*certain, *chosen])
 
 
-def _appends(transactions: Sequence[Operation], key: int) -> list[int]:
-    return [element for op in transactions for f, k, element in op.input[1] if f == "append" and k == key]
+def _writes(transactions: Sequence[Operation], key: int) -> list[int]:
+    return [element for op in transactions for f, k, element in op.input[1] if f != "r" and k == key]
+
+
+def _shows(value: Any, elements: list[int]) -> bool:
+    """Return whether a read of a key with these elements returns ``value``."""
+    if isinstance(value, list):
+        return value == elements
+    return value == (elements[-1] if elements else None)
 
 
 def _is_explained(
@@ -62,29 +81,57 @@ def _is_explained(
     if op.outcome != "ok":
         return True
     reads = [
-        (key, values, [element for g, k, element in op.output[:at] if g == "append" and k == key])
-        for at, (f, key, values) in enumerate(op.output)
+        (key, value, [element for g, k, element in op.output[:at] if g != "r" and k == key])
+        for at, (f, key, value) in enumerate(op.output)
         if f == "r"
     ]
     if base == "read-uncommitted":
-        for key, values, own in reads:
-            aborted = _appends([other for other in history if other.outcome == "fail"], key)
-            kept, mine = [element for element in values if element not in aborted], _appends([op], key)
-            if len(set(values)) < len(values) or kept != _appends(order, key)[: len(kept)]:
-                return False
-            if [element for element in kept if element in mine] != own or (own and kept[-1] != own[-1]):
-                return False
-        return True
-    if base == "read-committed":  # after its own append, a transaction holds the key's lock
-        return all(
-            any(values == _appends(order[:point], key) + own for point in ([position] if own else range(position + 1)))
-            for key, values, own in reads
-        )
-    written = {key for f, key, _ in op.output if f == "append"}
-    for point in [position] if base == "serializable" else range(position + 1):
-        concurrent = order[point:position]
-        if any(_appends(concurrent, key) for key in written) or any(must_precede(c, op, form) for c in concurrent):
-            continue
-        if all(values == _appends(order[:point], key) + own for key, values, own in reads):
-            return True
-    return False
+        aborted = [other for other in history if other not in order]
+        return all(_is_dirty_read(op, order, _writes(aborted, key), key, value, own) for key, value, own in reads)
+    if base in ("snapshot-isolation", "serializable"):
+        written = {key for f, key, _ in op.output if f != "r"}
+        for point in [position] if base == "serializable" else range(position + 1):
+            concurrent = order[point:position]
+            if any(_writes(concurrent, key) for key in written) or any(must_precede(c, op, form) for c in concurrent):
+                continue
+            if all(_shows(value, _writes(order[:point], key) + own) for key, value, own in reads):
+                return True
+        return False
+
+    # For each read, the positions of the other transactions whose writes it shows.
+    seen = [
+        [
+            at
+            for at in range(position)
+            if {*_writes([order[at]], key)} & {*(value if isinstance(value, list) else [value])}
+        ]
+        for key, value, _ in reads
+    ]
+    for number, (key, value, own) in enumerate(reads):
+        binding = {"read-committed": [], "monotonic-atomic-view": seen[:number], "read-atomic": seen}[base]
+        earliest = max((at + 1 for writers in binding for at in writers if _writes([order[at]], key)), default=0)
+        points = [position] if own else range(earliest, position + 1)  # after its own write, it holds the key's lock
+        if not any(_shows(value, _writes(order[:point], key) + own) for point in points):
+            return False
+    return True
+
+
+def _is_dirty_read(
+    op: Operation, order: Sequence[Operation], aborted: list[int], key: int, value: Any, own: list[int]
+) -> bool:
+    final = _writes(order, key)
+    if isinstance(value, list):
+        if len(set(value)) < len(value):
+            return False
+        value = [element for element in value if element not in aborted]
+    elif value in aborted:
+        return not own
+
+    mine = _writes([op], key)
+    prefixes = (final[:length] for length in range(len(final) + 1))
+    return any(
+        _shows(value, prefix)
+        and [each for each in prefix if each in mine] == own
+        and (not own or prefix[-1] == own[-1])
+        for prefix in prefixes
+    )

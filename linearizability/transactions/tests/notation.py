@@ -8,8 +8,9 @@ from typing import Any
 
 from linearizability import Result, check
 from linearizability.history import Operation, Outcome
+from linearizability.models.register_transactions import RegisterTransactions
 from linearizability.transactions.list_append import ListAppend
-from linearizability.transactions.tests.stores import transaction
+from linearizability.transactions.tests.stores import as_registers, transaction
 
 OUTCOMES = {"!": Outcome.FAIL, "?": Outcome.UNKNOWN}
 
@@ -37,6 +38,11 @@ def concurrent(transactions: list[Any]) -> list[Operation]:
 
 def checked(text: str, level: str = "strict-serializable", order: str = "") -> Result:
     return check(ListAppend(level), history(text, order))
+
+
+def checked_registers(text: str, level: str = "strict-serializable", order: str = "") -> Result:
+    """Like ``checked``, but "x+1" writes 1 to a register, "x=1" reads that, and "x=" reads null."""
+    return check(RegisterTransactions(level), as_registers(history(text, order)))
 
 
 def write(path: Path, calls: list[Any], replies: list[Any] | None = None, types: list[str] | None = None) -> Path:

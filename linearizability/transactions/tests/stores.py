@@ -1,4 +1,4 @@
-"""Generates list-append histories: from a simulated database, and small arbitrary ones."""
+"""Generates list-append histories, from a simulated database or small and arbitrary, and turns them into registers."""
 
 from __future__ import annotations
 
@@ -20,6 +20,20 @@ def transaction(index: int, steps: list[Any], call: int, ret: int, process: int,
     return Operation(
         index, process, call, None if outcome is Outcome.UNKNOWN else ret, ("txn", request), output, outcome
     )
+
+
+def as_registers(history: list[Operation]) -> list[Operation]:
+    """Return the history with writes for appends, and with only the last element of each list that was read."""
+
+    def convert(steps: list[Any]) -> list[Any]:
+        return [["r", key, (value or [None])[-1]] if f == "r" else ["w", key, value] for f, key, value in steps]
+
+    return [
+        replace(
+            op, input=("txn", convert(op.input[1])), output=op.output if op.output is UNKNOWN else convert(op.output)
+        )
+        for op in history
+    ]
 
 
 def run_store(
@@ -124,6 +138,28 @@ def small_history(seed: int) -> list[Operation]:
         free_at[process] = call + rng.randrange(4)
         history.append(transaction(len(history), plans[number], call, free_at[process], process, outcomes[number]))
     return [replace(op, index=index) for index, op in enumerate(sorted(history, key=by_call))]
+
+
+def snapshot_history(seed: int) -> list[Operation]:
+    """Return four to six transactions that read from snapshots, with mostly blind writes whose conflicts all commit."""
+    rng = random.Random(seed)
+    size, keys, elements = rng.choice((4, 5, 5, 6)), rng.randint(2, 4), count(1)
+    plans: list[list[Any]] = []
+    for number in range(size):
+        snapshot = plans[: max(0, number - rng.choice((0, 0, 1, 2, 3)))]
+        steps: list[Any] = []
+        for key in rng.sample(range(keys), rng.randint(1, min(3, keys))):
+            visible = [element for plan in snapshot for f, k, element in plan if (f, k) == ("append", key)]
+            steps.append(["r", key, visible] if rng.random() < 0.45 else ["append", key, next(elements)])
+        plans.append(steps)
+
+    calls = [number + rng.randrange(4) for number in range(size)]
+    history: list[Operation] = []
+    for call, steps in sorted(zip(calls, plans, strict=True), key=lambda pair: pair[0]):
+        busy = {op.process for op in history if op.ret >= call}
+        process = rng.choice([process for process in range(size) if process not in busy][:2])
+        history.append(transaction(len(history), steps, call, call + rng.randrange(4), process))
+    return history
 
 
 def _corrupt(rng: random.Random, values: list[int]) -> list[int]:

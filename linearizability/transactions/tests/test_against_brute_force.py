@@ -1,55 +1,60 @@
-"""Compares the checker with brute force on small histories, at all twelve levels."""
+"""Compares the checker with brute force on small histories, of lists and of registers, at all levels."""
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from itertools import combinations
 
 import pytest
 
-from linearizability import Verdict, check
+from linearizability import Operation, Verdict, check
+from linearizability.models import find
 from linearizability.transactions import cycles
-from linearizability.transactions.levels import FORBIDDEN_FROM, LEVELS
-from linearizability.transactions.list_append import ListAppend
+from linearizability.transactions.levels import FORBIDDEN_FROM, LEVELS, SUFFIXES
 from linearizability.transactions.tests.brute_force import BASES, FORMS, must_precede, satisfied_levels
-from linearizability.transactions.tests.stores import small_history
+from linearizability.transactions.tests.stores import as_registers, small_history, snapshot_history
+
+NAMES = [form + base for form in FORMS for base in BASES]
+KINDS = {"list-append": lambda history: history, "multi-register": as_registers}
+ONLY_LISTS = {"duplicate-element", "incompatible-order", "reordered-append"}
 
 
-def compare(seeds: range) -> Counter[str]:
-    """Assert agreement on the histories of ``seeds``, and count the verdicts and anomalies."""
+def compare(name: str, histories: Iterable[list[Operation]]) -> Counter[str]:
+    """Assert agreement on list-append histories, as the model ``name`` has them. Count verdicts and anomalies."""
     seen: Counter[str] = Counter()
-    for seed in seeds:
-        history = small_history(seed)
+    for number, history in enumerate(map(KINDS[name], histories)):
         satisfied = satisfied_levels(history)
-        has_reads = any(step[0] == "r" for op in history if op.outcome == "ok" for step in op.output)
-        seen["histories with reads"] += has_reads
-        for form in FORMS:
-            for base in BASES:
-                model, where = ListAppend(form + base), (seed, form + base)
-                result = check(model, history, witness=True, max_bytes=None)
-                seen[f"{form}{base} {result.verdict}"] += 1
-                seen.update(list(result.anomalies))
-                assert (result.verdict is Verdict.UNKNOWN) != has_reads, where
-                if result.verdict is Verdict.INVALID:
-                    assert form + base not in satisfied, where
-                    assert_is_cycle(result, history)
-                    weakest = result.weakest_violated.replace("strict-", "strong-")
-                    assert weakest not in satisfied, where
-                    if base != "snapshot-isolation" and "serializable" not in weakest:
-                        weaker = [f + b for f in FORMS for b in BASES[:2] if LEVELS[weakest].implies(LEVELS[f + b])]
-                        assert set(weaker) - {weakest} <= satisfied, where
-                elif has_reads and form + base not in satisfied:
-                    assert base == "snapshot-isolation", where
-                    assert "the check is not complete" in result.reason, where
-                    seen[f"missed at {form}{base}"] += 1
-                elif has_reads and base == "serializable":
-                    assert_is_serial(model, result.partitions[0].witness, history, form)
+        for level in NAMES:
+            model, where = find(name, level=level), (number, level)
+            result = check(model, history, witness=True, max_bytes=None)
+            seen[f"{level} {result.verdict}"] += 1
+            seen.update(list(result.anomalies))
+            seen["by search"] += "every other order" in result.reason
+            assert (result.verdict is Verdict.INVALID) == (level not in satisfied), where
+            assert [example.anomaly for example in result.examples] == [*result.anomalies, *result.allowed_anomalies]
+            if result.verdict is Verdict.UNKNOWN:
+                assert is_vacuous(history), where
+            elif result.verdict is Verdict.INVALID:
+                assert_is_cycle(result, history)
+                weakest = result.weakest_violated.replace("strict-", "strong-")
+                violated = {other for other in NAMES if LEVELS[weakest].implies(LEVELS[other])} - satisfied
+                assert violated == {weakest}, where
+            elif level.endswith("serializable"):
+                assert_is_serial(model, result.partitions[0].witness, history, level.removesuffix("serializable"))
     return seen
 
 
+def is_vacuous(history) -> bool:
+    steps = [step for op in history if op.outcome == "ok" for step in op.output]
+    return all(f != "r" for f, _, _ in steps) or all(f == "r" and not value for f, _, value in steps)
+
+
 def assert_is_cycle(result, history) -> None:
-    if result.cycle:
-        assert cycles.classify(tuple((edge.source, edge.kind) for edge in result.cycle)).name == result.anomaly
+    if result.cycle and result.anomaly.startswith("G"):
+        base, form, _ = cycles.classify(tuple((edge.source, edge.kind) for edge in result.cycle))
+        forms = SUFFIXES[form:] if "after that (" in result.reason else [SUFFIXES[form]]  # a form may order two writes
+        assert result.anomaly in [base + suffix for suffix in forms]
     for edge in result.cycle:
         if form := {"process": "strong-session-", "realtime": "strong-"}.get(edge.kind):
             assert must_precede(history[edge.source], history[edge.target], form)
@@ -64,23 +69,33 @@ def assert_is_serial(model, order, history, form) -> None:
 
 
 @pytest.mark.long
-def test_a_sample_of_histories_matches_brute_force() -> None:
-    seen = compare(range(600))
-    for level in (form + base for form in FORMS for base in BASES):
+@pytest.mark.parametrize("name", KINDS)
+def test_a_sample_of_histories_matches_brute_force(name: str) -> None:
+    seen = compare(name, map(small_history, range(600)))
+    for level in NAMES:
         assert min(seen[f"{level} valid"], seen[f"{level} invalid"]) >= 20, level
-    assert {name for name in FORBIDDEN_FROM if not seen[name]} <= {"G-nonadjacent"}
+    unseen = {anomaly for anomaly in FORBIDDEN_FROM if not seen[anomaly]}
+    assert unseen <= {"G-nonadjacent", *(() if name == "list-append" else ("G0", *ONLY_LISTS))}
 
 
 @pytest.mark.long
-def test_verdicts_do_not_depend_on_the_limits_of_the_cycle_search(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("name", KINDS)
+def test_histories_that_need_the_search_match_brute_force(name: str) -> None:
+    assert compare(name, map(snapshot_history, range(100)))["by search"] > 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", KINDS)
+def test_verdicts_do_not_depend_on_the_limits_of_the_cycle_search(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cycles, "WORK_PER_START", ())
-    assert compare(range(600, 750))["G2-item"] > 0
+    assert compare(name, map(small_history, range(600, 750)))["G2-item"] > 0
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("name", KINDS)
 @pytest.mark.parametrize("tenth", range(10))
-def test_100_000_histories_agree(tenth: int) -> None:
-    seen = compare(range(11_000 * tenth, 11_000 * (tenth + 1)))
+def test_100_000_histories_agree(name: str, tenth: int) -> None:
+    seen = compare(name, map(small_history, range(9_000 * tenth, 9_000 * (tenth + 1))))
+    seen += compare(name, map(snapshot_history, range(1_000 * tenth, 1_000 * (tenth + 1))))
     print(*sorted(seen.items()), sep="\n")
-    assert seen["histories with reads"] >= 10_000
-    assert all(seen[name] for name in FORBIDDEN_FROM)
+    assert all(seen[anomaly] for anomaly in FORBIDDEN_FROM if name == "list-append" or anomaly not in ONLY_LISTS)

@@ -7,13 +7,14 @@ from itertools import count
 import pytest
 
 from linearizability import Verdict, check
-from linearizability.transactions import cycles, list_append
+from linearizability.transactions import cycles, findings, isolation
 from linearizability.transactions.levels import FORBIDDEN_FROM
 from linearizability.transactions.list_append import ListAppend
+from linearizability.transactions.tests.brute_force import BASES
 from linearizability.transactions.tests.notation import checked, concurrent, history
 from linearizability.transactions.tests.stores import run_store, transaction
 
-LADDER = RU, RC, SI, SER = "read-uncommitted", "read-committed", "snapshot-isolation", "serializable"
+LADDER = RU, RC, MAV, RA, SI, SER = BASES
 
 ANOMALIES = {
     "G0": ("x+1 y+1 | x+2 y+2 | x=12 y=21", RU, "T1 appended 2 to key 'y', and T0 appended 1 next"),
@@ -26,10 +27,12 @@ ANOMALIES = {
     "G1a": ("x+1 ! | x=1", RC, "T0 appended 1 and failed, but T1 read key 'x' as [1]"),
     "G1b": ("x+1 x+2 | x=1", RC, "T1 saw key 'x' as [1], but T0 appended 2 after 1"),
     "G1c": ("x+1 y=2 | y+2 x=1", RC, "T0 appended 1 to key 'x', and T1 saw it in [1]"),
-    "G-single": ("x+1 y+2 | x=1 y=", SI, "T1 read key 'y' as [], without the 2 that T0 appended"),
+    "G-single": ("x+1 | x=1 y+2 | y=2 x=", SI, "T2 read key 'x' as [], without the 1 that T0 appended"),
     "G-nonadjacent": ("x+1 | y+2 | x=1 y= | x= y=2", SI, "T3 read key 'x' as [], without the 1 that T0 appended"),
     "lost-update": ("x= x+1 | x= x+2", SI, "T0 and T1 both saw key 'x' as [], and both appended to it"),
-    "non-repeatable-read": ("x+1 | x= x=1", SI, "T1 read key 'x' as [], without the 1 that T0 appended"),
+    "OTV": ("x+1 y+2 | x=1 y=", MAV, "T1 saw the 1 of T0 in key 'x', [1], but then read key 'y' as [], without the 2"),
+    "fractured-read": ("x+1 y+2 | y= x=1", RA, "T1 saw the 1 of T0 in key 'x', [1], but had read key 'y' as []"),
+    "non-repeatable-read": ("x+1 | x= x=1", RA, "T1 saw key 'x' as [] and then as [1]"),
     "G2-item": ("x= y+1 | y= x+2", SER, "T0 read key 'x' as [], without the 2 that T1 appended"),
 }
 
@@ -45,8 +48,12 @@ def test_an_anomaly_is_forbidden_from_its_level_on(name: str) -> None:
         result = checked(text, level)
         assert (result.verdict, result.weakest_violated) == (Verdict.INVALID, weakest)
         assert name in result.anomalies
-        assert result.anomaly == ("G-single" if name == "non-repeatable-read" else name)  # which is such a cycle
-        assert sentence in result.reason
+        if weakest in (MAV, RA) and level not in (MAV, RA, f"strong-session-{weakest}"):
+            assert result.anomaly == "G-single"  # each of these is such a cycle
+        else:
+            assert result.anomaly == name
+            assert sentence in result.reason
+        assert [example.anomaly for example in result.examples if sentence in example.sentence].count(name) == 1
 
 
 def test_a_stale_read_needs_the_order_that_shows_it() -> None:
@@ -68,7 +75,7 @@ def test_equal_instants_are_concurrent() -> None:
 
 def test_a_transaction_without_a_reply_commits_late_or_never_but_as_a_whole() -> None:
     assert checked("x+1 ? | x= | x=1", order="realtime").verdict is Verdict.VALID
-    assert checked("x+1 y+2 ? | x= y=").verdict is Verdict.VALID
+    assert checked("x+1 y+2 ? | x= y= z+3").verdict is Verdict.VALID
     assert checked("x+1 y+2 ? | x=1 y=").anomaly == "G-single"
 
 
@@ -105,18 +112,19 @@ def test_a_cycle_skips_the_rest_of_a_session(text: str, anomaly: str, edges: lis
     assert (result.anomaly, [edge[:3] for edge in result.cycle]) == (anomaly, edges)
 
 
-def test_snapshot_isolation_reports_an_incomplete_check() -> None:
+def test_snapshot_isolation_tries_each_order_of_unread_appends() -> None:
     hidden = "x+1 y= z+1 | x+2 z= y+1"  # write skew, but whichever appended to x first was not concurrent
     result = checked(hidden, SI)
-    assert result.verdict is Verdict.VALID
-    assert "not complete: no read shows the order of the last appends to key 'x'" in result.reason
+    assert (result.verdict, result.anomaly, result.is_complete) == (Verdict.INVALID, "G-single", True)
+    assert "to key 'x' after that (if T0 wrote it before T1; every other order has a forbidden" in result.reason
+    assert checked(hidden, SER).weakest_violated == SI
     assert {checked(f"{hidden} | x={order}", SI).anomaly for order in ("12", "21")} == {"G-single"}
     assert checked("x+1 | x+2 | x=12", SI).reason.startswith("snapshot isolation holds")
 
 
 def test_a_history_without_observed_appends_is_flagged() -> None:
     assert checked("x+1 | x+2").verdict is Verdict.UNKNOWN
-    assert checked("x+1 | y=").warnings == (list_append.NOTHING_OBSERVED,)
+    assert checked("x+1 | y=").warnings == (isolation.NOTHING_OBSERVED,)
 
 
 @pytest.mark.parametrize("element", [None, False, 0.5, "", [1, None], {"a": 1}])
@@ -132,7 +140,7 @@ def test_true_is_not_the_element_1() -> None:
 
 @pytest.mark.parametrize("text", ["x+1 | x=1", "x= | x+1", "x+1 | x+2 | x=12"])
 def test_a_wrong_serial_order_is_not_valid(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(list_append, "peel", lambda nodes, *_: [1, 0, *range(2, nodes)])
+    monkeypatch.setattr(findings, "peel", lambda nodes, *_: [1, 0, *range(2, nodes)])
     assert "failed its replay" in check(ListAppend(SER), history(text)).reason
 
 
@@ -178,3 +186,56 @@ def test_the_deadline_interrupts_the_work_on_one_key(transactions: list[object])
     result = check(ListAppend(), operations, deadline_s=400, clock=count().__next__)  # a second for each look
     assert result.verdict is Verdict.UNKNOWN
     assert "the deadline of 400 s was reached" in result.reason
+
+
+def test_an_unfinished_search_is_not_valid(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(findings, "MAX_DEADLOCKS", 0)
+    result = checked("x+1 y= z+1 | x+2 z= y+1", SI)
+    assert (result.verdict, result.is_complete) == (Verdict.UNKNOWN, False)
+    assert "the search gave up on the order of the appends that no read shows" in result.reason
+
+
+@pytest.mark.parametrize("text", ["x+1 ! | x=", "x+1 ? | x=", "x= | y="])
+def test_a_history_in_which_no_append_took_effect_is_unknown(text: str) -> None:
+    result = checked(text, SER)
+    assert result.verdict is Verdict.UNKNOWN
+    assert "no transaction with appends was acknowledged, and none was read" in result.reason
+
+
+@pytest.mark.parametrize(
+    ("text", "anomaly"),
+    [
+        ("x+1 ? | x=1 | x+2 | x=2", "incompatible-order"),
+        ("x+1 y+1 ? | x+2 y+2 | x=12 y=21", "G0"),
+        ("x+1 x+2 ? | x=2", "reordered-append"),
+    ],
+)
+def test_read_uncommitted_allows_a_read_of_what_was_then_rolled_back(text: str, anomaly: str) -> None:
+    result = checked(text, RU)
+    assert result.verdict is Verdict.VALID
+    assert anomaly in result.allowed_anomalies
+    assert (checked(text, RC).anomaly, checked(text, RC).weakest_violated) == (anomaly, RC)
+    assert checked(text.replace("?", ""), RU).anomaly == anomaly
+
+
+@pytest.mark.parametrize("level", [RU, RC, f"strong-{RA}", SI, SER])
+@pytest.mark.parametrize("text", ["x+1 | x+2 | x+3 | x+4 | x=13", "x+1 | x+2 | x+3 | x+4 | x=1234 | x=12"])
+def test_lost_appends_are_mentioned_where_the_level_allows_them(text: str, level: str) -> None:
+    order = "" if text.endswith("13") and level.startswith("strong") else "realtime"
+    result = checked(text, level, order)
+    assert result.verdict is Verdict.VALID
+    assert [warning[:39] for warning in result.warnings] == ["2 of 4 acknowledged appends may be lost"] * bool(order)
+
+
+def test_an_append_that_is_concurrent_or_doubtful_is_not_lost() -> None:
+    assert checked("x+1 | x+2 | x=1", SER).warnings == ()
+    assert checked("x+1 | x+2 ? | x=1", SER, "realtime").warnings == ()
+    assert checked("x+1 | x=1 | x+2", SER, "realtime").warnings == ()
+
+
+def test_each_class_has_an_example_of_its_own() -> None:
+    result = checked("a+1 ! | a=1 | x= y+1 | y= x+2", SI)
+    shown = [
+        (each.anomaly, [op.index for op in each.core], len(each.cycle), each.is_allowed) for each in result.examples
+    ]
+    assert shown == [("G1a", [0, 1], 0, False), ("G2-item", [2, 3], 2, True)]

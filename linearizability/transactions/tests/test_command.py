@@ -12,12 +12,15 @@ from typing import Any
 
 import pytest
 
+from linearizability import History, check
 from linearizability.command import Arguments, run
+from linearizability.models import find
 from linearizability.report.cycle import MAX_EDGES
+from linearizability.report.minimal_history import reproduction
 from linearizability.tests.corpora import PROJECT
 from linearizability.transactions.levels import FORBIDDEN_FROM
 from linearizability.transactions.tests.notation import write
-from linearizability.transactions.tests.stores import run_store
+from linearizability.transactions.tests.stores import as_registers, run_store, transaction
 from linearizability.verdict import ExitCode
 
 Capture = pytest.CaptureFixture[str]
@@ -78,7 +81,8 @@ def test_failed_transactions_reach_the_check(tmp_path: Path, capsys: Capture) ->
     ("call", "reply", "cause"),
     [
         (7, 7, "txn has the value 7, which is not a transaction"),
-        ([["r", "x"]], [["r", "x"]], "the step ['r', 'x'] is not a list of three values"),
+        ([["r", "x"]], [["r", "x"]], "the reply has ['r', 'x'] where the call has"),
+        ([["append", "x"]], [["append", "x"]], "the step ['append', 'x'] is not a list of three values"),
         ([["w", "x", 1]], [["w", "x", 1]], "the step ['w', 'x', 1] is neither append nor r"),
         (APPEND, APPEND, "it appends 1 to key 'x' as operation 0 did"),
         ([["append", "y", 1]] * 2, [["append", "y", 1]] * 2, "it appends 1 to key 'y' twice"),
@@ -98,7 +102,10 @@ def test_a_malformed_transaction_is_named(call: Any, reply: Any, cause: str, tmp
     ("options", "cause"),
     [
         ({"level": "cursor-stability"}, "unknown level 'cursor-stability'. Known levels: read-uncommitted"),
-        ({"level": "serializable", "model": "register"}, "--level applies only to the model list-append"),
+        (
+            {"level": "serializable", "model": "register"},
+            "--level applies only to the models list-append and multi-register",
+        ),
         ({"partition": "0"}, "--partition does not apply"),
         ({"follow": True}, "--follow checks only linearizability"),
     ],
@@ -127,3 +134,57 @@ def test_the_output_does_not_depend_on_the_hash_seed(tmp_path: Path) -> None:
         assert json.loads(done.stdout)["cycle"]
         outputs.add(re.sub(r'"seconds": [^,]+', "", done.stdout))
     assert len(outputs) == 1
+
+
+@pytest.mark.parametrize(("model", "function", "value"), [("list-append", "append", [1]), ("multi-register", "w", 1)])
+def test_a_read_in_a_call_may_omit_its_value(model: str, function: str, value: Any, tmp_path: Path) -> None:
+    update = [[function, "x", 1]]
+    path = write(
+        tmp_path / "h.jsonl",
+        [update, [["r", "x"]], [["r", "x"]]],
+        [update, [["r", "x", value]], None],
+        ["ok", "ok", "info"],
+    )
+    assert run(Arguments(path, model, level="serializable", out=tmp_path / "report.html")) is ExitCode.VALID
+
+
+@pytest.mark.parametrize(("model", "function"), [("list-append", "append"), ("multi-register", "w")])
+def test_completions_alone_are_checked_at_levels_without_real_time(model, function, tmp_path: Path, capsys) -> None:
+    path, out = tmp_path / "h.jsonl", tmp_path / "report.html"
+    steps = [[["r", "p", None], [function, "q", 1]], [["r", "q", None], [function, "p", 1]]]
+    path.write_text("".join(json.dumps({"type": "ok", "value": value}) + "\n" for value in steps))
+    assert run(Arguments(path, model, level="snapshot-isolation")) is ExitCode.VALID
+    assert "may be lost" not in capsys.readouterr().out
+    assert run(Arguments(path, model, level="serializable", out=out)) is ExitCode.INVALID
+    assert "A history of 2 operations with this" in out.read_text(encoding="utf-8")
+    for level in ("", "strong-session-serializable"):
+        assert run(Arguments(path, model, level=level)) is ExitCode.USAGE
+        assert "Give --level serializable, or record an invoke" in capsys.readouterr().err
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("convert", [list, as_registers], ids=["lists", "registers"])
+@pytest.mark.parametrize("store", ["read-committed", "snapshot-isolation"])
+def test_a_late_cycle_is_reproduced_by_a_few_transactions(store: str, convert: Any) -> None:
+    valid = run_store(1, 400, keys=4, clients=5)
+    model = find("list-append" if convert is list else "multi-register", level="serializable")
+    for seed in range(5):
+        # The faulty transactions also read what the valid ones left, so they do not stand alone.
+        last_read = next(step for op in reversed(valid) if op.outcome == "ok" for step in op.output if step[0] == "r")
+        late = [
+            transaction(
+                400 + op.index, [last_read, *([f, -1 - key, value] for f, key, value in op.output)], 10**9, 10**9, 0
+            )
+            for op in run_store(seed, 150, store, keys=4, clients=5)
+            if op.outcome == "ok"
+        ]
+        appended = {(key, value) for op in late for f, key, value in op.output if f == "append"}
+        for step in (step for op in late for step in op.output[1:] if step[0] == "r"):
+            step[2] = [value for value in step[2] if (step[1], value) in appended]
+
+        operations = convert(valid + late)
+        result = check(model, operations)
+        recorded = History("h", tuple(op for op in operations if op.outcome != "fail"))
+        made = reproduction(model, recorded, result)
+        assert (made.is_same, made.anomaly) == (True, result.anomaly)
+        assert made.operations <= 2 * len(result.core)

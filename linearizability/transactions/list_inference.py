@@ -1,0 +1,339 @@
+"""Infers the dependencies between transactions on lists, and finds the anomalies that need no cycle.
+
+Every read of a key must be a prefix of the longest one, which is the key's *order*. What a read *saw* is its list
+without the reader's own earlier appends, which must be its end. The edges:
+
+    ww        the writer of an element -> the writer of the next one
+    wr        the writer of the last element seen -> the reader
+    rw        a reader -> the writer of the first element that it did not see
+
+A committed element that nobody read comes after the whole order, so it counts as a next element. No read shows the
+order among such elements, which makes any topological order of the graph a serial execution.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
+from functools import cache, partial
+from itertools import pairwise
+from typing import Any
+
+from linearizability.history import OK, Operation
+from linearizability.limits import ticking
+from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
+from linearizability.transactions.inference import Example, Inference, MissingWrite
+from linearizability.transactions.levels import FRACTURED_READ, OTV, RW, SNAPSHOT_ISOLATION, WR, WW
+from linearizability.transactions.sentences import Evidence, excerpt, show
+from linearizability.transactions.steps import Key, Read, View, group_by_key, request_of, views_by_reader
+from linearizability.values import as_key
+
+MANY_STEPS = 128
+"""From this many steps on one key, the work on it is worth a look at the deadline."""
+
+SELF_KEYED = frozenset((int, str))
+"""The types of elements that ``as_key`` leaves as they are."""
+
+
+class ListInference(Inference):
+    """What a history of lists shows. May raise ``HistoryError``."""
+
+    writes_noun = "appends"
+
+    def __init__(
+        self, operations: Sequence[Operation], form: int, tick: Callable[[], None], *, rolls_back: bool = False
+    ) -> None:
+        super().__init__(operations, form, tick, rolls_back=rolls_back)
+        self.keys = group_by_key(operations, tick)
+        self.has_reads = any(key.reads for key in self.keys.values())
+        self.has_observed_writes = any(values for key in self.keys.values() for _, values, _, _ in key.reads)
+        self._has_unordered_appends = False
+        self._evidence = cache(partial(_evidence, self.keys, operations))
+
+        keys = list(self.keys.values())
+        last_readers = [self._examine(key) for key in ticking(keys, tick)]
+        for key, readers in zip(ticking(keys, tick), last_readers, strict=True):  # now ``committed`` is complete
+            self._link_unread(key, readers)
+        self.has_writes = any(not self.committed.isdisjoint(key.writers.values()) for key in keys)
+
+    def _read_text(self, key: Key, reader: int, values: Sequence[Any], *positions: int) -> str:
+        return f"{self.name(reader)} read key {show(key.name)} as {excerpt(values, *positions)}"
+
+    def _examine(self, key: Key) -> list[int]:
+        """Check a key's reads and add the edges that its order shows. Return the readers that saw all of the order."""
+        longest_reader, order = _longest(key.reads)
+        if not self._is_regular(key, order):
+            key.reads = [cleaned for read in key.reads if (cleaned := self._clean(key, read)) is not None]
+            longest_reader, order = _longest(key.reads)
+            if not self._agree(key, longest_reader, order):
+                self._examine_reads(key, [], {})
+                return []
+
+        key.order = order
+        ordered_writers = list(map(key.writers.__getitem__, order))
+        self.committed.update(ordered_writers)
+        self.graph.edges[WW] += [edge for edge in pairwise(ordered_writers) if edge[0] != edge[1]]
+
+        # The appends of one transaction must appear in the order in which it made them.
+        following = {
+            earlier: later for earlier, later in pairwise(key.writers) if key.writers[earlier] == key.writers[later]
+        }
+        positions = dict(zip(order, range(len(order)), strict=True)) if following else {}
+        for earlier, later in following.items():
+            if later in positions and positions.get(earlier, len(order)) > positions[later]:
+                writer = key.writers[earlier]
+                where = (positions[later], positions.get(earlier, 0))
+                sentence = f"{self.name(writer)} appended {show(earlier)} and then {show(later)}, but "
+                sentence += self._read_text(key, longest_reader, order, *where)
+                self.report("reordered-append", sentence, writer, longest_reader)
+        return self._examine_reads(key, ordered_writers, following)
+
+    def _is_regular(self, key: Key, order: Sequence[Any]) -> bool:
+        """Return whether all reads are prefixes of ``order``, whose elements are distinct and may have committed."""
+        if not SELF_KEYED.issuperset(map(type, order)):
+            return False
+        elements = set(order)
+        writers = map(key.writers.__getitem__, order)
+        if len(elements) < len(order) or not elements <= key.writers.keys() or not self.failed.isdisjoint(writers):
+            return False
+        for _, values, _, _ in key.reads:
+            if values and values != order[: len(values)]:
+                return False
+        return not any(  # in Python, True == 1
+            bool in {type(values[at]) for _, values, _, _ in key.reads if len(values) > at}
+            for at in map(order.index, elements & {0, 1})
+        )
+
+    def _clean(self, key: Key, read: Read) -> Read | None:
+        """Return a read without the elements of failed transactions, or None if it has garbage or a duplicate."""
+        self.tick()
+        reader, raw, appended, step = read
+        values = raw if SELF_KEYED.issuperset(map(type, raw)) else [as_key(element) for element in raw]
+        writers = list(map(key.writers.get, values))
+        if None in writers:
+            at = writers.index(None)
+            sentence = f"{self._read_text(key, reader, values, at)}, but no transaction appended {show(values[at])}"
+            self.report("garbage-read", sentence, reader)
+        if len(set(values)) < len(values):
+            element = Counter(values).most_common(1)[0][0]
+            where = [at for at, other in enumerate(values) if other == element][:2]
+            sentence = f"{self._read_text(key, reader, values, *where)}, which repeats {show(element)}"
+            self.report("duplicate-element", sentence, reader)
+            return None
+        if not self.failed.isdisjoint(writers):
+            at = next(at for at, writer in enumerate(writers) if writer in self.failed)
+            writer = key.writers[values[at]]
+            sentence = f"{self.name(writer)} appended {show(values[at])} and failed, but "
+            self.report("G1a", sentence + self._read_text(key, reader, values, at), writer, reader)
+            values = [element for element, writer in zip(values, writers, strict=True) if writer not in self.failed]
+        return None if None in writers else (reader, tuple(values), appended, step)
+
+    def _agree(self, key: Key, longest_reader: int, order: Sequence[Any]) -> bool:
+        """Return whether all reads of a key are prefixes of ``order``, and report the first that is not."""
+        for reader, values, _, _ in key.reads:
+            if values != order[: len(values)]:
+                at = next(at for at, element in enumerate(values) if element != order[at])
+                sentence = f"{self._read_text(key, reader, values, at)} and {self.name(longest_reader)} read it as "
+                sentence += f"{excerpt(order, at)}; neither is a prefix of the other"
+                self.report("incompatible-order", sentence, reader, longest_reader)
+                return False
+        return True
+
+    def _examine_reads(self, key: Key, ordered_writers: list[int], following: dict[Hashable, Hashable]) -> list[int]:
+        """Check each read against its transaction's other steps and, if the key has an order, add its edges.
+
+        ``following`` maps an element to the next one that the same transaction appended.
+        """
+        wr = self.graph.edges[WR]
+        rw = self.graph.edges[RW]
+        size = len(ordered_writers)
+        elements = list(key.writers)
+        writers = list(key.writers.values())
+        appenders = set(writers)
+        is_ordered = key.order is not None
+        updaters: dict[tuple[Any, ...], int] = {}  # by what they saw
+        last_readers: list[int] = []
+        previous_reader = -1
+        previous = key.order or ()
+
+        for reader, values, appended, _ in key.reads if len(key.reads) < MANY_STEPS else ticking(key.reads, self.tick):
+            if reader in appenders:
+                # Its own appends are adjacent in ``writers``. Only the rest of the list depends on other transactions.
+                start = end = appended
+                while start and writers[start - 1] == reader:
+                    start -= 1
+                while end < len(writers) and writers[end] == reader:
+                    end += 1
+                if end - start >= MANY_STEPS:
+                    self.tick()
+                others = self._without_own(key, reader, values, elements[start:appended], elements[appended:end])
+                if others is None:
+                    continue
+                values = others
+                rival = updaters.setdefault(tuple(values), reader)
+                if rival != reader:
+                    self._report_lost_update(key, rival, reader, values)
+
+            seen = len(values)
+            if reader == previous_reader and (seen != len(previous) or (not is_ordered and values != previous)):
+                self._report_changed_read(key, reader, previous, values)
+            previous_reader = reader
+            previous = values
+            if not is_ordered:
+                continue
+
+            # The read follows the last append that it saw, and precedes the first that it missed.
+            if seen:
+                writer = ordered_writers[seen - 1]
+                if values[-1] in following:
+                    sentence = f"{self.name(reader)} saw key {show(key.name)} as {excerpt(values)}, but "
+                    sentence += f"{self.name(writer)} appended {show(following[values[-1]])} after {show(values[-1])}"
+                    self.report("G1b", sentence, writer, reader)
+                    continue
+                wr.append((writer, reader))
+            if seen == size:
+                last_readers.append(reader)
+            elif ordered_writers[seen] != reader:
+                rw.append((reader, ordered_writers[seen]))
+        return last_readers
+
+    def _report_lost_update(self, key: Key, rival: int, reader: int, values: Sequence[Any]) -> None:
+        sentence = f"{self.name(rival)} and {self.name(reader)} both saw key {show(key.name)} as "
+        self.report("lost-update", f"{sentence}{excerpt(values)}, and both appended to it", rival, reader)
+
+    def _report_changed_read(self, key: Key, reader: int, previous: Sequence[Any], values: Sequence[Any]) -> None:
+        at = next((at for at, (a, b) in enumerate(zip(previous, values, strict=False)) if a != b), 0)
+        sentence = f"{self.name(reader)} saw key {show(key.name)} as {excerpt(previous, at)} and then as "
+        self.report("non-repeatable-read", f"{sentence}{excerpt(values, at)}, besides its own appends", reader)
+
+    def _without_own(
+        self, key: Key, reader: int, values: Sequence[Any], earlier: list[Hashable], later: list[Hashable]
+    ) -> Sequence[Any] | None:
+        """Return a read without the reader's ``earlier`` appends, or None if it contradicts the reader's appends."""
+        for element in later:
+            if element in values:
+                sentence = self._read_text(key, reader, values, values.index(element))
+                self.report("future-read", f"{sentence} before it appended {show(element)}", reader)
+                return None
+        if not earlier:
+            return values
+        if list(values[-len(earlier) :]) == earlier:
+            return values[: -len(earlier)]
+        culprit = next((a for a, b in zip(earlier[::-1], values[::-1], strict=False) if a != b), earlier[0])
+        sentence = self._read_text(key, reader, values, values.index(culprit) if culprit in values else 0)
+        sentence += f", which does not end with its own appends {excerpt(earlier, earlier.index(culprit))}"
+        self.report("internal-inconsistency", sentence, reader)
+        return None
+
+    def _link_unread(self, key: Key, last_readers: list[int]) -> None:
+        """Add the edges to the committed writers of elements that nobody read."""
+        if key.order is None or len(key.order) == len(key.writers):
+            return
+        read = set(key.order)
+        writers = {writer for element, writer in key.writers.items() if element not in read} & self.committed
+        last = key.writers[key.order[-1]] if key.order else None
+        if last is not None:
+            self.graph.edges[WW] += [(last, writer) for writer in sorted(writers - {last})]
+        if len(writers - {last}) > 1:
+            self._has_unordered_appends = True
+        self.graph.link_misses(last_readers, writers)
+
+    def examine_cyclic(self, transactions: Collection[int]) -> None:
+        for reader, views in ticking(list(views_by_reader(self.keys.values()).items()), self.tick):
+            if reader in transactions and len(views) > 1:
+                self._examine_atomicity(reader, views)
+
+    def _examine_atomicity(self, reader: int, views: Sequence[View]) -> None:
+        """Report a reader that saw an element of some transaction, and missed another of its elements."""
+        first_seen: dict[int, int] = {}  # by writer, the first of the views with one of its elements
+        for number in reversed(range(len(views))):
+            _, key, seen = views[number]
+            first_seen |= dict.fromkeys(self._evidence(key.name).ordered_writers[:seen], number)
+
+        breaches: dict[str, tuple[int, View, View]] = {}
+        for view in views:
+            if len(views) >= MANY_STEPS:
+                self.tick()
+            lengths = self._evidence(view.key.name).full_lengths
+            for writer in sorted(lengths.keys() & first_seen.keys()):
+                sighting = views[first_seen[writer]]
+                if view.seen >= lengths[writer] or writer == reader:
+                    continue
+                if sighting.step < view.step:
+                    breaches.setdefault(OTV, (writer, sighting, view))
+                elif sighting.key is not view.key:  # on one key, it is an intermediate or a non-repeatable read
+                    breaches.setdefault(FRACTURED_READ, (writer, sighting, view))
+
+        for anomaly, (writer, sighting, view) in breaches.items():
+            saw = self._evidence(sighting.key.name).sighting(reader, sighting.seen, writer)
+            missed = self._evidence(view.key.name).miss(view.seen, writer)
+            self.report(anomaly, f"{saw}, but {'then' if anomaly == OTV else 'had'} {missed}", writer, reader)
+
+    def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:
+        # Unread appends fit into any serial order. Only snapshot isolation also needs their writers not to overlap.
+        return strength == SNAPSHOT_ISOLATION and is_cyclic and self._has_unordered_appends
+
+    def accesses(self) -> Accesses:
+        sources: list[dict[Hashable, int]] = [{} for _ in self.operations]
+        for reader, views in views_by_reader(self.keys.values()).items():
+            for _, key, seen in views:
+                sources[reader][key.name] = key.writers[key.order[seen - 1]] if key.order and seen else NOBODY
+
+        written: list[dict[Hashable, None]] = [{} for _ in self.operations]
+        orders = {}
+        for key in ticking(list(self.keys.values()), self.tick):
+            orders[key.name] = list(dict.fromkeys(map(key.writers.__getitem__, key.order or ())))
+            for writer in key.writers.values():
+                written[writer][key.name] = None
+        return Accesses(self.operations, sorted(self.committed), sources, written, orders, self.has_sessions)
+
+    def replays(self, schedule: Schedule) -> bool:
+        starts, commits = schedule
+        for key in ticking(list(self.keys.values()), self.tick):
+            turns = {element: commits[writer] for element, writer in key.writers.items() if writer in self.committed}
+            final = sorted(turns, key=turns.__getitem__)
+            longest = list(key.order or ())
+            if final[: len(longest)] != longest:
+                return False
+            times = sorted(turns.values())
+            for reader, values, _, _ in key.reads:  # each is a prefix of the longest, and ends with the reader's own
+                is_own = bool(values) and key.writers[values[-1]] == reader
+                if not is_own and bisect_left(times, starts[reader]) != len(values):
+                    return False
+        return True
+
+    def missing_writes(self) -> Iterator[MissingWrite]:
+        for key in ticking(list(self.keys.values()), self.tick):
+            if key.reads and len(key.reads[-1][1]) < len(key.writers):
+                reader, values, _, _ = key.reads[-1]
+                present = set(values)
+                for element, writer in key.writers.items():
+                    if element not in present and self.is_acknowledged_before(writer, reader):
+                        yield MissingWrite(writer, reader, key.name, element)
+
+    def count_acknowledged_writes(self) -> int:
+        writers = (writer for key in self.keys.values() for writer in key.writers.values())
+        return sum(self.operations[writer].outcome is OK for writer in writers)
+
+    def explain_edge(self, kind: str, source: int, target: int) -> Example:
+        explain = {WW: Evidence.overwrites, WR: Evidence.observations, RW: Evidence.misses}[kind]
+        names = dict.fromkeys(as_key(step[1]) for step in request_of(self.operations[source]))
+        sentence = next(text for name in names for text in explain(self._evidence(name), source, target))
+        return Example((source, target), sentence)
+
+    def describe_read(self, reader: int, key: Hashable) -> str:
+        return self._evidence(key).read(reader)
+
+    def describe_write(self, writer: int, key: Hashable) -> str:
+        return self._evidence(key).append(writer)
+
+
+def _evidence(keys: Mapping[Hashable, Key], operations: Sequence[Operation], name: Hashable) -> Evidence:
+    return Evidence(keys[name], operations)
+
+
+def _longest(reads: list[Read]) -> tuple[int, Sequence[Any]]:
+    """Return the reader and the list of the first longest read."""
+    lengths = [len(values) for _, values, _, _ in reads]
+    return reads[lengths.index(max(lengths))][:2] if reads else (-1, ())

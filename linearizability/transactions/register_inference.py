@@ -1,0 +1,353 @@
+"""Infers the dependencies between transactions on registers, and finds the anomalies that need no cycle.
+
+A register is like a list of which a read shows only the last element. Its value names the writer, the read's *source*.
+The order of the writes is known only in part: the initial value comes first, and a transaction's write follows the
+values that it read before. The edges:
+
+    ww        a source -> the reader, if that then writes the key
+    wr        a source -> the reader
+    rw        a reader -> the writers known to follow its source
+
+If a reader saw one write of a transaction, atomic visibility lets it read nothing older than that transaction's other
+writes. This gives the edges ``OTV`` and ``FRACTURED_READ``. With them, the graph decides every level up to read atomic.
+
+The input of an operation is ``("txn", steps)`` with hashable keys and values, and its output is the tuple of the values
+that it read, as ``models.register_steps`` returns them.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
+from types import MappingProxyType
+from typing import Any, TypeAlias
+
+from linearizability.history import OK, UNKNOWN, HistoryError, Operation
+from linearizability.limits import ticking
+from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
+from linearizability.transactions.inference import Example, Inference, MissingWrite
+from linearizability.transactions.levels import FRACTURED_READ, OTV, RW, SNAPSHOT_ISOLATION, WR, WW
+from linearizability.transactions.sentences import show
+
+Read: TypeAlias = tuple[Hashable, int]
+"""A key and a source."""
+
+SEVERAL = -2
+"""The writer of a value that a key got more than once."""
+
+NOTHING: Mapping[Any, Any] = MappingProxyType({})
+
+
+class AmbiguousRead(HistoryError):
+    """A value was read that does not name its writer."""
+
+
+class RegisterInference(Inference):
+    """What a history of registers shows. They start as in ``initial``, or else as null. May raise ``AmbiguousRead``."""
+
+    writes_noun = "writes"
+
+    def __init__(
+        self,
+        operations: Sequence[Operation],
+        form: int,
+        tick: Callable[[], None],
+        *,
+        rolls_back: bool = False,
+        initial: Mapping[Hashable, Hashable] = NOTHING,
+        has_sessions: bool = True,
+    ) -> None:
+        super().__init__(operations, form, tick, rolls_back=rolls_back)
+        self.has_sessions = has_sessions
+        self._rolls_back = rolls_back
+        self._initial = initial
+        self._writers: defaultdict[Hashable, dict[Hashable, int]] = defaultdict(dict)
+        """By key and value."""
+        self._written = [self._index_writes(number, op) for number, op in enumerate(ticking(operations, tick))]
+        """By transaction and key, the last value."""
+        self._sources: list[Mapping[Hashable, int]] = [NOTHING] * len(operations)
+        """By transaction and key, the source of the last read before the transaction's own write."""
+        self._updaters: defaultdict[Read, list[int]] = defaultdict(list)
+        """The transactions that made a read, and then wrote its key."""
+        self._reads_twice: dict[int, list[Read]] = {}
+        """All reads of the transactions that read a key from several sources."""
+        self._intermediate: dict[tuple[int, Hashable, int], Hashable] = {}
+        """By reader, key and source, a value that was not the source's last."""
+        self._witnesses: dict[str, dict[tuple[int, int], tuple[int, Hashable]]] = {OTV: {}, FRACTURED_READ: {}}
+        """For each edge from atomic visibility, the reader and the key."""
+
+        for number, op in enumerate(ticking(operations, tick)):
+            if op.outcome is OK and op.output is not UNKNOWN and op.output:
+                self.has_reads = True
+                self._examine(number, op)
+        self.has_writes = any(self._written[number] for number in self.committed)
+        self._link_misses()
+        self.graph.edges |= {kind: list(witnesses) for kind, witnesses in self._witnesses.items()}
+
+    def _index_writes(self, number: int, op: Operation) -> Mapping[Hashable, Hashable]:
+        """Note a transaction as the writer of its values, and return the last one for each key."""
+        written = {}
+        for function, key, value in op.input[1]:
+            if function == "w":
+                written[key] = value
+                writers = self._writers[key]
+                rival = writers.setdefault(value, number)
+                if rival != number:
+                    writers[value] = self._likely_writer(rival, number)
+        return written or NOTHING
+
+    def _likely_writer(self, one: int, other: int) -> int:
+        """Choose between two writers of a value, such as a failed transaction and its retry, or return ``SEVERAL``."""
+        if one not in self.failed and other not in self.failed:
+            return SEVERAL
+        # Only read uncommitted may read from a failed transaction, and then the read constrains nothing.
+        return one if (one in self.failed) == self._rolls_back else other
+
+    def _examine(self, reader: int, op: Operation) -> None:
+        """Check a transaction's reads, and add the edges from their sources."""
+        own: dict[Hashable, Hashable] = {}
+        reads: list[Read] = []
+        values = iter(op.output)
+        for function, key, value in op.input[1]:
+            if function == "w":
+                own[key] = value
+                continue
+            value = next(values)
+            if key not in own:
+                source = self._source(reader, key, value)
+                if source is not None:
+                    reads.append((key, source))
+            elif value != own[key]:
+                sentence = f"{self.name(reader)} wrote {show(own[key])} to key {show(key)}, but then read {show(value)}"
+                self.report("internal-inconsistency", sentence, reader)
+
+        sources = self._sources[reader] = dict(reads)
+        distinct = sources.items() if len(sources) == len(reads) else self._examine_repeated(reader, reads)
+        for read in distinct:
+            key, source = read
+            if source != NOBODY:
+                self.graph.edges[WR].append((source, reader))
+            if key in own:
+                self._add_update(reader, read)
+        if len(distinct) > 1:
+            self._examine_atomicity(reader, reads)
+
+    def _source(self, reader: int, key: Hashable, value: Hashable) -> int | None:
+        """Return the source of a read, or None after reporting that no transaction can be."""
+        writer = self._writers.get(key, NOTHING).get(value)
+        if value == self._initial.get(key):
+            if writer is None or writer == reader or writer in self.failed:
+                return NOBODY
+            raise self._ambiguous(reader, key, value, "is also its initial value")
+        if writer == SEVERAL:
+            raise self._ambiguous(reader, key, value, "was written to it more than once")
+
+        self.has_observed_writes = True
+        if writer is None:
+            self.report("garbage-read", f"{self._read_text(reader, key, value)}, but no transaction wrote that", reader)
+        elif writer == reader:
+            self.report("future-read", f"{self._read_text(reader, key, value)} before it wrote that", reader)
+        elif writer in self.failed:
+            sentence = f"{self.name(writer)} wrote {show(value)} and failed, but {self._read_text(reader, key, value)}"
+            self.report("G1a", sentence, writer, reader)
+        else:
+            self.committed.add(writer)
+            last = self._written[writer][key]
+            if last != value:
+                sentence = (
+                    f"{self._read_text(reader, key, value)}, but {self.name(writer)} wrote {show(last)} after that"
+                )
+                self.report("G1b", sentence, writer, reader)
+                self._intermediate[reader, key, writer] = value
+            return int(writer)
+        return None
+
+    def _ambiguous(self, reader: int, key: Hashable, value: Hashable, why: str) -> AmbiguousRead:
+        fault = f"operation {self.operations[reader].index}: it read {show(value)} from key {show(key)}, which {why}"
+        advice = "An isolation level needs unique values. Omit --level to check strict serializability with any values"
+        return AmbiguousRead(fault, advice=advice)
+
+    def _examine_repeated(self, reader: int, reads: list[Read]) -> Collection[Read]:
+        """Report a transaction that read one key from several sources. Return its distinct reads."""
+        distinct = list(dict.fromkeys(reads))
+        first_sources: dict[Hashable, int] = {}
+        for key, source in distinct:
+            first = first_sources.setdefault(key, source)
+            if first != source:
+                self._reads_twice[reader] = distinct
+                sentence = (
+                    f"{self._read_from(reader, key, first)} and then as {show(self._value_read(reader, key, source))}"
+                )
+                self.report("non-repeatable-read", sentence, reader, *{first, source} - {NOBODY})
+        return distinct
+
+    def _add_update(self, updater: int, read: Read) -> None:
+        key, source = read
+        if source != NOBODY:
+            self.graph.edges[WW].append((source, updater))
+        rivals = self._updaters[read]
+        if rivals:
+            sentence = f"{self.name(rivals[0])} and {self._read_from(updater, key, source)}, and both then wrote to it"
+            self.report("lost-update", sentence, rivals[0], updater, *{source} - {NOBODY})
+        rivals.append(updater)
+
+    def _examine_atomicity(self, reader: int, reads: list[Read]) -> None:
+        """Put each source of a reader before the sources of its other reads, for the keys that it wrote too."""
+        keys = self._sources[reader]
+        previous: dict[Hashable, int] = {}  # by key, the source of the latest read so far
+        seen_since: defaultdict[Hashable, list[int]] = defaultdict(list)  # by key, its writers seen since that read
+        seen = {NOBODY}
+        for key, source in reads:
+            for writer in seen_since.pop(key, ()):
+                self._order_writers(OTV, writer, source, reader, key)
+            if previous.get(key, NOBODY) != NOBODY:
+                self._order_writers(OTV, previous[key], source, reader, key)
+            previous[key] = source
+
+            if source in seen:
+                continue
+            seen.add(source)
+            written = self._written[source]
+            for other in written if len(written) < len(keys) else keys:
+                if other in keys and other in written and other != key:
+                    seen_since[other].append(source)
+                    if other in previous:
+                        self._order_writers(FRACTURED_READ, source, previous[other], reader, other)
+
+    def _order_writers(self, kind: str, writer: int, source: int, reader: int, key: Hashable) -> None:
+        """Note that ``reader`` saw ``writer``, but read from ``source`` a key that both wrote."""
+        if source == NOBODY and kind in self.examples:
+            self.counts[kind] += 1  # the sentence would cost a pass over the reader's steps
+        elif source == NOBODY:
+            sentence = (
+                f"{self._sighting(reader, writer)}, but {'then' if kind == OTV else 'had'} read key {show(key)} as "
+            )
+            sentence += f"{show(self._value(key, NOBODY))}, without the {show(self._value(key, writer))} that "
+            self.report(kind, f"{sentence}{self.name(writer)} wrote", writer, reader)
+        elif source != writer:
+            self._witnesses[kind].setdefault((writer, source), (reader, key))
+
+    def _link_misses(self) -> None:
+        """Add the rw edges. They lead from the readers of initial values, and of values that another reader updated."""
+        readers: defaultdict[Read, list[int]] = defaultdict(list)
+        for reader in ticking(range(len(self.operations)), self.tick):
+            for read in self._reads(reader):
+                if read[1] == NOBODY or read in self._updaters:
+                    readers[read].append(reader)
+
+        first_writers: dict[Hashable, set[int]] = {key: set() for key, source in readers if source == NOBODY}
+        for writer in ticking(list(self.committed), self.tick):
+            for key in self._written[writer]:
+                if key in first_writers:
+                    first_writers[key].add(writer)
+        for (key, source), group in ticking(list(readers.items()), self.tick):
+            writers = first_writers[key] if source == NOBODY else self._updaters[key, source]
+            if len(writers) == 1:
+                (writer,) = writers
+                self.graph.edges[RW] += [(reader, writer) for reader in group if reader != writer]
+            else:
+                self.graph.link_misses(group, set(writers))
+
+    def _reads(self, reader: int) -> Collection[Read]:
+        return self._reads_twice.get(reader) or self._sources[reader].items()
+
+    def examine_cyclic(self, transactions: Collection[int]) -> None:
+        """Report nothing: breaches of atomic visibility are cycles of the graph."""
+
+    def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:
+        return strength >= SNAPSHOT_ISOLATION
+
+    def accesses(self) -> Accesses:
+        return Accesses(self.operations, sorted(self.committed), self._sources, self._written, {}, self.has_sessions)
+
+    def replays(self, schedule: Schedule) -> bool:
+        events = [(2 * position, number) for number, position in schedule.starts.items()]
+        events += [(2 * position + 1, number) for number, position in schedule.commits.items() if self._written[number]]
+        events.sort()
+
+        store = dict(self._initial)
+        for position, number in ticking(events, self.tick):
+            op = self.operations[number]
+            if position % 2:
+                store.update(self._written[number])
+            elif op.outcome is OK and op.output is not UNKNOWN and op.output != _execute(op.input[1], store):
+                return False
+        return True
+
+    def missing_writes(self) -> Iterator[MissingWrite]:
+        last_readers = {key: reader for reader, sources in enumerate(self._sources) for key in sources}
+        for writer in ticking(range(len(self.operations)), self.tick):
+            for key, value in self._written[writer].items():
+                reader = last_readers.get(key, writer)
+                source = self._sources[reader].get(key, writer)
+                is_older = source == NOBODY or self.is_acknowledged_before(source, writer)
+                if is_older and self.is_acknowledged_before(writer, reader):
+                    yield MissingWrite(writer, reader, key, value)
+
+    def count_acknowledged_writes(self) -> int:
+        return sum(len(written) for op, written in zip(self.operations, self._written, strict=True) if op.outcome is OK)
+
+    def explain_edge(self, kind: str, source: int, target: int) -> Example:
+        if kind in self._witnesses:
+            reader, key = self._witnesses[kind][source, target]
+            sentence = (
+                f"{self._sighting(reader, source)} and {'then' if kind == OTV else 'had'} read key {show(key)} as "
+            )
+            sentence += f"{show(self._value_read(reader, key, target))}, so {self.name(target)} overwrote the "
+            sentence += f"{show(self._value(key, source))} of {self.name(source)}"
+            return Example((source, target, reader), sentence)
+        if kind == RW:
+            return self._explain_miss(source, target)
+
+        keys = (key for key, writer in self._reads(target) if writer == source)
+        key = next(key for key in keys if kind == WR or key in self._written[target])
+        value = show(self._value_read(target, key, source))
+        sentence = f"{self.name(source)} wrote {value} to key {show(key)}, and {self.name(target)} read it"
+        if kind == WW:
+            sentence += f" and then wrote {show(self._value(key, target))}"
+        return Example((source, target), sentence)
+
+    def _explain_miss(self, reader: int, writer: int) -> Example:
+        updates = set(self._reads(writer))
+        missed = (read for read in self._reads(reader) if read[0] in self._written[writer])
+        key, source = next(read for read in missed if read[1] == NOBODY or read in updates)
+        start = self._read_from(reader, key, source)
+        value = show(self._value(key, writer))
+        if source == NOBODY:
+            return Example((reader, writer), f"{start}, without the {value} that {self.name(writer)} wrote")
+        return Example((reader, writer, source), f"{start}, which {self.name(writer)} read and overwrote with {value}")
+
+    def describe_read(self, reader: int, key: Hashable) -> str:
+        return self._read_from(reader, key, self._sources[reader][key])
+
+    def describe_write(self, writer: int, key: Hashable) -> str:
+        return f"{self.name(writer)} wrote {show(self._value(key, writer))} to key {show(key)}"
+
+    def _value(self, key: Hashable, writer: int) -> Hashable:
+        return self._initial.get(key) if writer == NOBODY else self._written[writer][key]
+
+    def _value_read(self, reader: int, key: Hashable, source: int) -> Hashable:
+        return self._intermediate.get((reader, key, source), self._value(key, source))
+
+    def _read_text(self, reader: int, key: Hashable, value: Hashable) -> str:
+        return f"{self.name(reader)} read key {show(key)} as {show(value)}"
+
+    def _read_from(self, reader: int, key: Hashable, source: int) -> str:
+        return self._read_text(reader, key, self._value_read(reader, key, source))
+
+    def _sighting(self, reader: int, writer: int) -> str:
+        key = next(key for key, source in self._reads(reader) if source == writer)
+        value = self._value_read(reader, key, writer)
+        return f"{self.name(reader)} saw the {show(value)} of {self.name(writer)} in key {show(key)}"
+
+
+def _execute(steps: Sequence[Any], store: Mapping[Hashable, Hashable]) -> tuple[Hashable, ...]:
+    """Return the values that a transaction reads if it starts with this ``store``."""
+    own: dict[Hashable, Hashable] = {}
+    values = []
+    for function, key, value in steps:
+        if function == "w":
+            own[key] = value
+        else:
+            values.append(own[key] if key in own else store.get(key))
+    return tuple(values)
