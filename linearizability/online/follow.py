@@ -15,12 +15,14 @@ from pathlib import Path
 from typing import Any
 
 from linearizability import formats
-from linearizability.checker import check
+from linearizability.checker import check, verdict_of
+from linearizability.failed_writes import name_failed_writes
 from linearizability.formats import FORMATS, HEAD_BYTES, recognised, unknown_format
 from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, RecordReader, encoding_error
 from linearizability.history import History, HistoryError, Operation
+from linearizability.limits import Limits
 from linearizability.misread_warnings import add_warnings
-from linearizability.model import Model
+from linearizability.model import Model, initial_operations
 from linearizability.online.check_scheduler import Watcher
 from linearizability.values import equal
 from linearizability.verdict import Result
@@ -70,7 +72,7 @@ def follow(
         if recorded is None:  # no format was recognized so far: read the whole file, or raise its error
             recorded = formats.read(path, format)
         if end is not StopReason.VIOLATION:
-            operations = recorded.operations or recorded.failed
+            operations = [*recorded.operations, *recorded.failed]
             return recorded, check(model, operations, deadline_s=deadline_s, initial=initial), end
     # The recorded form of an initial key or value may appear late, and the violation may be due to that alone.
     matched = None if initial is None else model.match_initial(initial, recorded.operations)
@@ -78,7 +80,10 @@ def follow(
         return follow(
             model, path, format, deadline_s=deadline_s, clock=clock, sleep=sleep, initial=matched, on_wait=on_wait
         )
-    return recorded, add_warnings(model, recorded.operations, watcher.verdict(recorded)), end
+
+    result = add_warnings(model, recorded.operations, watcher.verdict(recorded))
+    operations = [*initial_operations(model, initial, recorded.operations), *recorded.operations, *recorded.failed]
+    return recorded, name_failed_writes(model, operations, result, Limits(clock, deadline_s), verdict_of), end
 
 
 class _Stop(BaseException):

@@ -1,0 +1,244 @@
+"""Finds the writes recorded as failed that would explain a violation of linearizability.
+
+Clients often record a timeout as a failure. The checker drops such a write, and then blames the reply that shows it. A
+write is named only after a trial: the history up to the conflict is invalid without it and valid with it. This needs
+nothing but the model's ``step``, so it works for every model.
+
+The write must normally take effect before its failure was reported. If it could do so at any later time, one of a
+history's many failed writes would explain almost any stale read by chance. A later effect is therefore considered only
+for a reply that the other operations cannot explain, however they are delayed or lost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from itertools import takewhile
+from typing import Any, NamedTuple
+
+from linearizability.history import FAIL, OK, UNKNOWN, CheckError, Operation, Outcome, by_call, validated
+from linearizability.limits import Exhausted, Limits
+from linearizability.model import INITIAL, Model
+from linearizability.trials import Trials, conflict_of, up_to_conflict, without_reply
+from linearizability.values import ByContent, Keyword, Tagged, literal, name_operation
+from linearizability.verdict import Result, Verdict
+
+MAX_TRIED_SINGLY = 8
+"""The likeliest failed writes are tried one by one, which fast checks can decide."""
+
+MAX_NAMED_WRITES = 3
+"""The most writes that the reason lists."""
+
+
+class _Explanation(NamedTuple):
+    writes: Sequence[Operation]
+    is_late: bool  # whether they take effect after their failure was reported
+
+
+def name_failed_writes(
+    model: Model[Any], operations: Sequence[Operation], result: Result, limits: Limits, decide: Callable[..., Verdict]
+) -> Result:
+    """Return the invalid ``result``, naming the failed ones among ``operations`` that would explain it, if any.
+
+    ``decide`` is ``checker.verdict_of``. An error or a limit leaves the result as it is.
+    """
+    failed = [op for op in operations if op.outcome is FAIL]
+    if not failed:
+        return result
+
+    conflict = conflict_of(result)
+    trials = Trials(partial(decide, model, focus={op.index for op in conflict}), result, limits)
+    try:
+        search = _Search(model, validated(limits.interruptible(operations)), failed, conflict, trials)
+        found = search.run()
+        if found is None:
+            return result
+        sentence = _sentence(found, search.leaves_violation(found))
+    except Exception:  # the verdict stands, also if the model cannot handle an unknown reply
+        return result
+    return replace(result, reason=f"{result.reason}. {sentence}", failed_writes=tuple(found.writes))
+
+
+class _Search:
+    """The search for failed writes in the partition that contains ``conflict``."""
+
+    def __init__(
+        self,
+        model: Model[Any],
+        operations: Sequence[Operation],
+        failed: Sequence[Operation],
+        conflict: Sequence[Operation],
+        trials: Trials,
+    ) -> None:
+        self.trials = trials
+        self.conflict = conflict
+        operations = _with_initial_value_before(operations, min(op.call for op in failed))
+        writes = [op for op in up_to_conflict(failed, conflict) if _is_write(model, op, trials.limits)]
+
+        # A failed write may connect partitions, so the history is split as if all of them might have happened.
+        blamed = {op.index for op in conflict}
+        pending = [_revived(op, is_late=True) for op in writes]
+        parts = model.partition(trials.limits.interruptible(sorted([*operations, *pending], key=by_call))).values()
+        related = [op for part in parts if not blamed or any(op.index in blamed for op in part) for op in part]
+        indices = {op.index for op in related}
+
+        self.reads = {op.index for op in related if model.only_reads(op.input, op.output)} - blamed
+        self.operations = [op for op in operations if op.index in indices]
+        self.writes = [op for op in writes if op.index in indices]
+
+    def run(self) -> _Explanation | None:
+        """Return the writes that explain the conflict, or None. May raise ``Exhausted``."""
+        if not self.writes:
+            return None
+        scope = up_to_conflict(self.operations, self.conflict)
+        if self.trials.verdict(scope) is not Verdict.INVALID:  # the conflict depends on later replies
+            scope = self.operations
+
+        found = self._explain(scope, is_late=False)
+        if found is not None or self._is_possible_by_delays(scope):
+            return found
+        found = self._explain(scope, is_late=True)
+        if found is not None:
+            return found
+
+        # Earlier reads may show other violations, which no failed write explains.
+        scope = [op for op in scope if op.index not in self.reads]
+        if self.trials.verdict(scope) is not Verdict.INVALID:
+            return None
+        return self._explain(scope, is_late=False) or self._explain(scope, is_late=True)
+
+    def leaves_violation(self, found: _Explanation) -> bool:
+        """Return whether the partition is known to be invalid even if the writes took effect."""
+        with suppress(Exhausted):
+            return self._verdict(self.operations, found.writes, found.is_late) is Verdict.INVALID
+        return False
+
+    def _is_possible_by_delays(self, scope: Sequence[Operation]) -> bool:
+        """Return whether the conflict's last reply is possible if all other operations may be delayed or lost."""
+        answered = [op for op in self.conflict if op.outcome is OK]
+        if not answered:
+            return True
+        last = max(answered, key=lambda op: (op.ret, op.index)).index
+        relaxed = [op if op.index == last else without_reply(op) for op in scope if op.index not in self.reads]
+        return self.trials.verdict(relaxed) is Verdict.VALID
+
+    def _explain(self, scope: Sequence[Operation], *, is_late: bool) -> _Explanation | None:
+        """Return a few writes that make the invalid operations ``scope`` valid, or None."""
+        blamed = {op.index for op in self.conflict}
+        shown = {value for op in scope if op.index in blamed for value in _scalars((op.input, op.output))}
+        seen = {value for op in self.trials.limits.interruptible(scope) for value in _scalars(op.output)}
+        unsourced = seen - {value for op in self.trials.limits.interruptible(scope) for value in _scalars(op.input)}
+
+        def likelihood(op: Operation) -> tuple[bool, int, int]:
+            shared = shown.intersection(_scalars(op.input))
+            return not shared.isdisjoint(unsourced), len(shared), op.call
+
+        # Writes of values that were read but that no other operation wrote. A read of a set may show many.
+        ranked = sorted(self.writes, key=likelihood, reverse=True)
+        sources = [op for op in ranked if not unsourced.isdisjoint(_scalars(op.input))]
+        if sources and self._verdict(scope, sources, is_late) is Verdict.VALID:
+            with suppress(Exhausted):  # they explain it, even if fewer would
+                sources = self._minimize(scope, sources, is_late, is_optional=False)
+            return _Explanation(sources, is_late)
+
+        with_any = self._verdict(scope, ranked, is_late, is_optional=True)
+        if with_any is Verdict.INVALID:
+            return None
+        for op in ranked[:MAX_TRIED_SINGLY]:
+            if self._verdict(scope, [op], is_late) is Verdict.VALID:
+                return _Explanation([op], is_late)
+        if with_any is Verdict.VALID:
+            return _Explanation(self._minimize(scope, ranked, is_late, is_optional=True), is_late)
+        return None
+
+    def _minimize(
+        self, scope: Sequence[Operation], writes: list[Operation], is_late: bool, *, is_optional: bool
+    ) -> list[Operation]:
+        """Remove the writes that ``scope`` is valid without, in ever smaller groups and the least likely first."""
+        size = len(writes)
+        while size > 1:
+            size = (size + 1) // 2
+            end = len(writes)
+            while end > 0:
+                start = max(end - size, 0)
+                rest = writes[:start] + writes[end:]
+                if rest and self._verdict(scope, rest, is_late, is_optional=is_optional) is Verdict.VALID:
+                    writes = rest
+                end = start
+        return writes
+
+    def _verdict(
+        self, scope: Sequence[Operation], writes: Collection[Operation], is_late: bool, *, is_optional: bool = False
+    ) -> Verdict:
+        revived = [_revived(op, is_late=is_late, is_optional=is_optional) for op in writes]
+        return self.trials.verdict([*scope, *revived])
+
+
+def _revived(op: Operation, *, is_late: bool, is_optional: bool = False) -> Operation:
+    """Return a failed write as one that happened, or that may have if it is late or optional."""
+    if is_late or op.ret is None:
+        return replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
+    return replace(op, output=UNKNOWN, outcome=Outcome.UNKNOWN if is_optional else OK)
+
+
+def _with_initial_value_before(operations: Sequence[Operation], instant: int) -> Sequence[Operation]:
+    """Move the operations that establish the initial value so that they end before ``instant``."""
+    initial = list(takewhile(lambda op: op.process is INITIAL, operations))
+    if not initial:
+        return operations
+    shift = max((initial[-1].ret or 0) + 1 - instant, 0)
+    moved = [replace(op, call=op.call - shift, ret=(op.ret or 0) - shift) for op in initial]
+    return [*moved, *operations[len(initial) :]]
+
+
+def _is_write(model: Model[Any], op: Operation, limits: Limits) -> bool:
+    """Return whether a failed operation is a request that the model understands and that can change the state."""
+    limits.tick()
+    try:
+        parts = model.partition([without_reply(op)])
+    except CheckError:
+        return False
+    return any(not model.is_read_only(projected.input) for part in parts.values() for projected in part)
+
+
+def _scalars(value: Any) -> Iterator[Any]:
+    """Yield the strings, numbers and keywords in a nested value."""
+    todo = [value]
+    while todo:
+        value = todo.pop()
+        if isinstance(value, str | int | float | Keyword):
+            yield value
+        elif isinstance(value, ByContent | Tagged):
+            todo.append(value.value)
+        elif isinstance(value, dict):
+            todo.extend(value.values())
+        elif isinstance(value, list | tuple | set | frozenset):
+            todo.extend(value)
+
+
+def describe_request(op: Operation) -> str:
+    """Describe a request as it was recorded, such as "write 71"."""
+    request = op.input
+    if type(request) is not tuple or len(request) != 2 or not isinstance(request[0], str):
+        return literal(request)
+    f, value = request
+    return f if value is None else f"{f} {literal(value)}"
+
+
+def _sentence(found: _Explanation, leaves_violation: bool) -> str:
+    names = [name_operation(op, describe_request) for op in found.writes[:MAX_NAMED_WRITES]]
+    if len(found.writes) > MAX_NAMED_WRITES:
+        names.append(f"{len(found.writes) - MAX_NAMED_WRITES:,} more")
+
+    if len(names) == 1:
+        text = f"But {names[0]} is recorded as failed, and would explain this if it took effect"
+    else:
+        listed = f"{', '.join(names[:-1])} and {names[-1]}"
+        text = f"But {listed} are recorded as failed, and would explain this if they took effect"
+    if found.is_late:
+        text += " after the failure was reported"
+    if leaves_violation:
+        text += "; another violation would remain"
+    return f"{text}. Record a call that may have taken effect, such as one that timed out, as info instead of fail"

@@ -1,0 +1,149 @@
+"""Tests that a reason names the failed writes that explain a violation, and no others."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, trials
+from linearizability.models import find
+from linearizability.models.keyed import Keyed
+
+FAILED = object()
+
+
+def calls(*steps):
+    """One call after the other. A step is (f, value), with a reply or ``FAILED`` as an optional third element."""
+    operations = []
+    for n, (f, value, *reply) in enumerate(steps):
+        op = Operation(n, n, 10 * n, 10 * n + 5, (f, value), reply[0] if reply else None)
+        operations.append(replace(op, output=UNKNOWN, outcome=Outcome.FAIL) if op.output is FAILED else op)
+    return operations
+
+
+def named(model, operations, **options):
+    result = check(find(model) if isinstance(model, str) else model, operations, **options)
+    assert result.verdict is Verdict.INVALID
+    assert ("recorded as failed" in result.reason) == bool(result.failed_writes)
+    return sorted(op.index for op in result.failed_writes)
+
+
+def move(amount):
+    return {"from": "a", "to": "b", "amount": amount}
+
+
+# In each history, operation 1 failed and explains the last reply, and operation 2 failed and does not.
+EXPLAINED = {
+    "register": [("write", 1), ("write", 2, FAILED), ("write", 3, FAILED), ("read", None, 2)],
+    "cas-register": [("write", 1), ("cas", (1, 2), FAILED), ("cas", (4, 2), FAILED), ("cas", (2, 5))],
+    "kv": [("put", ("k", "a")), ("append", ("k", "b"), FAILED), ("append", ("j", "b"), FAILED), ("get", "k", "ab")],
+    "map": [("put", ("k", 1)), ("delete", "k", FAILED), ("delete", "j", FAILED), ("get", "k", None)],
+    "set": [("add", 1), ("remove", 1, FAILED), ("add", 3, FAILED), ("read", None, [])],
+    "counter": [("add", 10), ("add", 4, FAILED), ("add", 7, FAILED), ("read", None, 14)],
+    "queue": [("enqueue", 1), ("dequeue", None, FAILED), ("enqueue", 3, FAILED), ("dequeue", None, None)],
+    "stack": [("push", 1), ("push", 2, FAILED), ("push", 3, FAILED), ("pop", None, 2)],
+    "unordered-queue": [("enqueue", 1), ("enqueue", 2, FAILED), ("enqueue", 3, FAILED), ("dequeue", None, 2)],
+    "mutex": [("acquire", None), ("release", None, FAILED), ("acquire", None, FAILED), ("acquire", None)],
+    "bank": [
+        ("deposit", {"account": "a", "amount": 9}),
+        ("transfer", move(2), FAILED),
+        ("transfer", move(3), FAILED),
+        ("read", None, {"a": 7, "b": 2}),
+    ],
+    "log": [("append", "a", 1), ("append", "b", FAILED), ("append", "c", FAILED), ("read", None, ["a", "b"])],
+    "logs": [
+        ("append", ["x", "a"], 1),
+        ("append", ["x", "b"], FAILED),
+        ("append", ["y", "c"], FAILED),
+        ("size", ["x", None], 2),
+    ],
+    "sparse-log": [
+        ("append", "a", 2),
+        ("append", "b", FAILED),
+        ("append", "c", FAILED),
+        ("read", None, [[2, "a"], [5, "b"]]),
+    ],
+}
+
+
+@pytest.mark.parametrize("model", EXPLAINED)
+def test_only_the_write_that_explains_the_reply_is_named(model):
+    operations = calls(*EXPLAINED[model])
+    assert named(model, operations) == [1]
+    assert named(model, [op for op in operations if op.index != 1]) == []
+
+
+def test_a_model_with_only_init_and_step_gets_the_hint():
+    class Product(Model):
+        def init(self):
+            return [1]  # not hashable
+
+        def step(self, state, input, output):
+            if input[0] == "times":
+                return [[state[0] * input[1]]]
+            return [state] if output is UNKNOWN or output == state[0] else []
+
+    steps = [("times", 2), ("get", None, FAILED), ("times", 3, FAILED), ("times", 7, FAILED), ("times", 5, FAILED)]
+    assert named(Product(), calls(*steps, ("get", None, 30))) == [2, 4]
+
+
+def test_a_write_to_another_key_is_not_named():
+    steps = [("write", ["x", 7], FAILED), ("write", ["y", 7], FAILED), ("read", ["x", None], ["x", 7])]
+    assert named(Keyed(find("register"), "0"), calls(*steps)) == [0]
+    assert named(Keyed(find("register"), "0"), calls(*steps[1:])) == []
+
+
+def test_a_write_called_after_the_reply_is_not_named():
+    assert named("register", calls(("read", None, 7), ("write", 7, FAILED))) == []
+
+
+def test_a_late_effect_explains_an_unwritten_value_but_no_stale_read():
+    result = check(find("register"), calls(("write", 7, FAILED), ("write", 1), ("read", None, 7)))
+    assert "(write 7) is recorded as failed" in result.reason
+    assert "after the failure was reported" in result.reason
+    assert named("register", calls(("write", 7, FAILED), ("write", 7), ("write", 1), ("read", None, 7))) == []
+
+
+def test_other_violations_do_not_hide_the_write():
+    stale = [("write", 1), ("write", 2), ("read", None, 1)]
+    result = check(find("register"), calls(("write", 7, FAILED), ("read", None, 7), *stale))
+    assert "another violation would remain" in result.reason
+
+
+def test_one_read_may_show_many_failed_writes():
+    adds = [("add", n, FAILED) for n in range(60)]
+    result = check(find("set"), calls(*adds, ("read", None, list(range(0, 60, 2)))))
+    assert sorted(op.index for op in result.failed_writes) == list(range(0, 60, 2))
+    assert "and 27 more are recorded as failed" in result.reason
+
+
+def test_an_initial_value_and_malformed_failed_calls_are_no_obstacle():
+    operations = calls(("add", 3, FAILED), ("frobnicate", None, FAILED), ("read", None, 8))
+    assert named("counter", operations, initial=5) == [0]
+
+
+@pytest.mark.long
+def test_the_work_is_bounded_if_no_subset_of_many_failed_writes_helps(monkeypatch):
+    generator = random.Random(1)
+    adds = [("add", 2 * generator.randrange(10**9), FAILED) for _ in range(200)]
+    configurations = []
+    verdict = trials.Trials.verdict
+
+    def counted(self, operations):
+        configurations.append(self._max_configurations)
+        return verdict(self, operations)
+
+    monkeypatch.setattr(trials.Trials, "verdict", counted)
+    assert named("counter", calls(*adds, ("read", None, 10**10 + 1))) == []
+    assert sum(configurations) < 1_000_000
+
+
+def test_the_verdict_stands_if_the_deadline_ends_the_search():
+    operations = calls(*EXPLAINED["register"])
+    outcomes = set()
+    for deadline_s in range(1, 200, 3):
+        result = check(find("register"), operations, deadline_s=deadline_s, clock=iter(range(10**6)).__next__)
+        outcomes.add((result.verdict, len(result.failed_writes)))
+    assert outcomes == {(Verdict.UNKNOWN, 0), (Verdict.INVALID, 0), (Verdict.INVALID, 1)}

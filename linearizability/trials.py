@@ -1,0 +1,85 @@
+"""Rechecks variants of an invalid history, to learn what would explain its violation.
+
+All trials of one search for a cause share a budget of work, which is a few times that of the check. It counts
+operations and configurations, not time, so the same history gives the same answer unless the deadline is reached.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import TypeAlias
+
+from linearizability.history import FAIL, PENDING, UNKNOWN, CheckError, Operation
+from linearizability.limits import Exhausted, Limits
+from linearizability.verdict import Result, Verdict
+
+MIN_WORK = 150_000
+"""The operations and configurations available to all trials, however fast the check was: about a second."""
+
+MAX_CHECKS = 8
+"""The further work available to all trials, in multiples of the check."""
+
+MIN_CONFIGURATIONS = 10_000
+"""The configurations available to one trial, however fast the check was."""
+
+MAX_CHECKS_PER_TRIAL = 2
+"""The further configurations available to one trial, in multiples of the check."""
+
+Decide: TypeAlias = Callable[[Sequence[Operation], Limits], Verdict]
+"""Returns the verdict on some operations. May raise ``Exhausted``."""
+
+
+class Trials:
+    """Runs ``decide`` on variants of the history of ``result``, within ``limits`` and the budget."""
+
+    def __init__(self, decide: Decide, result: Result, limits: Limits) -> None:
+        check_work = result.operations + sum(part.configurations for part in result.partitions)
+        self.limits = limits
+        self._decide = decide
+        self._work_left = MIN_WORK + MAX_CHECKS * check_work
+        self._max_configurations = min(
+            MIN_CONFIGURATIONS + MAX_CHECKS_PER_TRIAL * check_work, limits.max_configurations
+        )
+
+    def verdict(self, operations: Sequence[Operation]) -> Verdict:
+        """Return the verdict on a variant: unknown if it is too hard. Raise ``Exhausted`` if no work is left."""
+        self.limits.tick()
+        self._work_left -= len(operations)
+        if self._work_left <= 0:
+            raise Exhausted("the budget for trials was used up")
+
+        limits = self.limits.for_subtask(min(self._max_configurations, self._work_left))
+        try:
+            return self._decide(operations, limits)
+        except (Exhausted, CheckError):  # the model may reject a variant
+            return Verdict.UNKNOWN
+        finally:
+            self._work_left -= limits.configurations
+
+
+def conflict_of(result: Result) -> tuple[Operation, ...]:
+    """Return the operations that an invalid result blames; none if it could not locate the violation."""
+    if result.core or result.offending is None:
+        return result.core
+    return (result.offending,)
+
+
+def up_to_conflict(operations: Sequence[Operation], conflict: Sequence[Operation]) -> Sequence[Operation]:
+    """Return the history as it was when the last operation of ``conflict`` returned; all of it if there is none."""
+    if not conflict:
+        return operations
+
+    end = max(op.call if op.ret is None else op.ret for op in conflict)
+    prefix = []
+    for op in operations:
+        if op.call > end:
+            continue
+        is_running = op.ret is not None and op.ret > end and op.outcome is not FAIL
+        prefix.append(without_reply(op) if is_running else op)
+    return prefix
+
+
+def without_reply(op: Operation) -> Operation:
+    """Return ``op`` as a pending call, which may take effect at any later time, or never."""
+    return replace(op, ret=None, output=UNKNOWN, outcome=PENDING)
