@@ -13,11 +13,20 @@ from linearizability.model import Model
 from linearizability.models.register import Register
 from linearizability.online.follow import StopReason
 from linearizability.report import contradiction_text
+from linearizability.report.contradiction import contradiction_lines
 from linearizability.report.cycle import cycle_lines
-from linearizability.report.formatting import NS_PER_S, clock_of
-from linearizability.report.headline import allowed_sentence, counts_sentence, split_reason
+from linearizability.report.formatting import NS_PER_S, clock_of, visible
+from linearizability.report.headline import (
+    MAX_WARNINGS,
+    allowed_sentence,
+    counts_sentence,
+    example_title,
+    further_examples,
+    split_reason,
+)
+from linearizability.report.page import operation_rows
 from linearizability.transactions.isolation import IsolationModel
-from linearizability.verdict import Result, Verdict, describe_check, reason_lines
+from linearizability.verdict import AnomalyExample, Result, Verdict, describe_check, reason_lines
 
 STOP_MESSAGES = {
     StopReason.VIOLATION: "followed up to the first violation",
@@ -54,6 +63,12 @@ def json_summary(
 
     reported |= _guarantee_fields(model, result)
 
+    if result.guarantee:
+        reported["examples"] = [_example_fields(model, example, explain=explain) for example in result.examples]
+    if result.failed_writes:
+        reported["failed_writes"] = [op.index for op in result.failed_writes]
+    if result.suggested_initial is not None:
+        reported["suggested_initial"] = result.suggested_initial
     if result.evidence:
         reported["evidence"] = [call.input for call in result.evidence]
     if result.coverage:
@@ -84,6 +99,19 @@ def _guarantee_fields(model: Model[Any], result: Result) -> dict[str, Any]:
     return reported
 
 
+def _example_fields(model: Model[Any], example: AnomalyExample, *, explain: bool) -> dict[str, Any]:
+    reported: dict[str, Any] = {
+        "class": example.anomaly,
+        "allowed": example.is_allowed,
+        "reason": example.sentence,
+        "core": [op.index for op in example.core],
+        "cycle": [edge._asdict() for edge in example.cycle],
+    }
+    if explain:
+        reported["contradiction"] = [_format_operation(model, op) for op in example.core]
+    return reported
+
+
 def _invalid_partition(model: Model[Any], result: Result) -> str | None:
     """Describe the partition that is invalid. Return None if none is, or if the history has a single partition."""
     bad = [part.label for part in result.partitions if part.verdict is Verdict.INVALID]
@@ -93,7 +121,7 @@ def _invalid_partition(model: Model[Any], result: Result) -> str | None:
 def text_summary(
     model: Model[Any], recorded: History, result: Result, end: StopReason | None, *, explain: bool
 ) -> list[str]:
-    """Return the lines that the command prints: the verdict, its reason, and then the details."""
+    """Return the lines that the command prints: the verdict, its reason, the warnings, and then the details."""
     reason, *more = reason_lines(result)
     if result.cycle:  # the drawing has the other sentences
         reason = split_reason(reason, None)[0]
@@ -103,6 +131,7 @@ def text_summary(
     text = [
         f"{result.verdict} ({describe_check(result)}, {result.seconds:.2f} s)",
         reason if is_named else f"in {where}: {reason}",
+        *_warning_lines(result.warnings),
         *more,
     ]
 
@@ -117,13 +146,29 @@ def text_summary(
         text.append(f"a clock error of {skew} in each direction would explain the violation")
     if end is not None:
         text.append(STOP_MESSAGES[end])
-    text += [f"warning: {warning}" for warning in result.warnings]
 
     if explain and result.core:
         heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
         text.append("the reply, and the calls that produced the state:" if result.core_is_of_state else f"{heading}:")
         text += ["", *contradiction_text(model, recorded, result)]
+    for example in further_examples(result):
+        text += ["", *_example_lines(model, recorded, example, explain=explain)]
     return text
+
+
+def _warning_lines(warnings: Sequence[str]) -> list[str]:
+    lines = [f"warning: {warning}" for warning in warnings[:MAX_WARNINGS]]
+    if len(warnings) > MAX_WARNINGS:
+        lines.append(f"warning: and {len(warnings) - MAX_WARNINGS:,} more, which --json lists")
+    return lines
+
+
+def _example_lines(model: Model[Any], recorded: History, example: AnomalyExample, *, explain: bool) -> list[str]:
+    heading = f"example of {example_title(example)}:"
+    lines = [heading, *cycle_lines(example.cycle)] if example.cycle else [f"{heading} {visible(example.sentence)}"]
+    if explain and example.core:
+        lines += ["", *contradiction_lines(operation_rows(model, example.core), clock_of(recorded))]
+    return lines
 
 
 def _likely_initial_value(model: Model[Any], recorded: History) -> str:

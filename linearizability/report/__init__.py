@@ -11,6 +11,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -26,13 +27,20 @@ __all__ = ["contradiction_text", "write_report"]
 
 
 def write_report(
-    target: Path, model: Model[Any], history: History, result: Result, command: str = "telegraft check"
+    target: Path,
+    model: Model[Any],
+    history: History,
+    result: Result,
+    command: str = "telegraft check",
+    *,
+    notes: Sequence[str] = (),
 ) -> None:
     """Atomically write the report of ``result``, the verdict on ``history``. Raises ``OSError``.
 
     ``command`` is the check command, without the file and ``--model``, that the report shows for reproducing it.
+    ``notes`` are sentences to show beside the verdict.
     """
-    write_atomically(target, page.render(model, history, result, command))
+    write_atomically(target, page.render(model, history, result, command, notes=notes))
 
 
 def contradiction_text(model: Model[Any], history: History, result: Result) -> list[str]:

@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from linearizability.report.formatting import NANOSECONDS, Clock, columns, escaped, shortened, visible, wrapped
 from linearizability.report.outcome_symbols import DisplayOutcome
+from linearizability.report.strips import Strip, StripRow, strip_rows
 
 MAX_ROWS = 12
 """Longer contradictions are truncated. One that the checker could minimize has at most four rows."""
@@ -44,16 +45,6 @@ class Row:
     outcome: DisplayOutcome
     timeout_at: int | None = None  # if the client timed out and the time was recorded
     note: str = ""  # a detail such as its transaction
-
-
-class Strip(NamedTuple):
-    """A labeled time interval, drawn above the operations, in which a fault was active or a node was the leader."""
-
-    color: str
-    label: str
-    start: int
-    end: int
-    is_shade: bool  # whether it shades the rows beneath
 
 
 class Precedence(NamedTuple):
@@ -89,6 +80,15 @@ def window_of(rows: Sequence[Row]) -> tuple[int, int]:
 TEXT_WIDTH = 60
 """Columns of the time axis in plain text, so that it fits a 100-column terminal with its labels."""
 
+MAX_NAME_COLUMNS = 28
+"""Columns of a caller's name in plain text."""
+
+MAX_ORDER_LINES = MAX_ROWS - 1
+"""Sentences on real-time order in plain text: enough for a chain of all rows. Many processes have far more pairs."""
+
+MAX_TEXT_CHARACTERS = 400
+"""A longer request or response, such as a read of a large set, loses its middle."""
+
 MIN_BAR_PERCENT = 1.0
 """Minimum width of a bar on narrow screens, in percent of the axis."""
 
@@ -116,9 +116,12 @@ class Contradiction:
         """Format the time at which an operation ended, with its duration."""
         return "no end" if row.end is None else f"{self.instant(row.end)} ({self.clock.duration(row.end - row.call)})"
 
-    def svg(self, strips: Sequence[Strip] = ()) -> str:
-        """Render one bar per operation, with arrows for real-time order and ``strips`` for faults and leaders."""
-        return _Drawing(self, strips).svg()
+    def svg(self, strips: Sequence[Strip] = (), id_prefix: str = "") -> str:
+        """Render one bar per operation, with arrows for real-time order and ``strips`` for faults and leaders.
+
+        Each drawing on a page needs its own ``id_prefix``.
+        """
+        return _Drawing(self, strip_rows(strips, self.until - self.start), id_prefix).svg()
 
     def html_list(self, strips: Sequence[Strip] = ()) -> str:
         """Render the operations for narrow screens: text above each bar, and sentences instead of arrows."""
@@ -133,34 +136,37 @@ class Contradiction:
             items.append(
                 f'<li class="{row.outcome.value}">'
                 + _paragraphs("label", row.heading)
-                + _paragraphs("request", row.request)
+                + _paragraphs("request", _abridged(row.request))
                 + _paragraphs("response", row.response and f"→ {row.response}", row.note)
                 + _paragraphs("gap", *gaps)
-                + self._narrow_bar(row.call, row.end, 'class="bar open"' if row.end is None else 'class="bar"')
+                + self._narrow_bars([(row.call, row.end)], 'class="bar open"' if row.end is None else 'class="bar"')
                 + _paragraphs("time", self.instant(row.call) + until)
                 + "</li>"
             )
         if self.overlap_note:
             items.append(f"<li>{_paragraphs('gap', self.overlap_note)}</li>")
-        for strip in strips:
-            bar = self._narrow_bar(strip.start, strip.end, f'style="fill:{strip.color}"')
-            items.append(f'<li class="strip">{_paragraphs("time", strip.label)}{bar}</li>')
+        for strip in strip_rows(strips, self.until - self.start):
+            label = _paragraphs("time", shortened(strip.label, LABEL_LINES * LABEL_COLUMNS))
+            bars = self._narrow_bars(strip.intervals, f'style="fill:{strip.color}"')
+            items.append(f'<li class="strip">{label}{bars}</li>')
         return f'<ul class="core-list">{"".join(items)}</ul>'
 
-    def _narrow_bar(self, start: int, end: int | None, attributes: str) -> str:
+    def _narrow_bars(self, intervals: Sequence[tuple[int, int | None]], attributes: str) -> str:
         span = self.until - self.start
-        left = max(start - self.start, 0) * 100 / span
-        right = 100.0 if end is None else min(end - self.start, span) * 100 / span
-        width = max(right - left, MIN_BAR_PERCENT)
-        bar = f'<rect x="{min(left, 100 - width):.2f}" y="0" width="{width:.2f}" height="10" {attributes}/>'
-        return f'<svg viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true">{bar}</svg>'
+        bars = ""
+        for start, end in intervals:
+            left = max(start - self.start, 0) * 100 / span
+            right = 100.0 if end is None else min(end - self.start, span) * 100 / span
+            width = max(right - left, MIN_BAR_PERCENT)
+            bars += f'<rect x="{min(left, 100 - width):.2f}" y="0" width="{width:.2f}" height="10" {attributes}/>'
+        return f'<svg viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true">{bars}</svg>'
 
     def text_lines(self) -> list[str]:
         """Render the bars, the operations and their order for a terminal.
 
         ``=`` fills an interval, ``>`` is an unknown end, and a single ``|`` is an operation shorter than a column.
         """
-        names = [f"#{row.index} {visible(row.name)}" for row in self.rows]
+        names = [f"#{row.index} {shortened(visible(row.name), MAX_NAME_COLUMNS)}" for row in self.rows]
         margin = max(map(len, names)) + 2
 
         def column(at: int) -> int:
@@ -177,13 +183,16 @@ class Contradiction:
             if left != right:
                 bar += "=" * (right - left - 1) + (">" if row.end is None else "|")
             bars.append(name.ljust(margin) + " " * left + bar)
-            details += [f"{name}, {self.instant(row.call)} to {self.format_end(row)}", f"    {visible(row.request)}"]
-            details += [f"    {visible(text)}" for text in (row.response and f"→ {row.response}", row.note) if text]
+            details += [f"{name}, {self.instant(row.call)} to {self.format_end(row)}"]
+            texts = (row.request, row.response and f"→ {row.response}", row.note)
+            details += [f"    {visible(_abridged(text))}" for text in texts if text]
 
-        for step in self.order:
+        for step in self.order[:MAX_ORDER_LINES]:
             before = self.rows[step.before].index
             after = self.rows[step.after].index
             details.append(f"#{before} returned {self.clock.duration(step.gap)} before #{after} was called.")
+        if len(self.order) > MAX_ORDER_LINES:
+            details.append(f"The bars show {len(self.order) - MAX_ORDER_LINES} more such pairs.")
         if self.overlap_note:
             details.append("All of these operations are concurrent.")
         if self.omitted:
@@ -194,6 +203,13 @@ class Contradiction:
 def contradiction_lines(rows: Sequence[Row], clock: Clock = NANOSECONDS) -> list[str]:
     """Return text lines that draw the contradicting operations ``rows`` in a terminal; [] if there are none."""
     return Contradiction(rows, clock).text_lines() if rows else []
+
+
+def _abridged(text: str) -> str:
+    if len(text) <= MAX_TEXT_CHARACTERS:
+        return text
+    half = MAX_TEXT_CHARACTERS // 2
+    return f"{text[:half]} … {text[-half:]}"
 
 
 def _paragraphs(css_class: str, *texts: str) -> str:
@@ -251,7 +267,8 @@ def ticks_of(start: int, until: int, wanted: int) -> tuple[list[int], int]:
 
 
 class _Drawing:
-    def __init__(self, source: Contradiction, strips: Sequence[Strip]) -> None:
+    def __init__(self, source: Contradiction, strips: Sequence[StripRow], id_prefix: str) -> None:
+        self.id_prefix = id_prefix
         self.source = source
         self.strips = strips
         self.rows = source.rows
@@ -294,9 +311,10 @@ class _Drawing:
             self.row(row, middles[i], labels[i])
         return (
             f'<svg class="core" viewBox="0 0 {WIDTH} {height:.0f}" role="img" aria-label="{escaped(described)}">'
-            '<defs><marker id="head" viewBox="0 0 10 10" refX="9" refY="5" markerWidth="7" markerHeight="7" '
-            'orient="auto-start-reverse"><path d="M0 0.5 L10 5 L0 9.5 z" class="head"/></marker>'
-            '<pattern id="hatch" width="7" height="7" patternUnits="userSpaceOnUse" patternTransform="rotate(45)">'
+            f'<defs><marker id="{self.id_prefix}head" viewBox="0 0 10 10" refX="9" refY="5" markerWidth="7" '
+            'markerHeight="7" orient="auto-start-reverse"><path d="M0 0.5 L10 5 L0 9.5 z" class="head"/></marker>'
+            f'<pattern id="{self.id_prefix}hatch" width="7" height="7" patternUnits="userSpaceOnUse" '
+            'patternTransform="rotate(45)">'
             '<line x1="0" y1="0" x2="0" y2="7" class="hatch"/></pattern></defs>' + "".join(self.parts) + "</svg>"
         )
 
@@ -309,7 +327,8 @@ class _Drawing:
 
     def row(self, row: Row, middle: float, label: list[tuple[str, str]]) -> None:
         tip = f"#{row.index} {row.name}: {row.request}" + (f" → {row.response}" if row.response else "")
-        self.parts.append(f'<g class="operation {row.outcome}" id="core-{row.index}"><title>{escaped(tip)}</title>')
+        element_id = f"{self.id_prefix}core-{row.index}"
+        self.parts.append(f'<g class="operation {row.outcome}" id="{element_id}"><title>{escaped(tip)}</title>')
         for number, (text, css_class) in enumerate(label):
             self.text(0, middle + (number - len(label) / 2) * LINE_HEIGHT + 13, text, css_class)
         self.bar(row, middle)
@@ -335,7 +354,7 @@ class _Drawing:
         rect = f'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR_HEIGHT}" rx="2"'
         self.parts.append(f'{rect} class="bar"/>')
         if row.outcome is DisplayOutcome.FAIL:
-            self.parts.append(f'{rect} class="hatched"/>')
+            self.parts.append(f'{rect} fill="url(#{self.id_prefix}hatch)"/>')
         self.text(x0 + width + 7, middle + 4, self.source.format_end(row), "time")
 
     def arrows(self, middles: list[float]) -> None:
@@ -359,7 +378,7 @@ class _Drawing:
             leaving[arrow.before] += 1
             self.parts.append(
                 f'<path d="M{x0:.1f} {y0:.1f} V{bend:.1f} H{x1:.1f} V{y1 - 1:.1f}" '
-                'class="arrow" marker-end="url(#head)"/>'
+                f'class="arrow" marker-end="url(#{self.id_prefix}head)"/>'
             )
             if len(order) > MAX_LABELED_ARROWS:
                 continue
@@ -374,19 +393,21 @@ class _Drawing:
             else:
                 self.text(min(x0, x1) - 8, bend + 12, text, "gap", "end")
 
-    def strip(self, y: float, strip: Strip) -> None:
-        x0, x1 = self.band(strip.start, strip.end)
-        size = f'width="{max(x1 - x0, MIN_BAR_WIDTH):.1f}" height="{STRIP_HEIGHT - 4}"'
-        self.parts.append(
-            f'<g style="fill:{strip.color}"><title>{escaped(strip.label)}</title>'
-            f'<rect x="{x0:.1f}" y="{y + 3}" {size} rx="2"/></g>'
-        )
+    def strip(self, y: float, strip: StripRow) -> None:
+        self.parts.append(f'<g style="fill:{strip.color}"><title>{escaped(strip.label)}</title>')
+        for start, end in strip.intervals:
+            x0, x1 = self.band(start, end)
+            size = f'width="{max(x1 - x0, MIN_BAR_WIDTH):.1f}" height="{STRIP_HEIGHT - 4}"'
+            self.parts.append(f'<rect x="{x0:.1f}" y="{y + 3}" {size} rx="2"/>')
+        self.parts.append("</g>")
         self.text(PLOT_LEFT - 10, y + 14, shortened(strip.label, LABEL_COLUMNS), "strip-name", "end")
 
     def shades(self, top: float, bottom: float) -> None:
         for strip in self.strips:
-            if strip.is_shade:
-                x0, x1 = self.band(strip.start, strip.end)
+            if not strip.is_shade:
+                continue
+            for start, end in strip.intervals:
+                x0, x1 = self.band(start, end)
                 self.parts.append(
                     f'<rect x="{x0:.1f}" y="{top}" width="{max(x1 - x0, 1):.1f}" height="{bottom - top:.1f}" '
                     f'class="shade" style="fill:{strip.color}"/>'

@@ -1,19 +1,27 @@
 """Turns a history's fault records and leader observations into time intervals.
 
 The start and end of a fault are two ``nemesis`` records with the same family (``f``), kind and nodes; the oldest start
-is matched first. A fault without an end lasts until the end of the history. An unmatched end, or a record without a
-phase, is kept as an instant. A leader observation holds until one with a different node or term.
+is matched first. A fault without an end lasts until the end of the history. An unmatched end is kept as an instant.
+
+Jepsen's records have no phase, and each appears twice: as the call and as its result. There a fault lasts from the
+first ``start`` or ``start-NAME`` to the last of the ``stop`` or ``stop-NAME`` records that follow it. Any other record
+without a phase is an instant. So is a start that is never stopped, which may be the restart of a killed node.
+
+A leader observation holds until one with a different node or term.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any
 
 from linearizability.values import literal
+
+UNNAMED = "nemesis"
+"""The family of a fault whose records are called only ``start`` and ``stop``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +65,8 @@ class FaultPairing:
     def __init__(self) -> None:
         self._open: dict[tuple[str, str, tuple[str, ...]], deque[tuple[int, str]]] = {}
         self._faults: list[Fault] = []
+        self._started: dict[str, list[Fault]] = {}  # by name: Jepsen's start records since the last stop
+        self._stopped: dict[str, int] = {}  # by name: the position of the fault whose stop may still get its result
 
     def add(self, at: int, family: str, value: Any) -> None:
         """Add a fault's start or end record; any other is an instant. Raise ``ValueError`` for a bad node list."""
@@ -74,13 +84,33 @@ class FaultPairing:
         elif phase == "end" and self._open.get(key):
             start, started = self._open[key].popleft()
             self._faults.append(Fault(*key, started or description, start, at))
+        elif phase is None:
+            self._add_without_phase(Fault(*key, description, at, at))
         else:
             self._faults.append(Fault(*key, description, at, at))
+
+    def _add_without_phase(self, record: Fault) -> None:
+        action, _, name = record.family.partition("-")
+        name = name or UNNAMED
+        if action == "start":
+            self._started.setdefault(name, []).append(record)
+            self._stopped.pop(name, None)
+        elif action == "stop" and name in self._started:
+            starts = self._started.pop(name)
+            description = next((start.description for start in reversed(starts) if start.description), "")
+            self._stopped[name] = len(self._faults)
+            self._faults.append(Fault(name, name, starts[0].nodes, description, starts[0].start, record.start))
+        elif action == "stop" and name in self._stopped:
+            position = self._stopped.pop(name)
+            self._faults[position] = replace(self._faults[position], end=record.start)
+        else:
+            self._faults.append(record)
 
     def faults(self) -> tuple[Fault, ...]:
         """Return all faults, sorted by start."""
         unclosed = [Fault(*key, text, at, None) for key, starts in self._open.items() for at, text in starts]
-        return tuple(sorted([*self._faults, *unclosed], key=lambda fault: fault.start))
+        never_stopped = [start for starts in self._started.values() for start in starts]
+        return tuple(sorted([*self._faults, *unclosed, *never_stopped], key=lambda fault: fault.start))
 
 
 def leaderships(observations: Iterable[tuple[int, str, int]], history_end: int) -> tuple[Leadership, ...]:

@@ -11,7 +11,8 @@ from typing import NamedTuple
 
 from linearizability.history import Operation
 from linearizability.report.fault_intervals import Fault
-from linearizability.verdict import Result
+from linearizability.values import shorten
+from linearizability.verdict import AnomalyExample, Result
 
 UNCLASSIFIED = "not-linearizable"
 
@@ -40,9 +41,11 @@ TERMS: Mapping[str, tuple[str, str]] = {
     "read-from-the-future": ("read from the future", "reads from the future"),
     "refused-yet-done": ("rejected write that took effect", "rejected writes that took effect"),
     "time-travel": ("non-monotonic read", "non-monotonic reads"),
+    "unavailability": ("unavailability", "cases of unavailability"),
     "unexplained": ("unexplained reply", "unexplained replies"),
     "write-response": ("wrong response to a write", "wrong responses to writes"),
     "wrong-delivery": ("wrong delivery to a subscriber", "wrong deliveries to subscribers"),
+    "wrong-echo": ("wrong echo", "wrong echoes"),
     "wrong-membership": ("inconsistent membership", "inconsistent memberships"),
 }
 """Singular and plural terms for the anomaly classes whose names are not readable as they are."""
@@ -59,6 +62,9 @@ NO_FAULT_YET = "No fault had started yet."
 
 MAX_FAULTS_LISTED = 4
 """The maximum number of faults listed in one sentence."""
+
+MAX_WARNINGS = 5
+"""The most warnings shown beside a verdict. A history with many keys may have one for each."""
 
 _ADYA_NAME = re.compile(r"G[-012]")
 """Matches the standard names of isolation anomalies, such as G1a and G-single, which are shown as they are."""
@@ -100,6 +106,16 @@ def allowed_sentence(result: Result) -> str:
     return f"Found, but allowed by {result.guarantee}: {', '.join(map(term, result.allowed_anomalies))}."
 
 
+def further_examples(result: Result) -> Sequence[AnomalyExample]:
+    """Return the examples of a result, except the one that its reason describes."""
+    return [example for example in result.examples if example.is_allowed or example.anomaly != result.anomaly]
+
+
+def example_title(example: AnomalyExample) -> str:
+    """Return the name of an example's class, such as ``G1a`` or ``stale read (allowed)``."""
+    return term(example.anomaly) + (" (allowed)" if example.is_allowed else "")
+
+
 class FaultContext(NamedTuple):
     """The faults active at a violation, and a sentence about them or about the last fault before it."""
 
@@ -124,12 +140,13 @@ def faults_at(faults: Sequence[Fault], core: Sequence[Operation], origin: int = 
     active = list(dict.fromkeys(_describe(fault) for fault in started if was_active(fault)))
     if active:
         more = f"; and {len(active) - MAX_FAULTS_LISTED} more" if len(active) > MAX_FAULTS_LISTED else ""
-        return FaultContext(active, f"Faults active at the violation: {'; '.join(active[:MAX_FAULTS_LISTED])}{more}.")
+        listed = "; ".join(map(shorten, active[:MAX_FAULTS_LISTED]))
+        return FaultContext(active, f"Faults active at the violation: {listed}{more}.")
 
     latest = max(started, key=lambda fault: fault.end_or(last))
     if any(fault.start == fault.end for fault in started):  # recorded without an end, so it may still have been active
-        return FaultContext([], f"Last fault event before the violation: {latest.label}.")
-    return FaultContext([], f"No fault was active at the violation. Last healed: {_describe(latest)}.")
+        return FaultContext([], f"Last fault event before the violation: {shorten(latest.label)}.")
+    return FaultContext([], f"No fault was active at the violation. Last healed: {shorten(_describe(latest))}.")
 
 
 def _describe(fault: Fault) -> str:

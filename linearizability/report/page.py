@@ -6,9 +6,11 @@ The duration of the check is not on the page, so the same history and verdict gi
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from linearizability.explanation import format_state
+from linearizability.failed_writes import MAX_NAMED_WRITES, describe_request
 from linearizability.history import CheckError, History, Operation, Outcome, validated
 from linearizability.log.claims import Claims
 from linearizability.model import Model
@@ -17,12 +19,20 @@ from linearizability.report import html_document, log_length_plot, sections
 from linearizability.report.chart_data import pack
 from linearizability.report.contradiction import MAX_ROWS, Row
 from linearizability.report.formatting import count, escaped, plural
-from linearizability.report.headline import allowed_sentence, counts_sentence, faults_at, split_reason, term, title
+from linearizability.report.headline import (
+    allowed_sentence,
+    counts_sentence,
+    faults_at,
+    further_examples,
+    split_reason,
+    term,
+    title,
+)
 from linearizability.report.history_view import DISPLAY_OUTCOMES, HistoryView, display_text
 from linearizability.report.html_document import Column, Html, note, section, table
 from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.sections import copyable
-from linearizability.report.violation_counts import count_by_class
+from linearizability.report.violation_counts import count_by_class, examples_by_class
 from linearizability.verdict import PartitionResult, Result, Verdict, reason_lines
 
 MAX_PARTITION_ROWS = 40
@@ -42,15 +52,19 @@ REPRODUCTION_FILE = "contradiction.jsonl"
 NO_REPRODUCTION = note("No short history was found that shows this violation. To reproduce it, check the full history.")
 
 
-def render(model: Model[Any], history: History, result: Result, command: str = "telegraft check") -> str:
-    """Return the report as an HTML document. ``command`` is the check command shown for reproducing a violation."""
+def render(
+    model: Model[Any], history: History, result: Result, command: str = "telegraft check", *, notes: Sequence[str] = ()
+) -> str:
+    """Return the report as an HTML document. The arguments are those of ``write_report``."""
     view = _view(model, history, result)
     logs = _logs(model, history, result)
     has_core = bool(result.core)
     is_invalid = result.verdict is Verdict.INVALID
+    violations = count_by_class(model, history.operations, result) if is_invalid else {}
     main = [
-        banner(view, result, count_by_class(model, history.operations, result) if is_invalid else {}),
+        banner(view, result, violations, notes),
         contradiction(model, view, result, command),
+        examples(model, view, result, violations),
         partitions(model, result),
         section("operations", "Operations", sections.operations_table(view)),
         section("timeline", "Timeline", sections.timeline(view, logs, has_core)),
@@ -92,20 +106,31 @@ def _logs(model: Model[Any], history: History, result: Result) -> list[log_lengt
 
 
 def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
-    """Return a ``Row`` for each of the result's contradicting operations, with times relative to ``origin``."""
-    return [
-        Row(
-            index=op.index,
-            name=f"process {op.process}",
-            heading=f"#{op.index} · process {op.process}",
-            request=model.describe_operation(op),
-            response="",
-            call=op.call - origin,
-            end=None if op.ret is None else op.ret - origin,
-            outcome=DISPLAY_OUTCOMES[op.outcome],
-        )
-        for op in result.core
-    ]
+    """Return the rows of the result's contradicting operations, and of the failed writes that would explain them."""
+    rows = operation_rows(model, result.core, origin)
+    if not rows or not result.failed_writes:
+        return rows
+    for op in result.failed_writes[:MAX_NAMED_WRITES]:
+        rows.append(replace(_row(op, describe_request(op), origin), note="recorded as failed"))
+    return sorted(rows, key=lambda row: (row.call, row.index))
+
+
+def operation_rows(model: Model[Any], operations: Sequence[Operation], origin: int = 0) -> list[Row]:
+    """Return a ``Row`` for each of these operations of a result, with times relative to ``origin``."""
+    return [_row(op, model.describe_operation(op), origin) for op in operations]
+
+
+def _row(op: Operation, request: str, origin: int) -> Row:
+    return Row(
+        index=op.index,
+        name=f"process {op.process}",
+        heading=f"#{op.index} · process {op.process}",
+        request=request,
+        response="",
+        call=op.call - origin,
+        end=None if op.ret is None else op.ret - origin,
+        outcome=DISPLAY_OUTCOMES[op.outcome],
+    )
 
 
 def headline(result: Result, anomaly: str) -> str:
@@ -123,7 +148,7 @@ def headline(result: Result, anomaly: str) -> str:
             return "Unknown: the check was inconclusive."
 
 
-def banner(view: HistoryView, result: Result, violations: Mapping[str, int]) -> str:
+def banner(view: HistoryView, result: Result, violations: Mapping[str, int], notes: Sequence[str] = ()) -> str:
     history = view.history
     facts = [("operations", count(len(view.operations)))]
     for outcome in (Outcome.OK, Outcome.UNKNOWN, Outcome.PENDING):
@@ -150,7 +175,8 @@ def banner(view: HistoryView, result: Result, violations: Mapping[str, int]) -> 
         sentences.append(faults_at(view.faults, result.core, view.origin).sentence)
     if view.origin:
         sentences.append(f"times on this page are relative to the first record, at {view.origin:,} ns")
-    return sections.banner(str(result.verdict), headline(result, next(iter(violations), "")), sentences, facts, "")
+    heading = headline(result, next(iter(violations), ""))
+    return sections.banner(str(result.verdict), heading, [*sentences, *notes], facts, "", result.warnings)
 
 
 def contradiction(model: Model[Any], view: HistoryView, result: Result, command: str) -> str:
@@ -172,6 +198,16 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
     if result.guarantee and minimal is not None and not minimal.is_same:
         minimal = None  # it shows only that the operations lack the writes that they read
     return drawn + (_reproduction(minimal, result, command) if minimal is not None else NO_REPRODUCTION)
+
+
+def examples(model: Model[Any], view: HistoryView, result: Result, violations: Mapping[str, int]) -> str:
+    """Return the section with an example of each class of anomaly that the contradiction does not show."""
+    found = further_examples(result)
+    if not result.guarantee:
+        found = examples_by_class(model, view.history.operations, list(violations)[1:])
+    heading = "Other anomalies" if result.verdict is Verdict.INVALID else "Anomalies"
+    drawn = [(example, operation_rows(model, example.core, view.origin)) for example in found]
+    return sections.examples(view, drawn, heading)
 
 
 def _reproduction(minimal: Reproduction, result: Result, command: str) -> str:

@@ -14,14 +14,16 @@ from typing import Any
 
 from linearizability.report import html_document
 from linearizability.report import outcome_symbols as symbols
-from linearizability.report.contradiction import Contradiction, Row, Strip
+from linearizability.report.contradiction import Contradiction, Row
 from linearizability.report.cycle import cycle_html, cycle_lines
-from linearizability.report.formatting import count, escaped
+from linearizability.report.formatting import count, escaped, plural
+from linearizability.report.headline import MAX_WARNINGS, example_title
 from linearizability.report.history_view import HistoryView
 from linearizability.report.html_document import Column, Html, asset, block, note, section, sentence, table
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
-from linearizability.verdict import Dependency
+from linearizability.report.strips import Strip
+from linearizability.verdict import AnomalyExample, Dependency
 
 SCRIPTS = ("copy.js", "tables.js", "model.js", "draw.js", "lanes.js", "plots.js", "log_length.js", "report.js")
 """The script's parts, in dependency order."""
@@ -71,6 +73,12 @@ QUANTILES = (0.50, 0.95, 0.99, 1.00)
 MAX_FAULT_ROWS = 1000
 """The maximum number of rows in the table of faults."""
 
+MAX_STATEMENTS = 8
+"""The statements of the verdict banner that are expanded at first."""
+
+MAX_LEGEND_FAMILIES = 12
+"""The maximum number of fault families in the legend. The table of faults has the colors of the others."""
+
 
 def script() -> str:
     """Return the report's JavaScript: all its source files, concatenated inside one function scope."""
@@ -84,17 +92,37 @@ def page(title: str, brand: str, name: str, parts: Iterable[str], footer: str, d
     return html_document.document(title, brand, main, name=name, footer=footer, style=style, script=script(), data=data)
 
 
-def banner(verdict: str, headline: str, statements: Iterable[str], facts: Iterable[tuple[str, str]], rest: str) -> str:
-    """Return the verdict banner: a headline, statements, labeled counts, and the HTML ``rest``."""
+def banner(
+    verdict: str,
+    headline: str,
+    statements: Iterable[str],
+    facts: Iterable[tuple[str, str]],
+    rest: str,
+    warnings: Sequence[str] = (),
+) -> str:
+    """Return the verdict banner: a headline, statements, warnings, labeled counts, and the HTML ``rest``."""
     return (
         f'<section class="banner {verdict}" id="verdict"><h1>'
         f'<svg class="sign" viewBox="0 0 30 30" aria-hidden="true">{_VERDICT_ICONS[verdict]}</svg>'
         f"<span>{escaped(headline)}</span></h1>"
-        + "".join(statement(text) for text in statements)
+        + _first_few([statement(text) for text in statements], MAX_STATEMENTS, "statement")
+        + _first_few([_warning(text) for text in warnings], MAX_WARNINGS, "warning")
         + '<dl class="facts">'
         + "".join(f"<div><dt>{escaped(name)}</dt><dd>{escaped(value)}</dd></div>" for name, value in facts)
         + f"</dl>{rest}</section>"
     )
+
+
+def _warning(text: str) -> str:
+    return f'<p class="warning">Warning: {escaped(sentence(text))}</p>'
+
+
+def _first_few(paragraphs: Sequence[str], limit: int, noun: str) -> str:
+    """Return HTML paragraphs, with those beyond ``limit`` collapsed so that the contradiction stays on the screen."""
+    html = "".join(paragraphs[:limit])
+    if rest := paragraphs[limit:]:
+        html += f'<details class="more"><summary>{plural(len(rest), f"more {noun}")}</summary>{"".join(rest)}</details>'
+    return html
 
 
 def copyable(caption: str, element_id: str, text: str) -> str:
@@ -134,11 +162,30 @@ def contradiction(
     )
 
 
+def examples(view: HistoryView, found: Sequence[tuple[AnomalyExample, Sequence[Row]]], heading: str) -> str:
+    """Return the section that draws each example with the rows of its operations; "" if there are none."""
+    html = ""
+    for number, (example, rows) in enumerate(found, 1):
+        html += f"<h3>{escaped(example_title(example))}</h3>"
+        if example.cycle:
+            html += cycle_html(example.cycle)
+        else:
+            html += f'<p class="reason">{escaped(sentence(example.sentence))}</p>'
+        if rows:
+            drawing = Contradiction(rows, view.clock)
+            bands = _strips(view, drawing.start, drawing.until)
+            svg = drawing.svg(bands, id_prefix=f"example-{number}-")
+            html += f'<div class="core-scroll">{svg}{drawing.html_list(bands)}</div>'
+    return section("examples", heading, html) if html else ""
+
+
 def _strips(view: HistoryView, start: int, end: int) -> list[Strip]:
     """Return the leader intervals and then the fault intervals that overlap a time window."""
     last = view.ticks(view.end)
-    strips = [Strip(view.node_colors[x.node], x.label, x.start, x.end, False) for x in view.leaders]
-    strips += [Strip(view.family_colors[x.family], x.label, x.start, x.end_or(last), True) for x in view.faults]
+    strips = [Strip(view.node_colors[x.node], x.label, x.start, x.end, False, "leader") for x in view.leaders]
+    for fault in view.faults:
+        color = view.family_colors[fault.family]
+        strips.append(Strip(color, fault.label, fault.start, fault.end_or(last), True, fault.family))
     return [strip for strip in strips if strip.start <= end and strip.end >= start]
 
 
@@ -192,7 +239,10 @@ def legend(view: HistoryView, logs: Sequence[LogPlot], has_core: bool) -> str:
     """Return the legend of the charts that the page contains."""
     bars = "".join(f"<li>{symbols.bar(o)}<b>{o.value}</b>: {symbols.DESCRIPTIONS[o]}</li>" for o in view.outcomes)
     points = "".join(f"<li>{symbols.point(o)}{o.value}</li>" for o in view.outcomes)
-    families = "".join(f"<li>{symbols.swatch(c)}{escaped(name)}</li>" for name, c in view.family_colors.items())
+    colors = list(view.family_colors.items())
+    families = "".join(f"<li>{symbols.swatch(c)}{escaped(name)}</li>" for name, c in colors[:MAX_LEGEND_FAMILIES])
+    if len(colors) > MAX_LEGEND_FAMILIES:
+        families += f"<li>and {count(len(colors) - MAX_LEGEND_FAMILIES)} more</li>"
     nodes = "".join(f"<li>{symbols.swatch(c)}node {escaped(name)}</li>" for name, c in view.node_colors.items())
 
     about_crossing = CROSSING_LEGEND if any(plot.crosses for plot in logs) else ""

@@ -17,6 +17,7 @@ from math import inf
 from time import monotonic
 from typing import Any, Protocol, TypeAlias, runtime_checkable
 
+from linearizability.failed_writes import describe_request
 from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
@@ -27,14 +28,23 @@ from linearizability.models.register import CasRegister, Register, is_mismatch
 from linearizability.models.reply_modes import WithReplies
 from linearizability.models.set import Set
 from linearizability.report.headline import UNCLASSIFIED
-from linearizability.values import as_value
-from linearizability.verdict import Result
+from linearizability.values import as_value, name_operation
+from linearizability.verdict import AnomalyExample, Result
 
 Violations: TypeAlias = Iterator[tuple[str, Operation]]
 """Pairs of an anomaly class and the operation that it is counted for."""
 
 SAME_LOSS = "same-loss"
 """A pseudo-class for further reads that show a lost write that is already counted."""
+
+FINDINGS = {
+    "duplicate-delivery": "returned a value more often than it was enqueued",
+    "lost-update": "succeeded on a value that had been overwritten before the call",
+    "lost-write": "wrote or missed a value that was acknowledged and then lost",
+    "phantom": "returned a value that no operation wrote, except perhaps a failed one",
+    "stale-read": "misses a write that had taken effect before the call",
+}
+"""By class: what the rules know about an operation that they count."""
 
 
 @runtime_checkable
@@ -68,6 +78,25 @@ def count_by_class(
     ranked = dict(sorted(counts.items(), key=lambda item: (-item[1], item[0])))
     first = first or (UNCLASSIFIED if core else next(iter(ranked), UNCLASSIFIED))
     return {first: 1} | ranked
+
+
+def examples_by_class(
+    model: Model[Any], operations: Sequence[Operation], classes: Sequence[str]
+) -> list[AnomalyExample]:
+    """Return the first operation that the rules count for each of ``classes``, as an example."""
+    if not classes:
+        return []
+    first: dict[str, Operation] = {}
+    for anomaly, op in violations(model, validated(operations)):
+        first.setdefault(anomaly, op)
+
+    recorded = {op.index: op for op in operations}
+    examples = []
+    for anomaly in filter(first.__contains__, classes):
+        op = first[anomaly]
+        name = name_operation(recorded[op.index], describe_request)
+        examples.append(AnomalyExample(anomaly, f"{name} {FINDINGS[anomaly]}", (op,)))
+    return examples
 
 
 def violations(model: Model[Any], operations: Sequence[Operation]) -> Violations:

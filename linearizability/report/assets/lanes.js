@@ -3,6 +3,7 @@
 // --- strips ---
 
 const STRIP = 18;
+const MAX_STRIP_ROWS = 12; // further faults share the last row, so that the lanes stay on the screen
 const stripRows = []; // {name, blocks: [{start, end, source, text, tip, open}]}
 
 (function planStrips() {
@@ -22,6 +23,7 @@ const stripRows = []; // {name, blocks: [{start, end, source, text, tip, open}]}
     // Overlapping faults of one family are stacked.
     const rows = families.get(fault.family) ?? families.set(fault.family, []).get(fault.family);
     let row = rows.find((candidate) => candidate.at(-1).end <= fault.start);
+    if (!row && rows.length === MAX_STRIP_ROWS) row = rows.at(-1);
     if (!row) rows.push((row = []));
     const until = fault.end === null ? "never ended" : `until ${instant(fault.end)} (${duration(fault.end - fault.start)})`;
     row.push({
@@ -32,6 +34,10 @@ const stripRows = []; // {name, blocks: [{start, end, source, text, tip, open}]}
     });
   }
   for (const [name, rows] of families) rows.forEach((blocks, n) => stripRows.push({ name: n ? "" : name, blocks }));
+  if (stripRows.length > MAX_STRIP_ROWS) {
+    const others = stripRows.splice(MAX_STRIP_ROWS - 1);
+    stripRows.push({ name: "others", blocks: others.flatMap((row) => row.blocks) });
+  }
 })();
 
 function paintBlock(ctx, block, y) {
@@ -62,7 +68,7 @@ addChart("strips", {
     stripRows.forEach((row, n) => {
       const y = n * STRIP;
       ctx.fillStyle = colors.soft;
-      ctx.fillText(row.name, 0, y + STRIP / 2);
+      ctx.fillText(truncated(ctx, row.name, GUTTER - 6), 0, y + STRIP / 2);
       clipped(ctx, height, () => row.blocks.forEach((block) => paintBlock(ctx, block, y)));
     });
     paintTimes(ctx, bottom);

@@ -245,6 +245,7 @@ byId("to-core")?.addEventListener("click", () => {
   const from = Math.min(...data.core.map((i) => call[i])), to = Math.max(...data.core.map((i) => ended[i] ? end[i] : call[i]));
   const padding = Math.max((to - from) * 0.25, SPAN_MIN);
   setView(from - padding, to + padding);
+  lanesScroll.scrollTop = Math.min(...framed.map((i) => lane[i])) * ROW; // with many clients, the lanes scroll
 });
 
 // --- resizing, color scheme and printing ---

@@ -102,9 +102,9 @@ def test_the_oldest_of_equal_faults_ends_first_and_one_may_never_end() -> None:
 
 def test_a_fault_without_details_is_named_once() -> None:
     pairing = FaultPairing()
-    pairing.add(1, "start", "isolated")
+    pairing.add(1, "kill", "isolated")
     pairing.add(2, "stop", None)
-    assert [fault.label for fault in pairing.faults()] == ["start: isolated", "stop"]
+    assert [fault.label for fault in pairing.faults()] == ["kill: isolated", "stop"]
 
 
 def test_a_leader_that_is_seen_again_still_leads() -> None:
