@@ -72,6 +72,7 @@ class CheckPart(enum.StrEnum):
 
     RECORDED = "recorded"
     GROWTH = "growth"
+    ISOLATION = "isolation"
     REASONS = "reasons"
     FOLLOW = "follow"
     READING = "reading"
@@ -650,19 +651,20 @@ def check_command(
     (https://github.com/solarrabbit99/PolyLin) with CMake.
 
     Parts:
-        recorded  Porcupine's test data. The verdicts must agree; explanations are not timed.
-        growth    Time and memory against the length of generated histories.
-        reasons   The time that explaining a violation adds to the check.
-        follow    The delay until `telegraft check --follow` reports a violation.
-        reading   The time to parse history files.
-        polylin   Queues, stacks, priority queues and sets, against PolyLin.
+        recorded   Porcupine's test data. The verdicts must agree; explanations are not timed.
+        growth     Time and memory against the length of generated histories.
+        isolation  Time and memory for transactions on registers, against the same ones on lists.
+        reasons    The time that explaining a violation adds to the check.
+        follow     The delay until `telegraft check --follow` reports a violation.
+        reading    The time to parse history files.
+        polylin    Queues, stacks, priority queues and sets, against PolyLin.
 
     Examples:
         telegraft bench check --only growth --plot growth.svg
         telegraft bench check --only recorded --porcupine porcupine
         telegraft bench check --only polylin --polylin PolyLin/build/polylin
     """
-    from harness.bench.checker import parsing, polylin, porcupine, scaling, violation_latency
+    from harness.bench.checker import parsing, polylin, porcupine, scaling, transactions, violation_latency
     from linearizability import HistoryError
 
     require_folder(checkout, "--porcupine", porcupine.INSTALL_HINT)
@@ -689,6 +691,8 @@ def check_command(
         cases = scaling.QUICK if quick else scaling.CASES
         growth = scaling.measure(cases, rounds=slow_rounds, log=log) if CheckPart.GROWTH in parts else []
         figures = [*porcupine.figures(rows), *scaling.figures(growth)]
+        if CheckPart.ISOLATION in parts:
+            figures += transactions.figures(quick=quick, rounds=slow_rounds, log=log)
         if CheckPart.REASONS in parts:
             figures += violation_latency.explanation_figures(quick=quick, rounds=rounds, log=log)
             with suppress(InputError):

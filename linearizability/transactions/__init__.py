@@ -1,6 +1,8 @@
-"""Checks transactions that append to lists and read them against an isolation level: the model ``list-append``.
+"""Checks transactions on lists or registers against an isolation level.
 
-``steps`` groups the steps by key. ``inference`` finds the anomalies that need no cycle and the dependencies between
-transactions. ``graph`` decides whether those form a cycle, ``cycles`` finds and names short ones, and ``sentences``
-explains them. ``levels`` says which level forbids what, and ``list_append`` gives the verdict.
+``levels`` says which level forbids what. ``list_inference`` and ``register_inference`` find the anomalies that need no
+cycle and the ``dependencies`` between transactions. ``graph`` decides whether those form a cycle, ``cycles`` finds and
+names short ones, and ``examples`` explains them. Where the unknown order of writes matters, ``version_order`` searches
+for one, and ``refutation`` explains why there is none. ``findings`` runs these steps, and ``isolation`` gives the
+verdict. The models are ``list_append`` and ``models.register_transactions``.
 """

@@ -19,11 +19,14 @@ from linearizability.transactions.examples import Finding, cycle_finding, shorte
 from linearizability.transactions.graph import peel, without_nodes
 from linearizability.transactions.inference import Inference
 from linearizability.transactions.levels import (
+    PLAIN,
     READ_COMMITTED,
     READ_UNCOMMITTED,
     SERIALIZABLE,
+    SNAPSHOT_ISOLATION,
     Anomaly,
     Level,
+    level_of,
     searched_levels,
 )
 from linearizability.transactions.refutation import explain_refutation
@@ -90,11 +93,12 @@ def _evident_anomalies(inference: Inference) -> tuple[dict[Anomaly, Finding], li
 
     findings = {}
     if is_cyclic:
-        inference.examine_cyclic(inference.committed.difference(order))
         cycles = find_cycles(without_nodes(graph.edges, order), len(operations), inference.form, inference.tick)
         for anomaly, examples in cycles.items():
             cycle = shortest_cycle(examples, anomaly.form, operations)
             findings[anomaly] = cycle_finding(inference, cycle, inference.explain_edge, len(examples))
+        if _is_violated(level_of(SNAPSHOT_ISOLATION, PLAIN), cycles):  # as it is by every breach of read atomic
+            inference.examine_atomicity(inference.committed.difference(order))
 
     for name, (transactions, sentence) in inference.examples.items():
         cycles_found = findings[Anomaly(name)].occurrences if Anomaly(name) in findings else 0

@@ -80,8 +80,8 @@ class Inference(ABC):
         return op.outcome is OK and op.known_order is Order.REAL_TIME and op.precedes(self.operations[later])
 
     @abstractmethod
-    def examine_cyclic(self, transactions: Collection[int]) -> None:
-        """Report the anomalies that only these transactions can have, because no other lies on a cycle."""
+    def examine_atomicity(self, readers: Collection[int]) -> None:
+        """Report those of the ``readers`` that saw only a part of some transaction, unless the graph shows that."""
 
     @abstractmethod
     def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:

@@ -239,12 +239,12 @@ class ListInference(Inference):
             self._has_unordered_appends = True
         self.graph.link_misses(last_readers, writers)
 
-    def examine_cyclic(self, transactions: Collection[int]) -> None:
+    def examine_atomicity(self, readers: Collection[int]) -> None:
         for reader, views in ticking(list(views_by_reader(self.keys.values()).items()), self.tick):
-            if reader in transactions and len(views) > 1:
-                self._examine_atomicity(reader, views)
+            if reader in readers and len(views) > 1:
+                self._examine_views(reader, views)
 
-    def _examine_atomicity(self, reader: int, views: Sequence[View]) -> None:
+    def _examine_views(self, reader: int, views: Sequence[View]) -> None:
         """Report a reader that saw an element of some transaction, and missed another of its elements."""
         first_seen: dict[int, int] = {}  # by writer, the first of the views with one of its elements
         for number in reversed(range(len(views))):

@@ -130,7 +130,7 @@ class RegisterInference(Inference):
             if key in own:
                 self._add_update(reader, read)
         if len(distinct) > 1:
-            self._examine_atomicity(reader, reads)
+            self._link_visible_writers(reader, reads)
 
     def _source(self, reader: int, key: Hashable, value: Hashable) -> int | None:
         """Return the source of a read, or None after reporting that no transaction can be."""
@@ -191,7 +191,7 @@ class RegisterInference(Inference):
             self.report("lost-update", sentence, rivals[0], updater, *{source} - {NOBODY})
         rivals.append(updater)
 
-    def _examine_atomicity(self, reader: int, reads: list[Read]) -> None:
+    def _link_visible_writers(self, reader: int, reads: list[Read]) -> None:
         """Put each source of a reader before the sources of its other reads, for the keys that it wrote too."""
         keys = self._sources[reader]
         previous: dict[Hashable, int] = {}  # by key, the source of the latest read so far
@@ -251,7 +251,7 @@ class RegisterInference(Inference):
     def _reads(self, reader: int) -> Collection[Read]:
         return self._reads_twice.get(reader) or self._sources[reader].items()
 
-    def examine_cyclic(self, transactions: Collection[int]) -> None:
+    def examine_atomicity(self, readers: Collection[int]) -> None:
         """Report nothing: breaches of atomic visibility are cycles of the graph."""
 
     def needs_search(self, strength: int, *, is_cyclic: bool) -> bool:

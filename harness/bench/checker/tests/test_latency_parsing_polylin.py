@@ -42,6 +42,13 @@ def test_parsing_is_measured_against_its_target(monkeypatch):
         assert found[f"{model}, parsing JSON Lines / json.loads"]["bound"] == 2
 
 
+@pytest.mark.long
+def test_registers_are_measured_against_lists():
+    found = figures("--only", "isolation")
+    for quantity in ("CPU time", "peak RSS"):
+        assert found[f"default level, {quantity}, registers / lists"]["bound"] == 2
+
+
 def test_following_is_measured_against_its_target():
     found = figures("--only", "follow")
     assert found["counter, time from violation to exit"]["bound"] == 1
