@@ -16,10 +16,12 @@ from linearizability.model import Model, ModelError
 from linearizability.models.bank import Bank
 from linearizability.models.bounded_queue import BoundedQueue
 from linearizability.models.counter import Counter
+from linearizability.models.echo import Echo
 from linearizability.models.eventual_counter import CounterBounds, EventualCounter
 from linearizability.models.eventual_set import EventualSet
 from linearizability.models.group_log import GroupLog
 from linearizability.models.joined_logs import JoinedLogs
+from linearizability.models.kafka import Kafka
 from linearizability.models.kv import KeyValue, Map, WholeKeyValue
 from linearizability.models.lock import ExpiringLease, FencedLock, Mutex
 from linearizability.models.log import Log, Logs
@@ -67,6 +69,8 @@ OTHER_GUARANTEES: dict[str, Callable[[], Model[Any]]] = {
     "eventual-counter": EventualCounter,
     "counter-bounds": CounterBounds,
     "list-append": ListAppend,
+    "kafka": Kafka,
+    "echo": Echo,
 }
 """The built-in models that have a ``Model.guarantee``."""
 

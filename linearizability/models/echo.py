@@ -1,0 +1,69 @@
+"""Checks a service that returns what it was sent, like Maelstrom's ``echo``.
+
+The input is ``("echo", payload)``. The output is the payload, or an object that has it in the field ``echo``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any
+
+from linearizability.history import OK, UNKNOWN, Operation
+from linearizability.limits import ticking
+from linearizability.model import Model
+from linearizability.models.operation_parsing import parse_request
+from linearizability.values import equal, field_name, name_operation
+from linearizability.verdict import AnomalyExample, Decision, Verdict
+
+ECHO = "echo"
+
+WRONG_ECHO = "wrong-echo"
+
+
+class Echo(Model[None]):
+    """A service without state, so the order of the operations does not matter."""
+
+    name = "echo"
+    guarantee = "reply integrity"
+
+    def init(self) -> None:
+        return None
+
+    def step(self, state: None, input: Any, output: Any) -> Iterable[None]:
+        return [state] if output is UNKNOWN or _is_echo(input[1], output) else []
+
+    def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
+        replies = 0
+        wrong = []
+        for op in ticking(operations, tick):
+            _, payload = parse_request(op.input, (ECHO,), op.index)
+            if op.outcome is not OK or op.output is UNKNOWN:
+                continue
+            replies += 1
+            if not _is_echo(payload, op.output):
+                wrong.append(op)
+
+        if not replies:
+            return Decision(Verdict.UNKNOWN, "nothing to check: no reply was recorded")
+        if not wrong:
+            return Decision(Verdict.VALID, f"{self.guarantee} holds: every reply repeats its request")
+
+        first = wrong[0]
+        sentence = f"{name_operation(first, self.describe_operation)} did not get its request back"
+        return Decision(
+            Verdict.INVALID,
+            f"{self.guarantee} is violated: {sentence}",
+            core=(first,),
+            anomaly=WRONG_ECHO,
+            offending=first,
+            counts={WRONG_ECHO: len(wrong)},
+            examples=(AnomalyExample(WRONG_ECHO, sentence, (first,)),),
+        )
+
+
+def _is_echo(payload: Any, reply: Any) -> bool:
+    if equal(reply, payload):
+        return True
+    if not isinstance(reply, dict):
+        return False
+    return any(field_name(name) == ECHO and equal(value, payload) for name, value in reply.items())
