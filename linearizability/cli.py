@@ -11,6 +11,7 @@ import typer
 from linearizability.command import DESCRIPTION, HISTORY_HELP, OPTIONS, Arguments, run
 
 EXAMPLES = """Examples:
+    telegraft check store/latest
     telegraft check history.jsonl --model register --explain
     telegraft check history.edn --model cas-register --html report.html
     telegraft check history.jsonl --model list-append --level serializable"""

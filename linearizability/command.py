@@ -16,7 +16,7 @@ import shlex
 import sys
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -26,16 +26,23 @@ from linearizability import formats, models
 from linearizability.checker import check
 from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.history import CheckError, History, HistoryError, Operation
+from linearizability.initial_hint import suggest_initial
 from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed
 from linearizability.models.reply_modes import MEANINGS
 from linearizability.online.follow import StopReason, follow
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import write_report
+from linearizability.runs.availability import required_share
+from linearizability.runs.choices import CHOOSABLE, Choices, choose_options
+from linearizability.runs.conclusion import conclude
+from linearizability.runs.evident_model import NO_MODEL
+from linearizability.runs.folders import history_files, locate, run_of
+from linearizability.runs.saved_run import SavedRun, read_run
 from linearizability.summary import json_summary, text_summary
 from linearizability.transactions.isolation import IsolationModel
 from linearizability.transactions.levels import KNOWN_LEVELS
-from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict
+from linearizability.verdict import EXIT_CODES, NO_VERDICT, ExitCode, Result, Verdict
 
 DEADLINE_S = 60.0
 """The default deadline: enough for any history that can be decided in practice."""
@@ -49,7 +56,7 @@ DESCRIPTION = (
     "Check a recorded history for linearizability, an isolation level or eventual consistency.\n\n"
     "Exit code: 0 valid, 1 invalid, 2 unusable input, 3 unknown."
 )
-HISTORY_HELP = "The history file; - reads standard input."
+HISTORY_HELP = "A history file, or the folder of a Jepsen, Maelstrom or Telegraft run; - reads standard input."
 
 
 class Option(NamedTuple):
@@ -66,9 +73,11 @@ class Option(NamedTuple):
 _MODELS = ", ".join([*models.BUILT_IN, *models.OTHER_GUARANTEES])
 _FORMATS = ", ".join(formats.FORMATS)
 _MEANINGS = ", ".join(MEANINGS)
+_MODEL_HELP = f"The model, chosen by default if it is evident: {_MODELS}, one from a plug-in, or FILE.py:CLASS."
+_AVAILABILITY_HELP = "Require successful operations: some (one of each type), also a share from 0 to 1, total, or none."
 
 OPTIONS = (
-    Option("--model", "model", str, "NAME", f"The model: {_MODELS}, one from a plug-in, or FILE.py:CLASS."),
+    Option("--model", "model", str, "NAME", _MODEL_HELP),
     Option("--level", "level", str, "LEVEL", f"The isolation level of transactions: {KNOWN_LEVELS} (the default)."),
     Option("--format", "format", str, "NAME", f"The file format, detected by default: {_FORMATS}."),
     Option("--partition", "partition", str, "KEY", "Check each KEY separately: a field name, or a position from 0."),
@@ -79,6 +88,7 @@ OPTIONS = (
     Option("--follow", "follow", bool, None, "Check a growing file until a violation, the end-of-run mark or Ctrl-C."),
     Option("--initial", "initial", str, "JSON", "The initial value of the object, as JSON: 0, '\"a\"', '[1, 2]'."),
     Option("--replies", "replies", str, "MEANING", f"Check replies to updates with this meaning: {_MEANINGS}."),
+    Option("--availability", "availability", str, "SHARE", _AVAILABILITY_HELP),
     Option("--junit", "junit", Path, "FILE", JUNIT_HELP),
     Option("--markdown", "markdown", Path, "FILE", MARKDOWN_HELP),
 )
@@ -104,6 +114,39 @@ class Arguments:
     junit: Path | None = None
     markdown: Path | None = None
     level: str = ""
+    availability: str = ""
+
+
+class _Input(NamedTuple):
+    """What to check. In ``arguments``, the history is a file and the chosen options are set. ``recorded`` is None if
+    the file has not been read yet."""
+
+    arguments: Arguments
+    recorded: History | None = None
+    run: SavedRun | None = None
+    choices: Choices | None = None
+
+    @property
+    def notes(self) -> list[str]:
+        """Return the sentences that say what was chosen."""
+        return [*(self.run.notes if self.run else ()), *(self.choices.notes if self.choices else ())]
+
+    @property
+    def warnings(self) -> list[str]:
+        return [*(self.run.warnings if self.run else ()), *(self.choices.warnings if self.choices else ())]
+
+    @property
+    def command(self) -> str:
+        """Return the command that repeats the check. It names the run itself, since a link may move."""
+        arguments = self.arguments
+        path = shlex.quote(str(self.run.folder if self.run else arguments.history))
+        repeated = ("model", "level", "format", "partition", "replies", "initial", "availability")
+        deadline = "" if arguments.deadline_s == DEADLINE_S else f" --deadline {arguments.deadline_s:g}"
+        return f"{arguments.program} {path}{_format_options(arguments, *repeated)}{deadline}"
+
+
+class _NothingRecorded(CheckError):
+    """A run has no operations, and so no evident model."""
 
 
 class _Outcome(NamedTuple):
@@ -112,6 +155,7 @@ class _Outcome(NamedTuple):
     code: ExitCode
     reason: str
     details: str = ""
+    command: str = ""  # if the input could be read
 
 
 def run(arguments: Arguments) -> ExitCode:
@@ -139,6 +183,10 @@ def _guarded(arguments: Arguments, work: Callable[[], _Outcome]) -> _Outcome:
         traceback.clear_frames(error.__traceback__)  # free memory, in case running out of it was the cause
         why = f"the checker crashed, no verdict: {type(error).__name__}: {error}"
     gc.collect()  # the traceback has kept the history alive until here
+    return _report_no_verdict(arguments, why)
+
+
+def _report_no_verdict(arguments: Arguments, why: str) -> _Outcome:
     _print_json(arguments, verdict=str(Verdict.UNKNOWN), complete=False, history=str(arguments.history), reason=why)
     _print_stderr(why)
     return _Outcome(ExitCode.UNKNOWN, why)
@@ -148,10 +196,7 @@ def _write_ci_reports(arguments: Arguments, outcome: _Outcome, seconds: float) -
     if arguments.junit is None and arguments.markdown is None:
         return outcome
     verdict = next((verdict for verdict in Verdict if EXIT_CODES[verdict] is outcome.code), Verdict.UNKNOWN)
-    repeated = ("model", "level", "format", "partition", "replies", "initial")
-    options = _format_options(arguments, *repeated)
-    deadline = "" if arguments.deadline_s == DEADLINE_S else f" --deadline {arguments.deadline_s:g}"
-    command = f"{arguments.program} {shlex.quote(str(arguments.history))}{options}{deadline} --explain"
+    command = f"{outcome.command or _Input(arguments).command} --explain"
     result = CheckResult(str(arguments.history), verdict, seconds, command, outcome.reason, outcome.details)
     errors = write_ci_reports(arguments.program, [result], junit=arguments.junit, markdown=arguments.markdown)
     for error in errors:
@@ -165,16 +210,65 @@ def _format_options(arguments: Arguments, *names: str) -> str:
 
 
 def _run(arguments: Arguments) -> _Outcome:
-    file = arguments.history
-    format = arguments.format or None
     try:
-        if Path(file).is_dir():
-            raise HistoryError("is a directory. Name a history file, such as a run's history.jsonl", source=str(file))
-        model = _find_model(arguments)
-        initial = _parse_initial(model, arguments)
-        recorded = None if arguments.follow else formats.read(file, format)
+        given = _resolve_input(arguments)
+    except _NothingRecorded as error:
+        return _report_no_verdict(arguments, f"{NO_VERDICT}{error}")
     except (CheckError, OSError) as error:
         return _report_error(error, arguments)
+    return _check(given)._replace(command=given.command)
+
+
+def _resolve_input(arguments: Arguments) -> _Input:
+    """Find the history and complete the options. A file with a model is checked exactly as given."""
+    file = None
+    location = locate(arguments.history)
+    if location is None and arguments.model:
+        return _Input(arguments)
+    if location is None:
+        file = arguments.history
+        location = run_of(file)
+
+    run = None
+    if location is not None:
+        run = read_run(location, arguments.format or None, file, is_growing=arguments.follow)
+        recorded = run.history
+    elif arguments.follow:
+        raise CheckError(f"{NO_MODEL}, and --follow needs one before the first record. Select one with --model")
+    else:
+        recorded = _read_without_model(arguments)
+
+    is_empty = not recorded.operations and not recorded.failed and not arguments.follow
+    if is_empty and run is not None and not (arguments.model or run.workload or run.options):
+        raise _NothingRecorded(f"{run.folder} has no operations" + (f": {run.doubt}" if run.doubt else ""))
+
+    choices = choose_options({name: getattr(arguments, name) for name in CHOOSABLE}, recorded, run)
+    chosen: dict[str, Any] = choices.chosen
+    completed = replace(arguments, history=Path(recorded.source), **chosen)
+    return _Input(completed, None if arguments.follow else recorded, run, choices)
+
+
+def _read_without_model(arguments: Arguments) -> History:
+    try:
+        return formats.read(arguments.history, arguments.format or None)
+    except HistoryError as error:
+        advice = f"{error.advice}. Also, {NO_MODEL}, and only a readable history can show one".removeprefix(". ")
+        raise HistoryError(error.fault, source=error.source, line=error.line, advice=advice) from None
+
+
+def _check(given: _Input) -> _Outcome:
+    arguments = given.arguments
+    file = arguments.history
+    format = arguments.format or None
+    recorded = given.recorded
+    try:
+        model = _find_model(arguments)
+        initial = _parse_initial(model, arguments)
+        share = required_share(arguments.availability)
+        if recorded is None and not arguments.follow:
+            recorded = formats.read(file, format)
+    except (CheckError, OSError) as error:
+        return _report_error(error, arguments, given.notes)
 
     end: StopReason | None = None
     try:
@@ -189,18 +283,20 @@ def _run(arguments: Arguments) -> _Outcome:
                 on_wait=_print_stderr,
             )
         else:
-            # Linearizability ignores failed operations, except to say why there is nothing to check.
-            needs_failed = model.guarantee or not recorded.operations
-            operations = recorded.operations + recorded.failed if needs_failed else recorded.operations
+            operations = recorded.operations + recorded.failed
             result = check(model, operations, deadline_s=arguments.deadline_s, initial=initial)
         if end in (None, StopReason.MARK):
             result = model.check_recording(recorded, result, arguments.deadline_s)
+        if initial is None:
+            result = suggest_initial(model, recorded, result, arguments.deadline_s)
+        result = conclude(result, recorded, given.run, share)
+        result = replace(result, warnings=(*result.warnings, *given.warnings))
         if before := initial_operations(model, initial, recorded.operations):  # a contradiction may name them
             recorded = replace(recorded, operations=(*before, *recorded.operations))
         reported = json_summary(model, recorded, result, end, partition=arguments.partition, explain=arguments.explain)
         text = text_summary(model, recorded, result, end, explain=arguments.explain)
     except HistoryError as error:
-        return _report_error(_add_line_number(error, model, arguments), arguments)
+        return _report_error(_add_line_number(error, model, arguments), arguments, given.notes)
     except OSError as error:
         return _report_error(error, arguments)
     except MemoryError:
@@ -213,7 +309,12 @@ def _run(arguments: Arguments) -> _Outcome:
         reported = json_summary(model, recorded, result, end, partition=arguments.partition, explain=arguments.explain)
         text = text_summary(model, recorded, result, end, explain=False)
 
-    write_error = _write_report(model, recorded, result, arguments)
+    if given.choices is not None and (given.notes or given.run is not None):
+        folder = str(given.run.folder) if given.run else None
+        reported |= {"run": folder, "chosen": given.choices.chosen, "notes": given.notes, "command": given.command}
+        text += [*given.notes, f"repeat with: {given.command}"]
+
+    write_error = _write_report(model, recorded, result, given)
     write_error = _print_result(result, reported, text, as_json=arguments.as_json) or write_error
     if write_error:
         _print_stderr(f"error: {write_error}")
@@ -245,14 +346,15 @@ def _parse_initial(model: Model[Any], arguments: Arguments) -> Any:
     return initial
 
 
-def _write_report(model: Model[Any], recorded: History, result: Result, arguments: Arguments) -> str:
+def _write_report(model: Model[Any], recorded: History, result: Result, given: _Input) -> str:
     """Write the HTML report if one was requested. Return an error message, or "" on success."""
+    arguments = given.arguments
     out = arguments.out
     if out is None:
         return ""
     command = arguments.program + _format_options(arguments, "level", "partition", "replies")
     try:
-        write_report(out, model, recorded, result, command)
+        write_report(out, model, recorded, result, command, notes=given.notes)
     except OSError as error:
         why = error.strerror or str(error)
         return f"the report cannot be written to {out}: {why}. Choose a file in an existing folder with free space"
@@ -266,6 +368,9 @@ def _write_report(model: Model[Any], recorded: History, result: Result, argument
 def _require_distinct_files(arguments: Arguments) -> None:
     """Raise ``CheckError`` if a report would overwrite the history or another report."""
     files = {"the history itself": arguments.history}
+    with suppress(HistoryError, OSError):  # reported when the run is read
+        if location := locate(arguments.history):
+            files |= {f"the run's {file.name}": file for file in history_files(location.folder)}
     for option, path in (("--html", arguments.out), ("--junit", arguments.junit), ("--markdown", arguments.markdown)):
         if path is not None:
             for what, other in files.items():
@@ -282,9 +387,6 @@ def _is_same_file(one: Path, other: Path) -> bool:
 
 
 def _find_model(arguments: Arguments) -> Model[Any]:
-    if not arguments.model:
-        known = ", ".join(models.names())
-        raise CheckError(f"no model was given. Select one with --model; known models: {known}")
     model = models.find(arguments.model, replies=arguments.replies, level=arguments.level)
     if arguments.partition and isinstance(model, IsolationModel):
         raise CheckError(f"--partition does not apply to the model {model.name}, whose transactions span keys. Omit it")
@@ -317,17 +419,17 @@ def _add_line_number(error: HistoryError, model: Model[Any], arguments: Argument
     return HistoryError(error.fault, source=str(arguments.history), line=line, advice=error.advice)
 
 
-def _report_error(error: CheckError | OSError, arguments: Arguments) -> _Outcome:
-    """Print an input error, and return the outcome for a usage error."""
+def _report_error(error: CheckError | OSError, arguments: Arguments, notes: Sequence[str] = ()) -> _Outcome:
+    """Print an input error, after ``notes`` on the choices that may have led to it. Return a usage error."""
     if isinstance(error, OSError):
-        error = HistoryError(f"cannot be read: {error.strerror}", source=str(arguments.history))
+        error = HistoryError(f"cannot be read: {error.strerror}", source=str(error.filename or arguments.history))
     source, line = (error.source, error.line) if isinstance(error, HistoryError) else ("", 0)
     message = str(error)
     if isinstance(error, HistoryError) and not source:
         message = f"{arguments.history}: {message}"
     _print_json(arguments, error=message, file=source or str(arguments.history), line=line or None)
-    _print_stderr(f"error: {message}")
-    return _Outcome(ExitCode.USAGE, message)
+    _print_stderr("\n".join([*notes, f"error: {message}"]))
+    return _Outcome(ExitCode.USAGE, message, "\n".join(notes))
 
 
 def _print_json(arguments: Arguments, **fields: object) -> None:

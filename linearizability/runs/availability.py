@@ -1,0 +1,62 @@
+"""Checks that enough operations succeeded (``--availability``), as Maelstrom's stats and availability checks do."""
+
+from __future__ import annotations
+
+from collections import Counter
+from fractions import Fraction
+
+from linearizability.history import FAIL, OK, PENDING, CheckError, History
+from linearizability.models.kafka_operations import WITHOUT_EFFECT
+from linearizability.values import literal
+
+NONE = "none"
+SOME = "some"
+TOTAL = "total"
+
+SHARES = {SOME: Fraction(0), TOTAL: Fraction(1)}
+
+MAX_SHARE_CHARACTERS = 20
+
+UNAVAILABILITY = "unavailability"
+
+
+def required_share(availability: str) -> Fraction | None:
+    """Return the share of operations that must succeed, or None for no requirement. May raise ``CheckError``."""
+    if availability in ("", NONE):
+        return None
+    if availability in SHARES:
+        return SHARES[availability]
+    try:
+        is_plain = len(availability) <= MAX_SHARE_CHARACTERS and "e" not in availability.lower()  # 1e99999999 is slow
+        share = Fraction(availability) if is_plain else None
+    except (ValueError, ZeroDivisionError):
+        share = None
+    if share is None or not 0 <= share <= 1:
+        raise CheckError(
+            f"invalid --availability {availability!r}. Give {NONE}, {SOME}, {TOTAL} or a number from 0 to 1"
+        )
+    return share
+
+
+def shortfall(history: History, share: Fraction) -> str:
+    """Describe how a history misses the requirement, or return "".
+
+    Each type of operation must succeed at least once, and ``share`` of all. Calls that are still open do not count, nor
+    do those that only tell a client to crash.
+    """
+    operations = [op for op in history.operations + history.failed if op.outcome is not PENDING]
+    operations = [op for op in operations if op.input[0] not in WITHOUT_EFFECT]
+    completed = Counter(op.input[0] for op in operations)
+    succeeded = Counter(op.input[0] for op in operations if op.outcome is OK)
+    failed = Counter(op.input[0] for op in operations if op.outcome is FAIL)
+
+    never = [
+        f"no {literal(f)} succeeded ({failed[f]:,} failed, {completed[f] - failed[f]:,} of unknown outcome)"
+        for f in sorted(completed.keys() - succeeded.keys())
+    ]
+    if never:
+        return "; ".join(never)
+    if succeeded.total() < share * completed.total():
+        required = "all" if share == 1 else f"{float(share) * 100:g}%"
+        return f"{succeeded.total():,} of {completed.total():,} operations succeeded, but {required} must"
+    return ""

@@ -1,0 +1,71 @@
+"""Turns the verdict on a history into the verdict on its run.
+
+A violation of the model stands. Otherwise a run that crashed or was cut short is unknown, and one that missed its
+required availability is invalid.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from fractions import Fraction
+
+from linearizability.history import History
+from linearizability.models.eventual_counter import EventualCounter
+from linearizability.models.eventual_set import EventualSet
+from linearizability.models.final_reads import FINAL_READ
+from linearizability.models.kafka import Kafka
+from linearizability.models.kafka_anomalies import LOST, UNSEEN
+from linearizability.runs.availability import UNAVAILABILITY, shortfall
+from linearizability.runs.saved_run import SavedRun
+from linearizability.verdict import NO_VERDICT, Result, Verdict
+
+
+def conclude(result: Result, history: History, run: SavedRun | None, share: Fraction | None) -> Result:
+    """Return the result for the whole run. ``share`` is the required availability."""
+    if run is not None and run.is_truncated and _assumes_finished_run(result, history):
+        reason = f"{run.doubt}, so a write that no read shows may be lost or only late"
+        return _without_findings(result, Verdict.UNKNOWN, NO_VERDICT + reason)
+    if result.verdict is Verdict.INVALID:
+        return replace(result, warnings=(*result.warnings, run.doubt)) if run and run.doubt else result
+
+    about_history = f"For the history alone: {result.reason.removeprefix(NO_VERDICT)}"
+    missed = "" if share is None else shortfall(history, share)
+    if run is not None and run.doubt:
+        sentences = [run.doubt]
+        if missed:
+            sentences.append(f"Availability was missed: {missed}")
+        sentences.append(about_history if history.records else "It recorded no operation")
+        reason = ". ".join(sentences)
+        return _without_findings(result, Verdict.UNKNOWN, NO_VERDICT + reason)
+    if missed:
+        violated = _without_findings(result, Verdict.INVALID, f"availability is violated: {missed}. {about_history}")
+        return replace(violated, anomaly=UNAVAILABILITY)
+    return result
+
+
+def _assumes_finished_run(result: Result, history: History) -> bool:
+    """Return whether a violation was found only because the last reads or polls were taken as final."""
+    if result.verdict is not Verdict.INVALID or result.model not in (
+        EventualSet.name,
+        EventualCounter.name,
+        Kafka.name,
+    ):
+        return False
+    if any(op.is_final or op.input[0] == FINAL_READ for op in history.operations):
+        return False
+    return result.model == EventualCounter.name or result.anomalies.keys() <= {LOST, UNSEEN}
+
+
+def _without_findings(result: Result, verdict: Verdict, reason: str) -> Result:
+    """Return a result with another verdict, and nothing that explained the former one."""
+    return Result(
+        verdict,
+        result.model,
+        result.operations,
+        result.seconds,
+        reason=reason,
+        progress=reason.removeprefix(NO_VERDICT) if verdict is Verdict.UNKNOWN else "",
+        warnings=result.warnings,
+        guarantee=result.guarantee,
+        coverage=result.coverage,
+    )

@@ -1,0 +1,159 @@
+"""Reads a run's folder: its history, what it says about how to check it, and whether the run finished."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from io import BytesIO
+from pathlib import Path
+
+from linearizability import formats
+from linearizability.formats.reader import END_OF_RUN, HEAD_BYTES, open_history, read_stream
+from linearizability.history import PENDING, History, HistoryError
+from linearizability.runs.folders import LOG, REPLAY, Location, history_files, saved_file
+from linearizability.runs.jepsen_settings import Settings, read_settings
+from linearizability.runs.maelstrom import WORKLOADS, with_final_reads
+
+CHECK_COMMAND = "telegraft check "
+"""Precedes the options for a Telegraft run's history in its ``replay.txt``."""
+
+ONLY_HISTORY = "only the history was checked; the run's own verdict also covers its faults and nodes"
+
+
+@dataclass(frozen=True, slots=True)
+class SavedRun:
+    """A run as its folder shows it."""
+
+    folder: Path
+    history: History
+    settings: Settings = field(default_factory=Settings)  # of a Jepsen or Maelstrom run
+    workload: str = ""  # a key of ``WORKLOADS``, if it is a Maelstrom run
+    options: Mapping[str, str] = field(default_factory=dict)  # of a Telegraft run, without dashes
+    is_truncated: bool = False  # whether operations are missing from the end of the history
+    notes: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def doubt(self) -> str:
+        """Return why the run cannot be valid whatever its history shows, or ""."""
+        if self.settings.crash:
+            return f"the run crashed ({self.settings.crash})"
+        if self.is_truncated:
+            return f"the run was interrupted, or {Path(self.history.source).name} was truncated"
+        return ""
+
+
+def read_run(location: Location, format: str | None, file: Path | None = None, *, is_growing: bool = False) -> SavedRun:
+    """Read a run from ``file``, or else from the best of its files. Raise ``HistoryError`` or ``OSError``.
+
+    If the run ``is_growing``, the history names its file but has no operations.
+    """
+    folder = location.folder
+    files = [file] if file else history_files(folder)
+    if not files:
+        advice = "Expected history.edn, history.txt, jepsen.log or history.jsonl. Jepsen's binary files cannot be read"
+        raise HistoryError("the run has no history", source=str(folder), advice=advice)
+
+    run = SavedRun(folder, History(str(files[0]), ()), notes=location.notes, warnings=location.warnings)
+    if replay := saved_file(folder, REPLAY):
+        run = replace(run, options=_check_options(replay), notes=(*run.notes, ONLY_HISTORY))
+    if log := saved_file(folder, LOG):
+        run = replace(run, settings=read_settings(log))
+    if not is_growing:
+        run = _with_history(run, files, format)
+
+    workload = _maelstrom_workload(run)
+    if workload and WORKLOADS[workload].has_final_reads and not run.is_truncated:
+        run = replace(run, history=with_final_reads(run.history))
+    return replace(run, workload=workload)
+
+
+def _check_options(replay: Path) -> dict[str, str]:
+    command = replay.read_text(encoding="utf-8", errors="replace").partition(f": {CHECK_COMMAND}")[2]
+    try:
+        words = shlex.split(command)[1:]
+    except ValueError:
+        return {}
+    return {flag.removeprefix("--"): value for flag, value in zip(words[::2], words[1::2], strict=False)}
+
+
+def _with_history(run: SavedRun, files: Sequence[Path], format: str | None) -> SavedRun:
+    """Add the first history that is whole, or else the longest. All files of a run hold the same operations."""
+    errors = []
+    truncated = []
+    for file in files:
+        history = None
+        try:
+            history = _read(file, format, run.settings)
+        except HistoryError as error:
+            errors.append(error)
+        if history is not None and history.records and _is_whole(run, history):
+            skipped = () if file == files[0] else (f"{files[0].name} is damaged or truncated, so it was not used",)
+            return replace(run, history=history, warnings=(*run.warnings, *skipped))
+
+        # The last line may be cut in a way that still parses, as 12 for 123.
+        with suppress(HistoryError):
+            history = _without_unfinished_line(file, format) or history
+        if history is not None:
+            truncated.append(history)
+
+    longest = max(truncated, key=_count_operations, default=run.history)
+    if errors and not longest.records:
+        raise errors[0]
+    had_no_operations = run.settings.is_complete and not run.settings.invocations and not longest.records
+    return replace(run, history=longest, is_truncated=not had_no_operations)
+
+
+def _read(file: Path, format: str | None, settings: Settings) -> History:
+    """Read a history. A run that ended early leaves an empty file, or a log without operations."""
+    with open_history(file) as opened:
+        is_empty = not opened.read(HEAD_BYTES).strip()
+    if is_empty or (_is_log(file) and not settings.invocations):
+        return History(str(file), ())
+    return formats.read(file, format)
+
+
+def _without_unfinished_line(file: Path, format: str | None) -> History | None:
+    """Read a file up to its last newline. Return None if nothing follows that, or nothing precedes it."""
+    with open_history(file) as opened:
+        lines, newline, rest = opened.read().rpartition(b"\n")
+    name = format or formats.recognised(lines[:HEAD_BYTES].decode("utf-8", errors="replace"))
+    if not rest.strip() or name is None or name not in formats.FORMATS:
+        return None
+    return read_stream(formats.FORMATS[name].reader, BytesIO(lines + newline), str(file))
+
+
+def _is_whole(run: SavedRun, history: History) -> bool:
+    if run.options:
+        return any(record.f == END_OF_RUN for record in history.observations)
+    if history.format == formats.jsonl.NAME:
+        return True
+    if _is_log(Path(history.source)) and not run.settings.is_complete:
+        return False
+
+    # Jepsen completes every call before it saves a history.
+    has_open_calls = any(op.outcome is PENDING for op in history.operations)
+    return not has_open_calls and _count_operations(history) >= run.settings.invocations
+
+
+def _is_log(file: Path) -> bool:
+    return file.name.startswith(LOG)
+
+
+def _count_operations(history: History) -> int:
+    return len(history.operations) + len(history.failed)
+
+
+def _maelstrom_workload(run: SavedRun) -> str:
+    """Return the workload that the log or the folder names, if the operations fit it; else ""."""
+    if run.options or (run.settings.is_recorded and not run.settings.is_maelstrom):
+        return ""
+    folder = run.folder.resolve()
+    used: set[str] = {op.input[0] for op in run.history.operations + run.history.failed}
+    only_in_maelstrom = sorted(used & {"echo", "broadcast"})
+    for name in (run.settings.workload, folder.parent.name, folder.name, *only_in_maelstrom):
+        if name in WORKLOADS and used.issubset(WORKLOADS[name].operations):
+            return name
+    return ""

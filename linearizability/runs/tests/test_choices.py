@@ -1,0 +1,206 @@
+"""Tests which options are chosen for a run or a history, and how the choice is shown."""
+
+import shlex
+
+import pytest
+
+from linearizability.runs.maelstrom import WORKLOADS
+from linearizability.runs.tests.stores import (
+    ECHOES,
+    RECOVERY,
+    WRONG_ECHOES,
+    add,
+    call,
+    checked,
+    edn_and_text,
+    keep_only,
+    read,
+    save,
+)
+
+
+def keyed_register(value):
+    return [call("write", "[1 2]"), call("cas", "[1 [2 3]]"), call("write", "[2 4]"), call("read", "[1 nil]", value)]
+
+
+def kafka(messages):
+    sends = [call("send", f'[[:send "k" {n}]]', f'[[:send "k" [{n} {n}]]]') for n in (1, 2)]
+    polls = [call("assign", '["k"]'), call("poll", "[[:poll]]", f'[[:poll {{"k" {messages}}}]]')]
+    return [*sends, *polls, call("crash", outcome="info")]
+
+
+def transactions(write, value):
+    return [call("txn", f"[[{write} 1 7]]"), call("txn", "[[:r 1 nil]]", f"[[:r 1 {value}]]", process=1)]
+
+
+def converging(f, amount, value):
+    return [add(amount, f), RECOVERY, read(value, final=True)]
+
+
+RUNS = {
+    "echo": (ECHOES, WRONG_ECHOES),
+    "unique-ids": [[call("generate", "nil", 1), call("generate", "nil", second)] for second in (2, 1)],
+    "broadcast": [converging("broadcast", 1, value) for value in ("[1]", "nil")],
+    "g-set": [converging("add", 1, value) for value in ("[1]", "[]")],
+    "g-counter": [converging("add", 2, value) for value in (2, 1)],
+    "pn-counter": [converging("add", -2, value) for value in (-2, 0)],
+    "lin-kv": [keyed_register(value) for value in ("[1 3]", "[1 4]")],
+    "kafka": [kafka(messages) for messages in ("[[1 1] [2 2]]", "[[2 2]]")],
+    "txn-list-append": [transactions(":append", value) for value in ("[7]", "[]")],
+    "txn-rw-register": [transactions(":w", value) for value in (7, "nil")],
+}
+"""A valid and an invalid run of each workload."""
+
+STALE_READ = RUNS["txn-rw-register"][1]
+
+
+def bare(tmp_path, calls):
+    path = tmp_path / "history.edn"
+    path.write_text(edn_and_text(calls)[0])
+    return path
+
+
+@pytest.mark.parametrize("workload", WORKLOADS)
+@pytest.mark.parametrize("code", [0, 1])
+def test_every_workload_is_checked_without_options(tmp_path, workload, code):
+    folder = save(tmp_path, workload, RUNS[workload][code])
+    renamed = folder.rename(tmp_path / "copy")  # only the log names the workload
+    assert checked(renamed)["code"] == code
+    renamed.rename(folder)
+    result = checked(keep_only(folder, "history.txt"))  # only the folder does
+    assert result["code"] == code
+    assert result["class"] != "unavailability"
+    assert result["chosen"]["model"] == WORKLOADS[workload].model
+
+
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_the_operations_alone_show_the_same_model(tmp_path, workload):
+    result = checked(bare(tmp_path, RUNS[workload][0]))
+    assert result["code"] == 0
+    assert result["model"] == WORKLOADS[workload].model
+    assert result["partition"] == (WORKLOADS[workload].partition or None)
+    assert result["run"] is None
+
+
+@pytest.mark.parametrize(
+    ("calls", "options"),
+    [
+        ([add(1), read("#{1}")], ["set", "eventual-set"]),
+        ([add("[:a 1]"), call("read", "[:a nil]", "[:a 1]")], ["counter", "counter-bounds", "eventual-counter"]),
+        ([call("enqueue", 1), call("dequeue", "nil", 1)], ["queue", "unordered-queue"]),
+        ([call("acquire"), call("release")], ["mutex", "fenced-lock"]),
+        ([call("txn", "[[:w 1 1] [:append 2 1]]")], ["list-append", "multi-register"]),
+    ],
+)
+def test_between_guarantees_the_user_decides(tmp_path, calls, options):
+    for path in (bare(tmp_path, calls), save(tmp_path, "g-set", calls, is_maelstrom=False)):
+        result = checked(path)
+        assert result["code"] == 2
+        assert all(f"--model {option} (" in result["error"] for option in options)
+
+
+def test_unknown_operations_show_no_model(tmp_path):
+    assert "Select one with --model" in checked(bare(tmp_path, [call("launch")]))["error"]
+
+
+def test_a_folders_name_counts_only_if_the_operations_fit(tmp_path):
+    folder = keep_only(save(tmp_path, "broadcast", RUNS["lin-kv"][0]), "history.edn")
+    assert checked(folder)["chosen"] == {"model": "cas-register", "partition": "0"}
+
+
+def test_a_given_model_wins_and_still_gets_its_partition(tmp_path):
+    calls = [add("[:a 1]"), call("read", "[:a nil]", "[:a #{}]"), call("read", "[:a nil]", "[:a #{1}]")]
+    folder = save(tmp_path, "sets", calls, is_maelstrom=False)
+    assert checked(folder, "--model", "set")["code"] == 1
+    result = checked(folder, "--model", "eventual-set")
+    assert result["code"] == 0
+    assert result["chosen"] == {"partition": "0"}
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"options": "--consistency-models read-committed"},
+        {"options": "--consistency-models=read-uncommitted,read-committed"},
+        {"test_map": ":consistency-models (:read-committed)"},
+        {"test_map": ":consistency-models\n [:read-committed\n  :read-uncommitted]"},
+        {"test_map": ":expected-consistency-model :read-committed"},
+    ],
+)
+def test_the_level_comes_from_the_log(tmp_path, settings):
+    folder = save(tmp_path, "txn-rw-register", STALE_READ, **settings)
+    result = checked(folder)
+    assert result["code"] == 0
+    assert result["level"] == "read-committed"
+    assert checked(folder, "--level", "strict-serializable")["code"] == 1
+
+
+@pytest.mark.parametrize("levels", [":serializable :strong-read-committed", ":cursor-stability"])
+def test_levels_that_no_single_one_covers_need_the_option(tmp_path, levels):
+    folder = save(tmp_path, "txn-rw-register", STALE_READ, test_map=f":consistency-models [{levels}]")
+    assert "Select one with --level" in checked(folder)["error"]
+    assert checked(folder, "--level", "serializable")["code"] == 0
+
+
+def test_the_default_level_is_named(tmp_path):
+    assert "chose --level strict-serializable: it is the default" in checked(bare(tmp_path, STALE_READ))["text"]
+
+
+def test_register_transactions_with_repeated_values_get_no_level(tmp_path):
+    result = checked(bare(tmp_path, transactions(":w", 7) * 2))
+    assert result["code"] == 0
+    assert result["chosen"] == {"model": "multi-register"}
+
+
+SOME_TIMEOUTS = [*ECHOES * 3, call("echo", 1, outcome="info")]
+
+
+@pytest.mark.parametrize(
+    ("settings", "code"),
+    [
+        ({}, 0),
+        ({"test_map": ":availability nil"}, 0),
+        ({"test_map": ":availability :total"}, 1),
+        ({"test_map": ":availability 0.75"}, 0),
+        ({"options": "--availability 0.76"}, 1),
+    ],
+)
+def test_availability_comes_from_the_log(tmp_path, settings, code):
+    folder = save(tmp_path, "echo", SOME_TIMEOUTS, **settings)
+    assert checked(folder)["code"] == code
+    assert checked(folder, "--availability", "none")["code"] == 0
+
+
+def test_without_a_log_the_required_availability_is_not_known(tmp_path):
+    folder = keep_only(save(tmp_path, "echo", SOME_TIMEOUTS), "history.edn")
+    assert "--availability" in checked(folder)["warnings"][0]
+
+
+@pytest.mark.parametrize("outcome", ["fail", "info"])
+def test_maelstrom_requires_a_success_of_each_type(tmp_path, outcome):
+    calls = [*RUNS["lin-kv"][0][2:3], call("read", "[2 nil]", "[2 4]"), call("cas", "[2 [4 5]]", outcome=outcome)]
+    result = checked(save(tmp_path, "lin-kv", calls))
+    assert result["code"] == 1
+    assert result["class"] == "unavailability"
+    assert result["reason"].startswith("availability is violated: no 'cas' succeeded")
+    assert checked(save(tmp_path, "etcd", calls, is_maelstrom=False))["code"] == 0
+
+
+@pytest.mark.parametrize("availability", ["1.5", "most", "1/0", "nan", "1e999999999"])
+def test_an_invalid_availability_is_a_usage_error(tmp_path, availability):
+    assert "invalid --availability" in checked(bare(tmp_path, ECHOES), "--availability", availability)["error"]
+
+
+@pytest.mark.parametrize("calls", [RUNS["lin-kv"][1], [call("read", "[1 nil]", outcome="info")]])
+def test_every_output_says_what_was_chosen(tmp_path, calls):
+    save(tmp_path / "my store", "lin-kv", calls, options="--password hunter2")
+    reports = {option: tmp_path / option.strip("-") for option in ("--html", "--junit", "--markdown")}
+    result = checked(tmp_path / "my store", *(word for pair in reports.items() for word in pair))
+    for output in (result["text"], " ".join(result["notes"]), *(path.read_text() for path in reports.values())):
+        assert "--model cas-register --partition 0: this is Maelstrom" in output
+        assert "hunter2" not in output
+
+    assert result["command"] in reports["--markdown"].read_text()
+    repeated = checked(*shlex.split(result["command"].removeprefix("python -m linearizability")))
+    assert repeated["reason"] == result["reason"]
+    assert repeated["chosen"] == {}

@@ -1,0 +1,219 @@
+"""Tests that a run is found and read however it was saved."""
+
+import gzip
+import json
+
+import pytest
+
+from linearizability.runs.tests.stores import (
+    CRASHED,
+    ECHOES,
+    RECOVERY,
+    STAMP,
+    WRONG_ECHOES,
+    add,
+    call,
+    checked,
+    keep_only,
+    message,
+    read,
+    save,
+)
+
+EARLIER = "20250102T040405.000+0300"  # sorts after STAMP, but is an hour older
+
+
+@pytest.fixture
+def store(tmp_path):
+    """A store whose newest run is the only invalid one."""
+    save(tmp_path / "store", "echo", ECHOES, stamp=EARLIER)
+    save(tmp_path / "store", "echo", WRONG_ECHOES)
+    return tmp_path / "store"
+
+
+def symlink(link, target):
+    link.symlink_to(target)
+
+
+def text_file(link, target):
+    link.write_text(target)
+
+
+def windows_text_file(link, target):
+    link.write_bytes(target.replace("/", "\\").encode() + b"\r\n")
+
+
+def absolute_symlink_of_another_machine(link, target):
+    link.symlink_to(f"/nowhere/store/{target}")
+
+
+@pytest.mark.parametrize("make", [symlink, text_file, windows_text_file, absolute_symlink_of_another_machine])
+@pytest.mark.parametrize("path", ["latest", "echo/latest", ".", "echo"])
+def test_links_of_every_kind_are_followed(store, make, path):
+    make(store / "latest", f"echo/{STAMP}")
+    make(store / "echo/latest", STAMP)
+    result = checked(store / path)
+    assert result["code"] == 1
+    assert result["run"] == str(store / "echo" / STAMP)
+
+
+def test_a_store_without_links_stands_for_its_newest_run(store):
+    result = checked(store)
+    assert result["run"] == str(store / "echo" / STAMP)
+    assert "chose the newest run" in result["text"]
+
+
+@pytest.mark.parametrize("path", ["latest", "."])
+def test_a_run_that_is_newer_than_latest_is_named(store, path):
+    symlink(store / "latest", f"echo/{EARLIER}")
+    result = checked(store / path)
+    assert result["code"] == 0
+    assert STAMP in result["warnings"][0]
+
+
+@pytest.mark.parametrize("make", [symlink, text_file, lambda link, _: None, lambda link, _: symlink(link, "latest")])
+def test_a_link_that_leads_nowhere_gets_no_other_runs_verdict(store, make):
+    make(store / "latest", "echo/20260101T000000.000Z")
+    result = checked(store / "latest")
+    assert result["code"] == 2
+    assert result["error"].endswith(f"the newest is {store / 'echo' / STAMP}")
+    assert checked(store)["code"] == 1
+
+
+def test_folders_without_a_history_are_usage_errors(tmp_path):
+    assert "holds no run" in checked(tmp_path)["error"]
+    (tmp_path / "results.edn").write_text("{:valid? true}")
+    assert "has no history" in checked(tmp_path)["error"]
+
+
+def test_a_history_may_be_named_latest(tmp_path):
+    folder = save(tmp_path, "echo", ECHOES)
+    (folder / "history.txt").rename(tmp_path / "latest")
+    assert checked(tmp_path / "latest", "--model", "echo")["code"] == 0
+
+
+@pytest.mark.parametrize("name", ["history.edn", "history.txt", "jepsen.log"])
+@pytest.mark.parametrize("is_compressed", [False, True])
+@pytest.mark.parametrize(("calls", "code"), [(ECHOES, 0), (WRONG_ECHOES, 1)])
+def test_any_one_file_is_enough(tmp_path, name, is_compressed, calls, code):
+    folder = keep_only(save(tmp_path, "echo", calls), name)
+    if is_compressed:
+        (folder / f"{name}.gz").write_bytes(gzip.compress((folder / name).read_bytes()))
+        (folder / name).unlink()
+    assert checked(folder)["code"] == code
+
+
+@pytest.mark.parametrize(("calls", "saved", "code"), [(ECHOES, "false", 0), (WRONG_ECHOES, "true", 1)])
+def test_the_saved_verdict_has_no_influence(tmp_path, calls, saved, code):
+    folder = save(tmp_path, "echo", calls)
+    (folder / "results.edn").write_text(f"{{:valid? {saved}}}")
+    assert checked(folder)["code"] == code
+
+
+def cut(file, lines, characters=0):
+    kept = file.read_text().splitlines(keepends=True)
+    file.write_text("".join(kept[:lines]) + kept[lines][:characters])
+
+
+@pytest.mark.parametrize("where", [(0, 0), (2, 0), (3, 0), (3, 25)])
+def test_a_truncated_file_gives_way_to_a_whole_one(tmp_path, where):
+    folder = save(tmp_path, "echo", ECHOES + WRONG_ECHOES)
+    cut(folder / "history.edn", *where)
+    result = checked(folder)
+    assert result["code"] == 1
+    assert result["warnings"] == ["history.edn is damaged or truncated, so it was not used"]
+
+
+@pytest.mark.parametrize("where", [(0, 0), (3, 0), (3, 25)])
+def test_a_truncated_run_is_never_valid(tmp_path, where):
+    folder = keep_only(save(tmp_path, "echo", ECHOES + WRONG_ECHOES), "history.edn")
+    cut(folder / "history.edn", *where)
+    result = checked(folder)
+    assert result["code"] == 3
+    assert result["complete"] is False
+    assert "history.edn was truncated" in result["reason"]
+
+
+def test_a_violation_before_the_cut_stands(tmp_path):
+    folder = keep_only(save(tmp_path, "echo", WRONG_ECHOES + ECHOES), "history.edn")
+    cut(folder / "history.edn", 3, 25)
+    assert checked(folder)["code"] == 1
+
+
+def test_a_cut_value_is_not_taken_for_a_reply(tmp_path):
+    folder = keep_only(save(tmp_path, "unique-ids", []), "history.txt")
+    lines = ["0\t:invoke\t:generate\tnil", "0\t:ok\t:generate\t12", "1\t:invoke\t:generate\tnil"]
+    (folder / "history.txt").write_text("\n".join([*lines, *lines[:2]]))  # the last reply was 123
+    assert checked(folder)["code"] == 3
+
+
+def test_the_last_read_of_an_interrupted_run_is_not_final(tmp_path):
+    calls = [add(1, "broadcast"), read("[]", process=1)]
+    assert checked(keep_only(save(tmp_path / "whole", "broadcast", calls), "jepsen.log"))["code"] == 1
+    assert checked(keep_only(save(tmp_path / "cut", "broadcast", calls, end=""), "jepsen.log"))["code"] == 3
+
+
+@pytest.mark.parametrize(("calls", "code"), [([], 3), (ECHOES, 3), (WRONG_ECHOES, 1)])
+@pytest.mark.parametrize("is_maelstrom", [True, False])
+def test_a_crash_is_unknown_unless_the_history_is_invalid(tmp_path, calls, code, is_maelstrom):
+    end = message("Run complete, writing") + CRASHED
+    result = checked(save(tmp_path, "echo", calls, end=end, is_maelstrom=is_maelstrom))
+    assert result["code"] == code
+    assert "the run crashed (Node n1 exited with status 3)" in result["text"]
+
+
+def test_a_crash_of_jepsens_analysis_does_not_matter(tmp_path):
+    end = message("Run complete, writing") + message("Analyzing...") + CRASHED
+    assert checked(save(tmp_path, "echo", ECHOES, end=end))["code"] == 0
+
+
+@pytest.mark.parametrize("name", ["history.edn", "history.txt"])
+@pytest.mark.parametrize(("workload", "stale", "fresh"), [("g-set", "[]", "[4]"), ("g-counter", "0", "4")])
+def test_every_unmarked_final_read_is_checked(tmp_path, name, workload, stale, fresh):
+    def code(store, first_final):
+        calls = [add(4), read(stale, process=1), RECOVERY, read(first_final, process=1), read(fresh)]
+        return checked(keep_only(save(tmp_path / store, workload, calls), name))["code"]
+
+    assert code("converged", fresh) == 0
+    assert code("diverged", stale) == 1
+
+
+def test_a_report_does_not_overwrite_a_file_of_the_run(tmp_path):
+    folder = save(tmp_path, "echo", ECHOES)
+    assert "is the run's history.edn" in checked(tmp_path, "--html", folder / "history.edn")["error"]
+
+
+def test_a_file_of_a_run_is_checked_as_the_run_unless_a_model_is_given(tmp_path):
+    folder = save(tmp_path, "echo", [*ECHOES, call("echo", "1", outcome="info")], options="--availability total")
+    assert checked(folder / "history.txt")["class"] == "unavailability"
+    assert checked(folder / "history.txt", "--model", "echo")["code"] == 0
+
+
+def telegraft_run(folder, options, *, is_finished=True):
+    records = [
+        {"process": 0, "type": "invoke", "f": "read", "value": {"name": "a"}},
+        {"process": 0, "type": "ok", "f": "read", "value": 5},
+        {"process": 0, "type": "invoke", "f": "write", "value": {"name": "a", "value": 6}},
+        {"process": 0, "type": "ok", "f": "write", "value": None},
+    ]
+    if is_finished:
+        records.append({"process": "cluster", "type": "info", "f": "end-of-run"})
+    (folder / "history.jsonl").write_text("".join(json.dumps(record) + "\n" for record in records))
+    (folder / "replay.txt").write_text(
+        f"telegraft harness run\n\nAgain: telegraft check 'a b/history.jsonl' {options}\n"
+    )
+    return folder
+
+
+def test_a_telegraft_run_is_checked_with_its_own_options(tmp_path):
+    options = "--model register --partition name --initial 5"
+    assert checked(telegraft_run(tmp_path, options))["code"] == 0
+    assert checked(tmp_path, "--initial", "4")["code"] == 1
+    assert checked(telegraft_run(tmp_path, options, is_finished=False))["code"] == 3
+
+
+def test_code_that_a_run_names_is_not_loaded(tmp_path):
+    (tmp_path / "mine.py").write_text(f"open({str(tmp_path / 'loaded')!r}, 'w').close()")
+    result = checked(telegraft_run(tmp_path, f"--model {tmp_path}/mine.py:Mine"))
+    assert f"give --model {tmp_path}/mine.py:Mine" in result["error"]
+    assert not (tmp_path / "loaded").exists()
