@@ -12,10 +12,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 from typing import Any
 
 from linearizability.checker import verdict_of
-from linearizability.history import CheckError, History, Operation, validated
+from linearizability.history import OK, CheckError, History, Operation, validated
 from linearizability.initial_guesses import initial_guesses
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model, initial_operations
@@ -85,19 +86,21 @@ def _distinct(guesses: Iterator[Any]) -> Iterator[Any]:
 
 
 def _beginning(model: Model[Any], operations: Sequence[Operation], conflict: Sequence[Operation]) -> list[Operation]:
-    """Return the history up to the conflict, and the reads that precede all updates of their partition.
+    """Return the history up to the conflict, and each partition up to its first update's reply.
 
-    Those reads show the initial value too, so a value that contradicts them does not help.
+    Those replies show the initial value too, so a value that contradicts them does not help.
     """
     kept = {op.index: op for op in up_to_conflict(operations, conflict)}
     if model.guarantee:
         return list(kept.values())
 
-    early: set[int] = set()
+    recorded = {op.index: op for op in operations}
     for part in model.partition(validated(operations)).values():
-        update = next((op for op in part if not model.only_reads(op.input, op.output)), None)
-        early.update(op.index for op in part if update is None or op.precedes(update))
-    kept |= {op.index: op for op in operations if op.index in early}
+        updates = (op for op in part if op.outcome is OK and not model.only_reads(op.input, op.output))
+        first_update = list(islice(updates, 1))
+        for op in up_to_conflict([recorded[op.index] for op in part], first_update):
+            if op.index not in kept or op.outcome is OK:
+                kept[op.index] = op
     return list(kept.values())
 
 

@@ -167,6 +167,9 @@ def banner(view: HistoryView, result: Result, violations: Mapping[str, int], not
     sentences = reason_lines(result)
     if result.core:
         sentences[0] = split_reason(sentences[0], result.anomaly)[0]
+    if result.core and result.failed_writes:  # the reason's details name them
+        writes = plural(len(result.failed_writes), "write")
+        sentences.append(f"{writes} recorded as failed would explain it")
     if violations:
         sentences.append(counts_sentence(violations))
     if result.allowed_anomalies:

@@ -105,6 +105,11 @@ def test_with_partitions_the_value_must_suit_every_key(other, expected):
     assert hinted(Keyed(find("register"), "0"), operations).suggested_initial == expected
 
 
+def test_a_value_that_another_key_refutes_with_its_first_update_is_not_suggested():
+    operations = sequential([("cas", ["x", [3, 1]], None), ("cas", ["y", [4, 1]], None)])
+    assert hinted(Keyed(find("cas-register"), "0"), operations).suggested_initial is None
+
+
 def test_a_model_of_the_user_is_offered_the_impossible_reply():
     class Dial(Model):
         def init(self):
