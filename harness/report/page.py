@@ -20,6 +20,7 @@ from linearizability.report.headline import faults_at
 from linearizability.report.history_view import DISPLAY_OUTCOMES
 from linearizability.report.html_document import Column, Html, note, section, table
 from linearizability.report.outcome_symbols import DisplayOutcome
+from linearizability.verdict import AnomalyExample
 
 COUNTS_DIFFER = (
     '<p class="warning">The counts in verdict.json differ from those of history.jsonl, which are shown here. '
@@ -34,6 +35,7 @@ def render(run: RecordedRun) -> str:
     main = [
         banner(run),
         contradictions(run),
+        examples(run),
         evidence(run),
         node_logs(run),
         next_steps(run),
@@ -104,7 +106,7 @@ def banner(run: RecordedRun) -> str:
         next_run = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
         replay = f"{sections.statement('Next, run with all faults')}{next_run}{replay}"
     sentences = [run.with_names(text) for text in statements(run)]
-    return sections.banner(verdict.verdict, headline(run), sentences, facts, replay)
+    return sections.banner(verdict.verdict, headline(run), sentences, facts, replay, verdict.warnings)
 
 
 def statements(run: RecordedRun) -> list[str]:
@@ -126,6 +128,17 @@ def contradictions(run: RecordedRun) -> str:
         return ""
     details = violation_headline.details(_verdict_record(run))
     return sections.contradiction(run, contradiction_rows(run), run.with_names(details), cycle=run.verdict.cycle)
+
+
+def examples(run: RecordedRun) -> str:
+    """Render an example of each further class of anomaly, or return "" if the verdict has none."""
+    drawn = []
+    for found in run.verdict.examples:
+        indices = set(found.core)
+        core = tuple(op for op in run.operations if op.index in indices)
+        example = AnomalyExample(found.anomaly, found.sentence, core, tuple(found.cycle), found.is_allowed)
+        drawn.append((example, [_row(run, op, "") for op in core]))
+    return sections.examples(run, drawn, "Other anomalies" if run.core else "Anomalies")
 
 
 def evidence(run: RecordedRun) -> str:

@@ -125,6 +125,16 @@ class SmokeTest(BaseModel):
     go_on: str = ""  # the command of the next run
 
 
+class Example(BaseModel):
+    """One occurrence of a further class of anomaly, as in ``linearizability.verdict.AnomalyExample``."""
+
+    anomaly: str
+    sentence: str = ""
+    core: list[int] = Field(default_factory=list)
+    cycle: list[Dependency] = Field(default_factory=list)
+    is_allowed: bool = False
+
+
 class Verdict(BaseModel):
     """The parts of verdict.json that the report shows. Unknown keys are ignored."""
 
@@ -136,6 +146,8 @@ class Verdict(BaseModel):
     fault_notes: list[str] = Field(default_factory=list)
     guarantee: str = ""  # what was checked, if not linearizability
     cycle: list[Dependency] = Field(default_factory=list)  # among the transactions of ``core``
+    examples: list[Example] = Field(default_factory=list)  # of the classes that ``core`` does not show
+    warnings: list[str] = Field(default_factory=list)  # from the check of the history
     leader_changes: int | None = None
     has_leader: bool = True
     pinned_writers: int = Field(default=0, ge=0)  # per node

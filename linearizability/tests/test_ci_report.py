@@ -66,3 +66,14 @@ def test_a_parent_that_is_a_file_is_reported_as_such(tmp_path):
     (tmp_path / "file").touch()
     (error,) = write_ci_reports("suite", [VALID], junit=tmp_path / "file" / "r.xml", markdown=None)
     assert "Not a directory" in error
+
+
+def test_a_warning_follows_the_verdict_of_a_valid_check(run, tmp_path):
+    add = '{"process": 0, "type": "%s", "f": "add", "value": %d}\n'
+    (tmp_path / "h.jsonl").write_text(add % ("invoke", 1) + add % ("ok", 7))
+    done = run(
+        tmp_path / "h.jsonl", "--model", "counter", "--junit", tmp_path / "r.xml", "--markdown", tmp_path / "r.md"
+    )
+    assert done.exit_code == 0
+    for name in ("r.xml", "r.md"):
+        assert " s)\nwarning: 1 reply to an update was not checked" in (tmp_path / name).read_text()

@@ -38,6 +38,21 @@ def test_the_verdict_needs_no_script_and_everything_is_counted(tmp_path: Path, v
     assert list(accumulate(data["operations"]["call"])) == [op.call for op in run.operations]
 
 
+def test_the_warnings_and_further_anomalies_of_the_check_are_shown(tmp_path):
+    folder = everything(tmp_path, "valid")
+    index = read_run(folder).operations[0].index
+    found = json.loads((folder / "verdict.json").read_text())
+    found["warnings"] = ["<half> may be lost"]
+    found["examples"] = [{"anomaly": "G1a", "sentence": "it read <that>", "core": [index], "is_allowed": True}]
+    (folder / "verdict.json").write_text(json.dumps(found))
+
+    text = write_report(folder).read_text()
+    checked(text)
+    assert "Warning: &lt;half&gt; may be lost." in text.partition("</section>")[0]
+    assert '<h3>G1a (allowed)</h3><p class="reason">It read &lt;that&gt;.</p>' in text
+    assert f'id="example-1-core-{index}"' in text
+
+
 def test_a_linearizable_history_is_not_blamed_for_another_violation(tmp_path):
     folder = everything(tmp_path, "invalid")
     found = json.loads((folder / "verdict.json").read_text())
