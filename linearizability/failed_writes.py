@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from itertools import takewhile
+from itertools import islice, takewhile
 from typing import Any, NamedTuple
 
 from linearizability.history import FAIL, OK, UNKNOWN, CheckError, Operation, Outcome, by_call, validated
@@ -35,6 +35,7 @@ MAX_NAMED_WRITES = 3
 class _Explanation(NamedTuple):
     writes: Sequence[Operation]
     is_late: bool  # whether they take effect after their failure was reported
+    is_partial: bool = False  # whether they explain only one element of the reply
 
 
 def name_failed_writes(
@@ -105,9 +106,9 @@ class _Search:
 
         # Earlier reads may show other violations, which no failed write explains.
         scope = [op for op in scope if op.index not in self.reads]
-        if self.trials.verdict(scope) is not Verdict.INVALID:
-            return None
-        return self._explain(scope, is_late=False) or self._explain(scope, is_late=True)
+        if self.trials.verdict(scope) is Verdict.INVALID:
+            found = self._explain(scope, is_late=False) or self._explain(scope, is_late=True)
+        return found or self._explain_element()
 
     def leaves_violation(self, found: _Explanation) -> bool:
         """Return whether the partition is known to be invalid even if the writes took effect."""
@@ -151,6 +152,21 @@ class _Search:
                 return _Explanation([op], is_late)
         if with_any is Verdict.VALID:
             return _Explanation(self._minimize(scope, ranked, is_late, is_optional=True), is_late)
+        return None
+
+    def _explain_element(self) -> _Explanation | None:
+        """Return a write that explains one element of a listing which is also wrong in other ways, or None."""
+        blamed = {op.index for op in self.conflict}
+        reads = [op for op in self.operations if op.index in blamed and op.outcome is OK]
+        written = {value for op in self.trials.limits.interruptible(self.operations) for value in _scalars(op.input)}
+        for read in reads:
+            unsourced = set(_scalars(read.output)) - written
+            pairs = ((op, value) for op in self.writes for value in _scalars(op.input) if value in unsourced)
+            for write, element in islice(pairs, MAX_TRIED_SINGLY):
+                alone = [replace(read, output=_only_element(read.output, element))]
+                is_impossible = alone[0].output != read.output and self.trials.verdict(alone) is Verdict.INVALID
+                if is_impossible and self._verdict(alone, [write], is_late=False) is Verdict.VALID:
+                    return _Explanation([write], is_late=False, is_partial=True)
         return None
 
     def _minimize(
@@ -218,6 +234,15 @@ def _scalars(value: Any) -> Iterator[Any]:
             todo.extend(value)
 
 
+def _only_element(reply: Any, element: Any) -> Any:
+    """Return a reply in which each list or set that has ``element`` has nothing else."""
+    if isinstance(reply, dict):
+        return {name: _only_element(field, element) for name, field in reply.items()}
+    if not isinstance(reply, list | tuple | set | frozenset):
+        return reply
+    return [element] if element in reply else [_only_element(part, element) for part in reply]
+
+
 def describe_request(op: Operation) -> str:
     """Describe a request as it was recorded, such as "write 71"."""
     request = op.input
@@ -232,7 +257,9 @@ def _sentence(found: _Explanation, leaves_violation: bool) -> str:
     if len(found.writes) > MAX_NAMED_WRITES:
         names.append(f"{len(found.writes) - MAX_NAMED_WRITES:,} more")
 
-    if len(names) == 1:
+    if found.is_partial:
+        text = f"But {names[0]} is recorded as failed, and would explain one element of the reply if it took effect"
+    elif len(names) == 1:
         text = f"But {names[0]} is recorded as failed, and would explain this if it took effect"
     else:
         listed = f"{', '.join(names[:-1])} and {names[-1]}"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from decimal import Decimal
-from itertools import chain, combinations, islice
+from itertools import chain, combinations, count, islice
 from typing import Any, TypeAlias
 
 from linearizability.history import OK, UNKNOWN, Operation, rewrite, validated
@@ -26,6 +26,7 @@ from linearizability.models.kv import KeyValue, Map, WholeKeyValue
 from linearizability.models.lock import FencedLock, Mutex
 from linearizability.models.log import Log, Logs
 from linearizability.models.multi_register import MultiRegister
+from linearizability.models.operation_parsing import key_and_value
 from linearizability.models.queue import Collection, Stack
 from linearizability.models.register import Register, is_mismatch
 from linearizability.models.register_steps import parse_steps
@@ -39,6 +40,9 @@ MAX_UNCERTAIN_SUBSETS = 32
 
 MAX_UNSEEN_ENTRIES = 10_000
 """The most log entries that a guess fills with placeholders, because no read shows them."""
+
+PLACEHOLDER = "unseen"
+"""Stands for a value that must have existed, but that no reply shows."""
 
 Operations: TypeAlias = Sequence[Operation]
 
@@ -138,6 +142,15 @@ def _register(model: Model[Any], operations: Operations) -> Iterator[Any]:
 
 def _map(model: Model[Any], operations: Operations) -> Iterator[Any]:
     values = {key: _register_value(part) for key, part in model.partition(operations).items()}
+    yield {key: value for key, value in values.items() if value is not None}
+
+    # A key's first update may reveal that it existed, or reply with its old value.
+    first = {as_key(key_and_value(op)[0]): op for op in reversed(_answered(operations))}
+    for key, op in first.items():
+        if op.input[0] == "delete" and op.output is True:
+            values[key] = PLACEHOLDER
+    yield {key: value for key, value in values.items() if value is not None}
+    values |= {key: op.output for key, op in first.items() if op.input[0] == "put"}
     yield {key: value for key, value in values.items() if value is not None}
 
 
@@ -312,14 +325,22 @@ def _log_messages(operations: Operations) -> list[Any]:
                 shown.setdefault(position, message)
 
     # An append of unknown position may explain a later first position, so that counts only if there is none.
-    lengths = [max(shown, default=0)]
+    lengths = []
     positions = [op.output for op in appends if type(op.output) is int]
     if positions and len(positions) == len(appends):
         lengths.append(min(positions) - 1)
     lengths += [op.output for op in _answered(operations, "size")[:1] if not appends or op.precedes(appends[0])]
-    if max(lengths) - len(shown) > MAX_UNSEEN_ENTRIES:
+
+    # Messages that only a lookup found take the first free positions.
+    known = appended | set(map(as_key, shown.values()))
+    found = {as_key(op.input[1]): op.input[1] for op in _answered(operations, "contains") if op.output}
+    free = (position for position in count(1) if position not in shown)
+    shown |= {next(free): message for key, message in found.items() if key not in known}
+
+    length = max([*lengths, *shown], default=0)
+    if length - len(shown) > MAX_UNSEEN_ENTRIES:
         return []
-    return [shown.get(position, f"unseen {position}") for position in range(1, max(lengths) + 1)]
+    return [shown.get(position, f"{PLACEHOLDER} {position}") for position in range(1, length + 1)]
 
 
 def _log(model: Model[Any], operations: Operations) -> Iterator[Any]:
@@ -332,6 +353,9 @@ def _logs(model: Model[Any], operations: Operations) -> Iterator[Any]:
         f, value = op.input
         if f != "sizes":
             by_name[as_key(value[0])].append(rewrite(op, (f, value[1]), op.output))
+        elif op.output is not UNKNOWN:
+            for name, size in op.output.items():
+                by_name[as_key(name)].append(rewrite(op, ("size", None), size))
     logs = {name: _log_messages(part) for name, part in by_name.items()}
     yield {name: messages for name, messages in logs.items() if messages}
 
@@ -366,7 +390,7 @@ def _group_log(model: Model[Any], operations: Operations) -> Iterator[Any]:
     unseen = min(positions, default=0) - 1 - len(entries)
     if entries and unseen <= MAX_UNSEEN_ENTRIES:
         entries += [["append", entries[0][1]]] * unseen
-    yield [[*entry, f"unseen {position}"] for position, entry in enumerate(entries, 1)]
+    yield [[*entry, f"{PLACEHOLDER} {position}"] for position, entry in enumerate(entries, 1)]
 
 
 GUESSES: dict[type, Callable[[Any, Operations], Iterator[Any]]] = {

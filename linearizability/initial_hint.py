@@ -55,6 +55,8 @@ def _search(model: Model[Any], history: History, result: Result, limits: Limits)
                 before = initial_operations(model, value, operations)
             except CheckError:
                 continue
+            if not before:  # the object starts like this anyway
+                continue
 
             beginning = beginning or _beginning(model, operations, conflict)
             verdict_so_far = trials.verdict([*before, *beginning])
@@ -73,8 +75,8 @@ def _search(model: Model[Any], history: History, result: Result, limits: Limits)
 
 
 def _distinct(guesses: Iterator[Any]) -> Iterator[Any]:
-    """Yield each guess once, as ``--initial`` would parse it. Skip those that JSON cannot express, and empty ones."""
-    seen = {"null", "[]", "{}"}
+    """Yield each guess once, as ``--initial`` would parse it. Skip those that JSON cannot express."""
+    seen: set[str] = set()
     for guess in guesses:
         try:
             text = json.dumps(guess, allow_nan=False)

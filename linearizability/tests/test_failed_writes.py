@@ -119,6 +119,13 @@ def test_one_read_may_show_many_failed_writes():
     assert "and 27 more are recorded as failed" in result.reason
 
 
+def test_a_failed_add_is_named_although_the_same_read_also_lost_an_element():
+    result = check(find("set"), calls(("add", 1), ("add", 2), ("add", 5, FAILED), ("read", None, [2, 5])))
+    assert "(add 5) is recorded as failed, and would explain one element" in result.reason
+    assert "another violation would remain" in result.reason
+    assert named("set", calls(("add", 1), ("add", 2), ("remove", 5, FAILED), ("read", None, [2, 5]))) == []
+
+
 def test_an_initial_value_and_malformed_failed_calls_are_no_obstacle():
     operations = calls(("add", 3, FAILED), ("frobnicate", None, FAILED), ("read", None, 8))
     assert named("counter", operations, initial=5) == [0]

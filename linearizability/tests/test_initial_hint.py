@@ -65,6 +65,22 @@ def test_the_suggested_value_makes_the_history_valid(name):
     assert check(find(name), sequential(steps), initial=expected).verdict is Verdict.VALID
 
 
+@pytest.mark.parametrize(
+    ("name", "replies", "step", "expected"),
+    [
+        ("register", "", ("read", None, []), []),
+        ("register", "", ("read", None, False), False),
+        ("counter", "new-value", ("add", 1, 8), 7),
+        ("map", "old-value", ("put", ("k", 1), 8), {"k": 8}),
+        ("map", "", ("delete", "k", True), {"k": "unseen"}),
+        ("log", "", ("contains", "q", True), ["q"]),
+        ("joined-logs", "", ("sizes", ["x"], {"x": 1}), {"x": ["unseen 1"]}),
+    ],
+)
+def test_any_reply_may_reveal_the_value(name, replies, step, expected):
+    assert hinted(find(name, replies=replies), sequential([step])).suggested_initial == expected
+
+
 def test_register_transactions_get_the_value_at_a_weaker_level_too():
     steps, expected = STARTED_FULL["multi-register"]
     assert hinted(find("multi-register", level="read-committed"), sequential(steps)).suggested_initial == expected
