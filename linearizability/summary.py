@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import json
-import shlex
 from collections.abc import Sequence
 from typing import Any
 
 from linearizability.explanation import format_state
 from linearizability.history import History, Operation
 from linearizability.model import Model
-from linearizability.models.register import Register
 from linearizability.online.follow import StopReason
 from linearizability.report import contradiction_text
 from linearizability.report.contradiction import contradiction_lines
@@ -139,8 +136,6 @@ def text_summary(
         text.append(counts_sentence(result.anomalies))
     if result.allowed_anomalies:
         text.append(allowed_sentence(result))
-    if result.verdict is Verdict.INVALID and (first := _likely_initial_value(model, recorded)):
-        text.append(f"if the register held {first} before the first call, add --initial {shlex.quote(first)}")
     if result.clock_error is not None:
         skew = clock_of(recorded).duration(result.clock_error)
         text.append(f"a clock error of {skew} in each direction would explain the violation")
@@ -169,18 +164,6 @@ def _example_lines(model: Model[Any], recorded: History, example: AnomalyExample
     if explain and example.core:
         lines += ["", *contradiction_lines(operation_rows(model, example.core), clock_of(recorded))]
     return lines
-
-
-def _likely_initial_value(model: Model[Any], recorded: History) -> str:
-    """Return, as JSON, a number or string that was read from a register before any write, or "" if there is none."""
-    if not isinstance(model, Register):
-        return ""
-    written_from = min((op.call for op in recorded.operations if op.input[0] != "read"), default=None)
-    early: Sequence[Operation] = recorded.operations
-    if written_from is not None:
-        early = [op for op in early if op.ret is not None and op.ret < written_from]
-    values = (op.output for op in early if isinstance(op.output, int | float | str))
-    return next(map(json.dumps, values), "")
 
 
 def _format_operation(model: Model[Any], op: Operation) -> str:

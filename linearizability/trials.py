@@ -1,11 +1,13 @@
 """Rechecks variants of an invalid history, to learn what would explain its violation.
 
 All trials of one search for a cause share a budget of work, which is a few times that of the check. It counts
-operations and configurations, not time, so the same history gives the same answer unless the deadline is reached.
+operations, configurations and steps of the model, not time, so the same history gives the same answer unless the
+deadline is reached.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TypeAlias
@@ -25,6 +27,9 @@ MIN_CONFIGURATIONS = 10_000
 
 MAX_CHECKS_PER_TRIAL = 2
 """The further configurations available to one trial, in multiples of the check."""
+
+STEPS_PER_CONFIGURATION = 4
+"""The steps of a model that count as much work as one configuration."""
 
 Decide: TypeAlias = Callable[[Sequence[Operation], Limits], Verdict]
 """Returns the verdict on some operations. May raise ``Exhausted``."""
@@ -49,13 +54,35 @@ class Trials:
         if self._work_left <= 0:
             raise Exhausted("the budget for trials was used up")
 
-        limits = self.limits.for_subtask(min(self._max_configurations, self._work_left))
+        # Among many calls of unknown outcome, one configuration can take thousands of steps.
+        max_work = min(self._max_configurations, self._work_left)
+        clock = _CountingClock(self.limits.clock, STEPS_PER_CONFIGURATION * max_work)
+        limits = self.limits.for_subtask(max_work)
+        limits.clock = clock
+        if limits.deadline_s is None:
+            limits.deadline_s = math.inf  # otherwise the clock is never read
+
         try:
             return self._decide(operations, limits)
         except (Exhausted, CheckError):  # the model may reject a variant
             return Verdict.UNKNOWN
         finally:
-            self._work_left -= limits.configurations
+            self._work_left -= max(limits.configurations, clock.readings // STEPS_PER_CONFIGURATION)
+
+
+class _CountingClock:
+    """Limits the steps of a model, each of which reads the clock."""
+
+    def __init__(self, clock: Callable[[], float], max_readings: int) -> None:
+        self.readings = 0
+        self._clock = clock
+        self._max_readings = max_readings
+
+    def __call__(self) -> float:
+        self.readings += 1
+        if self.readings > self._max_readings:
+            raise Exhausted("the trial took too many steps")
+        return self._clock()
 
 
 def conflict_of(result: Result) -> tuple[Operation, ...]:

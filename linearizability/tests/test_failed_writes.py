@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import random
 from dataclasses import replace
 
 import pytest
 
-from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, trials
+from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
 from linearizability.models import find
+from linearizability.models.counter import Counter
 from linearizability.models.keyed import Keyed
 
 FAILED = object()
@@ -112,6 +114,7 @@ def test_other_violations_do_not_hide_the_write():
     assert "another violation would remain" in result.reason
 
 
+@pytest.mark.long
 def test_one_read_may_show_many_failed_writes():
     adds = [("add", n, FAILED) for n in range(60)]
     result = check(find("set"), calls(*adds, ("read", None, list(range(0, 60, 2)))))
@@ -132,21 +135,23 @@ def test_an_initial_value_and_malformed_failed_calls_are_no_obstacle():
 
 
 @pytest.mark.long
-def test_the_work_is_bounded_if_no_subset_of_many_failed_writes_helps(monkeypatch):
+def test_the_work_is_bounded_if_no_subset_of_many_failed_writes_helps():
+    class CountingSteps(Counter):
+        steps = 0
+
+        def step(self, state, input, output):
+            self.steps += 1
+            assert self.steps < 200_000
+            return super().step(state, input, output)
+
     generator = random.Random(1)
     adds = [("add", 2 * generator.randrange(10**9), FAILED) for _ in range(200)]
-    configurations = []
-    verdict = trials.Trials.verdict
-
-    def counted(self, operations):
-        configurations.append(self._max_configurations)
-        return verdict(self, operations)
-
-    monkeypatch.setattr(trials.Trials, "verdict", counted)
-    assert named("counter", calls(*adds, ("read", None, 10**10 + 1))) == []
-    assert sum(configurations) < 1_000_000
+    model = CountingSteps()
+    assert named(model, calls(*adds, ("read", None, 10**10 + 1))) == []
+    assert model.steps < 200_000
 
 
+@pytest.mark.long
 def test_the_verdict_stands_if_the_deadline_ends_the_search():
     operations = calls(*EXPLAINED["register"])
     outcomes = set()
@@ -154,3 +159,23 @@ def test_the_verdict_stands_if_the_deadline_ends_the_search():
         result = check(find("register"), operations, deadline_s=deadline_s, clock=iter(range(10**6)).__next__)
         outcomes.add((result.verdict, len(result.failed_writes)))
     assert outcomes == {(Verdict.UNKNOWN, 0), (Verdict.INVALID, 0), (Verdict.INVALID, 1)}
+
+
+@pytest.mark.parametrize("options", [(), ("--follow",)])
+def test_the_command_shows_the_write_in_every_form(run, tmp_path, options):
+    records = [
+        (0, "invoke", "write", "<b>"),
+        (0, "fail", "write", "<b>"),
+        (1, "invoke", "read", None),
+        (1, "ok", "read", "<b>"),
+    ]
+    path = tmp_path / "h.jsonl"
+    path.write_text(
+        "".join(json.dumps(dict(zip(("process", "type", "f", "value"), r, strict=True))) + "\n" for r in records)
+    )
+    done = run(path, "--model", "register", "--json", "--explain", "--html", tmp_path / "r.html", *options)
+    assert json.loads(done.stdout)["failed_writes"] == [0]
+    assert "    write '<b>'\n    recorded as failed" in done.stderr
+    page = (tmp_path / "r.html").read_text()
+    assert '<g class="operation fail" id="core-0">' in page
+    assert "(write &#x27;&lt;b&gt;&#x27;) is recorded as failed" in page

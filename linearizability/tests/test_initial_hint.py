@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import random
+import shlex
 from dataclasses import replace
 
 import pytest
@@ -164,3 +166,17 @@ def test_a_bank_whose_first_read_follows_concurrent_and_unknown_transfers(start)
 
 def test_a_bank_without_reads_gets_the_least_balances():
     assert hinted("bank", sequential([move("a", "b", 5), move("b", "c", 7)])).suggested_initial == {"a": 5, "b": 2}
+
+
+def test_the_command_gives_an_option_that_can_be_pasted(run, tmp_path):
+    call = {"process": 0, "f": "read"}
+    path = tmp_path / "h.jsonl"
+    path.write_text(
+        f"{json.dumps(call | {'type': 'invoke'})}\n{json.dumps(call | {'type': 'ok', 'value': {'o’n <i>': 4}})}\n"
+    )
+    done = run(path, "--model", "bank", "--json", "--html", tmp_path / "r.html")
+    assert json.loads(done.stdout)["suggested_initial"] == {"o’n <i>": 4}
+    assert "add --initial &#x27;{&quot;o" in (tmp_path / "r.html").read_text()
+
+    option = done.stderr.partition(" add ")[2].partition(" to the command")[0]
+    assert run(path, "--model", "bank", *shlex.split(option)).exit_code == 0
