@@ -6,7 +6,7 @@
 
 The first operation determines the layout. Line order is event order; timestamps are ignored. The logger may have any
 name. Other log messages are skipped, but a malformed operation is rejected, and so is any other line in
-``history.txt``. Operations are interpreted as in ``reader``, and an error after the value is skipped.
+``history.txt``. Operations are interpreted as in ``reader``. An error after the value is skipped, and may span lines.
 
 In early logs the line number is both index and instant, and completions differ: the ``:ok`` of a write or cas repeats
 the request, ``:fail :cas`` happened and found a mismatch, and ``:fail :read :timed-out`` happened with an unknown
@@ -45,6 +45,9 @@ OPERATION = re.compile(
 )
 LIKE_OPERATION = re.compile(r"\t:(?:invoke|ok|fail|info) *\t|\s\d+ *\t:\S* *\t|jepsen\.(?:util|print)[\s:-]+\d+\s+:")
 
+STARTS_LIKE_OPERATION = re.compile(r"\s*\d+(?: *\t|\s+:|\s*$)")
+"""Tells a damaged line of ``history.txt`` from the continuation of an error."""
+
 CACHED_CHARACTERS = 40
 """Most logs repeat a few short values, which are parsed once. Maps are not, because they are mutable."""
 
@@ -67,13 +70,15 @@ class Reader(RecordReader):
         super().__init__(source, NAME, NOTATION)
         self._is_early = False
         self._is_bare = False  # whether the file holds nothing but operations
+        self._is_in_error = False  # whether the last operation had an error, whose text may continue
 
     def take(self, line: int, text: str) -> Sequence[Operation]:
         if "\x1b" in text:
             text = COLOR.sub("", text)
         match = OPERATION.match(text)
         if match is None or (self._is_bare and match["prefix"]):
-            if (self._is_bare and text.strip()) or LIKE_OPERATION.search(text):
+            continues_error = self._is_in_error and not STARTS_LIKE_OPERATION.match(text)
+            if (self._is_bare and text.strip() and not continues_error) or LIKE_OPERATION.search(text):
                 raise self.error(
                     line,
                     f"not an operation: {text.strip()[-SHOWN_CHARACTERS:]!r}",
@@ -87,7 +92,9 @@ class Reader(RecordReader):
             self._is_bare = not prefix
 
         is_client = not process.startswith(":")
-        message = message.partition("\t")[0].rstrip()
+        message, _, error_text = message.partition("\t")
+        message = message.rstrip()
+        self._is_in_error = kind in ("info", "fail") and bool(error_text.strip())
         try:
             parse = _cached_value if len(message) <= CACHED_CHARACTERS and "{" not in message else _value
             value = parse(message, "\t" in text)

@@ -14,9 +14,11 @@ from typing import Any, NamedTuple
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.fast_paths import bounded_queue, unique_queue
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Outcome, by_call
+from linearizability.limits import Exhausted
 from linearizability.model import outcome_suffix
+from linearizability.models.drains import DRAIN
 from linearizability.models.initial_value_matching import match_values, require_initial
-from linearizability.models.queue import Collection, Queue
+from linearizability.models.queue import DRAIN_IS_NO_STEP, Collection, Queue
 from linearizability.monitors import run_monitor
 from linearizability.monitors.recent_values import RecentValues
 from linearizability.monitors.totals import Effect, Totals
@@ -79,6 +81,8 @@ class BoundedQueue(Collection[BoundedState]):
     def step(self, state: BoundedState, input: Any, output: Any) -> Iterable[BoundedState]:
         f, value = input
         values, capacity, most = state
+        if f == DRAIN:
+            raise Exhausted(DRAIN_IS_NO_STEP)
         if f == "capacity":
             if output is UNKNOWN:
                 return (state,)
@@ -114,7 +118,7 @@ class BoundedQueue(Collection[BoundedState]):
     def may_rescue(self, input: Any) -> bool:
         return bool(input[0] == self.puts)
 
-    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+    def check_unique_values(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         """Decide as for a plain queue. If capacity may matter, only try to find a valid order, or return None."""
         for op in operations:
             if op.input[0] in ("full", "capacity") or (
@@ -155,8 +159,11 @@ class BoundedQueueMonitor:
         self._min_capacity: tuple[float, Operation | None] = 0, None  # the capacity, and the operation that shows it
         self._max_capacity: tuple[float, Operation | None] = math.inf, None
         self._found: Contradiction | None = None
+        self._knows_length = True  # until the first drain
 
     def called(self, operation: Operation) -> None:
+        if operation.input[0] == DRAIN:
+            self._knows_length = False
         self._length.called(operation)
         if operation.input[0] not in ("full", "capacity"):
             self._values.called(operation)
@@ -172,6 +179,8 @@ class BoundedQueueMonitor:
         self._values.ended(operation)
 
     def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
+        if not self._knows_length:
+            return self._values.contradiction(tick)
         return self._values.contradiction(tick) or self._found or self._length.contradiction(tick)
 
     def _effect_of(self, op: Operation) -> Effect:

@@ -2,7 +2,8 @@
 
 Inputs are ``("enqueue", value)``, ``("dequeue", anything)`` and ``("peek", anything)``; the stack uses ``push`` and
 ``pop``. Values are any JSON except null, which is the output when the collection is empty. ``partition`` rewrites such
-an operation to the read-only input ``("empty", None)``.
+an operation to the read-only input ``("empty", None)``. ``("drain", anything)`` removes values until the collection is
+empty, and returns them in that order (see ``drains``).
 
 The priority queue returns any value of the lowest priority, which is the value itself or the first element of a list
 ``[priority, item]``. Priorities are all numbers or all strings. The unordered queue returns any value that it holds.
@@ -18,16 +19,23 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import history_splitting, unique_priority_queue, unique_queue, unique_stack
-from linearizability.history import UNKNOWN, HistoryError, Operation, rewrite
+from linearizability.history import OK, UNKNOWN, HistoryError, Operation, rewrite
+from linearizability.limits import Exhausted
 from linearizability.model import WHOLE, Model, State, TrustedPartitions, outcome_suffix
+from linearizability.models import drains
+from linearizability.models.drains import DRAIN
 from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.monitors.recent_values import RecentValues
 from linearizability.subclass_overrides import built_in, overrides_rules
-from linearizability.values import PLAIN, ByContent, as_value, literal, sorted_for_display
+from linearizability.values import PLAIN, ByContent, as_value, literal, shorten, sorted_for_display
 
 EMPTY = "empty"
 """With its index, the value that an operation is ``about`` if it found the collection empty."""
+
+DRAIN_IS_NO_STEP = (
+    "a drain is not atomic, so only the fast check can judge it. Allow fast checks, or record each removal by itself"
+)
 
 
 @built_in
@@ -38,6 +46,8 @@ class Collection(Model[State]):
     takes: str
     resets_when_empty = True
     """Whether an empty collection is in its initial state."""
+    has_order = True
+    """Whether it matters which value is removed next."""
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
         return match_values(initial, operations)
@@ -49,9 +59,14 @@ class Collection(Model[State]):
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         rewritten = [self._normalize(op) for op in operations]
+        has_drain = _has_drain(rewritten)
+        if has_drain and not any(op.outcome is OK for op in rewritten):
+            return {WHOLE: [op for op in rewritten if op.input[0] != DRAIN]}  # no fast check runs, and none is needed
+
         parts: Sequence[Sequence[Operation]] = ()
         if (
             self.resets_when_empty
+            and not has_drain
             and not overrides_rules(self)
             and history_splitting.has_repeated_put(rewritten, self.puts)
         ):
@@ -60,11 +75,27 @@ class Collection(Model[State]):
             return TrustedPartitions({WHOLE: rewritten})
         return {f"the calls from operation {part[0].index} on": part for part in parts}
 
-    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return {WHOLE: self._normalize(operation)}
+    def projections(self, operation: Operation) -> Mapping[Hashable, Operation] | None:
+        projected = self._normalize(operation)
+        return None if projected.input[0] == DRAIN else {WHOLE: projected}
+
+    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        if _has_drain(operations):
+            return drains.check(self, operations, tick)
+        return self.check_unique_values(operations, tick)
+
+    def check_unique_values(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        """Implement ``fast_check`` for a history without drains."""
+        return None
+
+    def removal_key(self, put: Operation) -> Any:
+        """Return a sort key that is lower for the values that are likely to be removed first."""
+        return put.call
 
     def about(self, operation: Operation) -> tuple[Hashable, int] | None:
         f, value = operation.input
+        if f == DRAIN:
+            return None
         if f == self.puts:
             return as_value(value), 1
         if operation.output is None:
@@ -77,7 +108,9 @@ class Collection(Model[State]):
         return RecentValues(self)
 
     def _normalize(self, op: Operation) -> Operation:
-        f, value = parse_request(op.input, (self.puts, self.takes, "peek"), op.index)
+        f, value = parse_request(op.input, (self.puts, self.takes, "peek", DRAIN), op.index)
+        if f == DRAIN:
+            return self._normalize_drain(op)
         element, other = (value, op.output) if f == self.puts else (op.output, value)
         if other is None and type(element) in (int, str):
             return op
@@ -96,6 +129,23 @@ class Collection(Model[State]):
             if output is None:
                 f = "empty"
         return rewrite(op, (f, value), output)
+
+    def _normalize_drain(self, op: Operation) -> Operation:
+        if overrides_rules(self):
+            advice = f"Record each {self.takes} by itself"
+            raise HistoryError(f"operation {op.index}: a model with rules of its own cannot drain", advice=advice)
+        if op.output is UNKNOWN or op.outcome is not OK:
+            return rewrite(op, (DRAIN, None), UNKNOWN)
+
+        values = () if op.output is None else op.output
+        if isinstance(values, set | frozenset) and not self.has_order:
+            values = sorted_for_display(values)
+        if not isinstance(values, list | tuple) or any(value is None for value in values):
+            raise HistoryError(
+                f"operation {op.index}: drain returned {shorten(literal(op.output))}",
+                advice="Record the list of the values that it removed, in that order and without null",
+            )
+        return rewrite(op, (DRAIN, None), tuple(map(as_value, values)))
 
     def is_read_only(self, input: Any) -> bool:
         return input[0] in ("empty", "peek")
@@ -128,6 +178,8 @@ class _Sequence(Collection[Contents]):
         f, value = input
         if f == self.puts:
             return ((*state, value),)
+        if f == DRAIN:
+            raise Exhausted(DRAIN_IS_NO_STEP)
         if f == "empty":
             return () if state else (state,)
         if not state:
@@ -146,7 +198,7 @@ class Queue(_Sequence):
     takes = "dequeue"
     next_index = 0
 
-    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+    def check_unique_values(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_queue.check(self, operations, tick)
 
 
@@ -157,7 +209,10 @@ class Stack(_Sequence):
     takes = "pop"
     next_index = -1
 
-    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+    def removal_key(self, put: Operation) -> Any:
+        return -(put.call if put.ret is None else put.ret)
+
+    def check_unique_values(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_stack.check(self, operations, tick)
 
 
@@ -170,7 +225,6 @@ class UnorderedQueue(Collection[Multiset]):
     puts = "enqueue"
     takes = "dequeue"
     has_order = False
-    """Whether ``rank`` distinguishes values."""
 
     def init(self) -> Multiset:
         return frozenset()
@@ -179,6 +233,8 @@ class UnorderedQueue(Collection[Multiset]):
         f, value = input
         if f == self.puts:
             return (state | {(value, _count(state, value) + 1)},)
+        if f == DRAIN:
+            raise Exhausted(DRAIN_IS_NO_STEP)
         if f == "empty" or not state:
             return (state,) if not state and (f == "empty" or output is UNKNOWN) else ()
         if output is UNKNOWN:
@@ -203,7 +259,10 @@ class UnorderedQueue(Collection[Multiset]):
     def describe_state(self, state: Multiset) -> str:
         return literal(sorted(sorted_for_display(value for value, _ in state), key=self.rank))
 
-    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+    def removal_key(self, put: Operation) -> Any:
+        return self.rank(put.input[1])
+
+    def check_unique_values(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_priority_queue.check(self, self.rank, operations, tick)
 
 
@@ -237,6 +296,10 @@ class PriorityQueue(UnorderedQueue):
             return value
         content = value.value if isinstance(value, ByContent) else value
         return content[0] if isinstance(content, list | tuple) and content else content
+
+
+def _has_drain(operations: Iterable[Operation]) -> bool:
+    return any(op.input[0] == DRAIN for op in operations)
 
 
 def _count(state: Multiset, value: Hashable) -> int:
