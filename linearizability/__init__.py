@@ -14,6 +14,7 @@ if TYPE_CHECKING:
         History,
         HistoryError,
         Operation,
+        Order,
         Outcome,
         Record,
     )
@@ -28,6 +29,7 @@ __all__ = [
     "Model",
     "ModelError",
     "Operation",
+    "Order",
     "Outcome",
     "PartitionResult",
     "Record",

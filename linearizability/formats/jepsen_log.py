@@ -51,6 +51,8 @@ STARTS_LIKE_OPERATION = re.compile(r"\s*\d+(?: *\t|\s+:|\s*$)")
 CACHED_CHARACTERS = 40
 """Most logs repeat a few short values, which are parsed once. Maps are not, because they are mutable."""
 
+REPLACEMENT = "\N{REPLACEMENT CHARACTER}"
+
 COLOR = re.compile(r"\x1b\[[\d;]*m")
 """ANSI escapes, in a log that was captured from a terminal."""
 
@@ -109,6 +111,16 @@ class Reader(RecordReader):
         operations = self.add(line, _from_early(line, record) if is_client else record | {"index": line, "time": line})
         self.next_instant = line + 1
         return operations
+
+    def decode_damaged(self, line: int, raw: bytes, position: int) -> str:
+        """Allow any bytes outside of operations: messages and errors quote the output of nodes."""
+        text = raw.decode("utf-8", errors="replace")
+        match = OPERATION.match(COLOR.sub("", text))
+        if match is not None:
+            _, _, _, f, message = match.groups()
+            if REPLACEMENT in f + message.partition("\t")[0]:
+                return super().decode_damaged(line, raw, position)
+        return text
 
     def finish(self) -> None:
         """Raise ``HistoryError`` if the file had no operation."""

@@ -126,6 +126,10 @@ class RecordReader(ABC):
         Raise ``HistoryError`` if it is malformed.
         """
 
+    def decode_damaged(self, line: int, raw: bytes, position: int) -> str:
+        """Return a line with invalid UTF-8 at ``position`` as text, or raise ``HistoryError`` if the bytes matter."""
+        raise encoding_error(self.source, line, position) from None
+
     def finish(self) -> None:  # noqa: B027
         """Raise ``HistoryError`` if the file ends inside a record."""
 
@@ -397,7 +401,7 @@ def read_with(new_reader: Callable[[str], RecordReader], path: str | Path) -> Hi
 def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], source: str) -> History:
     """Read the rest of an open file as a history. Raise ``HistoryError`` if it is malformed, or ``OSError``."""
     reader = new_reader(source)
-    for line, text in numbered_lines(file, source):
+    for line, text in numbered_lines(file, reader):
         reader.take(line, text)
     reader.finish()
     history = reader.history()
@@ -443,13 +447,13 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
         raise HistoryError(fault, source=str(path), advice="Write it as UTF-8") from None
 
 
-def numbered_lines(file: IO[bytes], source: str) -> Iterator[tuple[int, str]]:
+def numbered_lines(file: IO[bytes], reader: RecordReader) -> Iterator[tuple[int, str]]:
     """Yield the remaining lines with their newlines, numbered from 1. Raise ``HistoryError`` for invalid UTF-8."""
     for number, raw in enumerate(file, start=1):
         try:
             yield number, raw.decode("utf-8")
         except UnicodeDecodeError as error:
-            raise encoding_error(source, number, error.start) from None
+            yield number, reader.decode_damaged(number, raw, error.start)
 
 
 def encoding_error(source: str, line: int, position: int) -> HistoryError:

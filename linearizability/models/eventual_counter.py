@@ -30,6 +30,8 @@ from linearizability.models.final_reads import (
     ASSUMED_FINAL,
     EVENTUAL_CONSISTENCY,
     NO_FINAL_READ,
+    NOT_CONVERGED,
+    STALE,
     AddsAndReads,
     adds_and_reads,
     as_plain_read,
@@ -37,7 +39,7 @@ from linearizability.models.final_reads import (
 )
 from linearizability.models.subset_sums import SubsetSums
 from linearizability.values import literal, shorten
-from linearizability.verdict import Decision, Verdict
+from linearizability.verdict import AnomalyExample, Decision, Verdict
 
 UNDERCOUNT = "undercount"
 OVERCOUNT = "overcount"
@@ -72,22 +74,22 @@ class EventualCounter(Counter):
 
         wrong: list[_Miscount] = []
         fresh: list[Operation] = []  # the reads that must be fresh and are within their bounds
-        stale = 0
+        stale: list[_Miscount] = []
         for read in ticking(history.reads, tick):
             must_be_fresh = read.index in history.final or not self.allows_stale_reads
             if miscount := adds.outside_bounds(read, is_fresh=must_be_fresh):
                 wrong.append(miscount)
             elif must_be_fresh:
                 fresh.append(read)
-            elif adds.outside_bounds(read, is_fresh=True):
-                stale += 1
+            elif miscount := adds.outside_bounds(read, is_fresh=True):
+                stale.append(miscount)
         impossible, undecided = adds.check_sums(fresh, tick)
         wrong += impossible
 
         if wrong:
             decision = self._violation(history, wrong)
         else:
-            decision = self._missing_evidence(history, adds, undecided, tick) or self._confirmation(history, stale)
+            decision = self._missing_evidence(history, adds, undecided, tick) or self._confirmation(history, len(stale))
         if decision.verdict is Verdict.UNKNOWN:
             return decision
 
@@ -95,21 +97,30 @@ class EventualCounter(Counter):
         depends_on_final = stale or any(miscount.read.index in history.final for miscount in wrong)
         if self.allows_stale_reads and depends_on_final and not history.marked:
             warnings += (ASSUMED_FINAL,)
-        return replace(decision, warnings=warnings, allowed_anomalies=("stale-read",) if stale else ())
+        allowed = tuple(replace(_example(history, first), anomaly=STALE, is_allowed=True) for first in stale[:1])
+        return replace(
+            decision,
+            warnings=warnings,
+            allowed_anomalies=(STALE,) if stale else (),
+            examples=decision.examples + allowed,
+        )
 
     def _violation(self, history: AddsAndReads, wrong: list[_Miscount]) -> Decision:
         wrong = sorted(wrong, key=lambda miscount: by_call(miscount.read))
-        anomaly, read, allowed = wrong[0]
-        kind = ", a final read," if read.index in history.final else ""
+        firsts: dict[str, _Miscount] = {}
+        for miscount in wrong:
+            firsts.setdefault(miscount.anomaly, miscount)
+        examples = tuple(_example(history, miscount) for miscount in firsts.values())
+        anomaly, read, _ = wrong[0]
         return Decision(
             Verdict.INVALID,
-            f"{self.guarantee} is violated: operation {read.index} of process {read.process}{kind} "
-            f"read {read.output}, but {allowed}",
+            f"{self.guarantee} is violated: {examples[0].sentence}",
             core=(read,),
             anomaly=anomaly,
             offending=read,
             counts=dict(Counts(miscount.anomaly for miscount in wrong)),
             core_is_minimal=False,
+            examples=examples,
         )
 
     def _missing_evidence(
@@ -124,11 +135,14 @@ class EventualCounter(Counter):
         if not (adds.acknowledged or is_seen or has_only_initial):
             return history.nothing_added()
 
-        if self.allows_stale_reads:
-            is_closed = adds.are_all_read(history, tick)
-            return None if is_closed else Decision(Verdict.UNKNOWN, NO_FINAL_READ)
-        is_tested = any(adds.acknowledged_before(read) or has_only_initial for read in history.reads)
-        return None if is_seen or is_tested else Decision(Verdict.UNKNOWN, NO_LATER_READ)
+        if not self.allows_stale_reads:
+            is_tested = any(adds.acknowledged_before(read) or has_only_initial for read in history.reads)
+            return None if is_seen or is_tested else Decision(Verdict.UNKNOWN, NO_LATER_READ)
+        if not adds.are_all_read(history, tick):
+            return Decision(Verdict.UNKNOWN, NO_FINAL_READ)
+        if not adds.are_fresh(history.beside_last_read(), tick):
+            return Decision(Verdict.UNKNOWN, NOT_CONVERGED)
+        return None
 
     def _confirmation(self, history: AddsAndReads, stale: int) -> Decision:
         warnings = history.coverage_warnings()
@@ -151,6 +165,13 @@ class CounterBounds(EventualCounter):
 
 def _normalize(op: Operation) -> Operation:
     return normalize(as_plain_read(op))
+
+
+def _example(history: AddsAndReads, miscount: _Miscount) -> AnomalyExample:
+    anomaly, read, allowed = miscount
+    kind = ", a final read," if read.index in history.final else ""
+    sentence = f"operation {read.index} of process {read.process}{kind} read {read.output}, but {allowed}"
+    return AnomalyExample(anomaly, sentence, (read,))
 
 
 def _too_many_sums(read: Operation) -> str:
@@ -244,7 +265,14 @@ class _Adds:
         begun = _Adds([add for add in history.adds if not read.precedes(add)])
         instant = int(max([returned_at(read), *self._returns[-1:]])) + 1
         late = replace(read, call=instant, ret=instant)
-        return begun.outside_bounds(late, is_fresh=True) is None and begun.check_sums([late], tick) == ([], [])
+        return begun.are_fresh([late], tick)
+
+    def are_fresh(self, reads: Sequence[Operation], tick: Callable[[], None]) -> bool:
+        """Return whether each read certainly has a value that a fresh read may return."""
+        if any(self.outside_bounds(read, is_fresh=True) for read in reads):
+            return False
+        impossible, undecided = self.check_sums(reads, tick)
+        return not impossible and not undecided
 
 
 def _impossible_sum(read: Operation, certain: int) -> _Miscount:

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from linearizability.history import FAIL, OK, Operation, by_call
 from linearizability.model import INITIAL, WHOLE
@@ -25,6 +25,8 @@ from linearizability.models.final_reads import (
     ASSUMED_FINAL,
     EVENTUAL_CONSISTENCY,
     NO_FINAL_READ,
+    NOT_CONVERGED,
+    STALE,
     AddsAndReads,
     adds_and_reads,
     as_plain_read,
@@ -32,13 +34,17 @@ from linearizability.models.final_reads import (
 )
 from linearizability.models.set import BROADCAST, Repeated, Set, normalize
 from linearizability.values import literal, shorten, sorted_for_display
-from linearizability.verdict import Decision, Verdict
+from linearizability.verdict import AnomalyExample, Decision, Verdict
 
 ADDS = ("add", BROADCAST)
 
 LOST = "lost-write"
 UNEXPECTED = "phantom"
 DUPLICATE = "duplicate-element"
+
+ONLY_DUPLICATES = (
+    "duplicates are the only violation. Jepsen's set-full and Maelstrom overlook them, so they may say valid"
+)
 
 
 class _Violation(NamedTuple):
@@ -59,54 +65,74 @@ class EventualSet(Set):
 
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
         history = adds_and_reads(operations, _normalize, tick)
-        violations = list(_impossible_elements(history, tick))
-        missed = _absences(history, history.reads, tick).keys()
+        missed = _absences(history, history.reads, tick)
         lost = _absences(history, history.final_reads(), tick)
-        violations += lost.values()
+        violations = [*_impossible_elements(history, tick), *lost.values()]
 
         added = {op.input[1] for op in history.adds if op.outcome is not FAIL}
         stable = added.intersection(set().union(*(op.output for op in history.reads))) - lost.keys()
-        stale = len(stable & missed)
+        stale = [missed[element]._replace(anomaly=STALE) for element in stable & missed.keys()]
         summary = (
-            f"Elements: {len(stable):,} stable ({stale:,} of them stale at times), {len(lost):,} lost, "
+            f"Elements: {len(stable):,} stable ({len(stale):,} of them stale at times), {len(lost):,} lost, "
             f"{len(added - stable - lost.keys()):,} never read"
         )
-        allowed = ("stale-read",) if stale else ()
-        warnings: tuple[str, ...] = (ASSUMED_FINAL,) if missed and not history.marked else ()
-        if not violations:
-            has_acknowledged = any(op.outcome is OK and op.process is not INITIAL for op in history.adds)
-            initial = {op.input[1] for op in history.adds if op.process is INITIAL}
-            if not (has_acknowledged or stable - initial or history.has_only_initial_value()):
-                return history.nothing_added()
-            if not _are_all_read(history, tick):
-                return Decision(Verdict.UNKNOWN, f"{NO_FINAL_READ}. {summary}")
-            warnings += history.coverage_warnings()
-            reason = f"{self.guarantee} holds: the final reads have every acknowledged element. {summary}"
-            return Decision(Verdict.VALID, reason, warnings=warnings, allowed_anomalies=allowed)
-
-        first = min(
-            violations,
-            key=lambda violation: (
-                by_call(violation.read),
-                by_call(violation.evidence or violation.read),
-                repr(violation[:2]),
-            ),
-        )
-        counts = {first.anomaly: 0} | dict(sorted(Counter(violation.anomaly for violation in violations).items()))
-        core = tuple(sorted(filter(None, (first.evidence, first.read)), key=by_call))
-        reason = f"{self.guarantee} is violated: {_sentence(first)}. {summary}"
         if len(lost) > 1:
-            reason += f". Lost: {shorten(literal(sorted_for_display(lost)))}"
+            summary += f". Lost: {shorten(literal(sorted_for_display(lost)))}"
+
+        if violations:
+            decision = self._violation(violations, summary)
+        elif not _has_effective_add(history, stable):
+            return history.nothing_added()
+        elif not _are_all_read(history, tick):
+            return Decision(Verdict.UNKNOWN, f"{NO_FINAL_READ}. {summary}")
+        elif _absences(history, history.beside_last_read(), tick):
+            return Decision(Verdict.UNKNOWN, f"{NOT_CONVERGED}. {summary}")
+        else:
+            reason = f"{self.guarantee} holds: the final reads have every acknowledged element. {summary}"
+            decision = Decision(Verdict.VALID, reason, warnings=history.coverage_warnings())
+
+        return replace(
+            decision,
+            warnings=decision.warnings + ((ASSUMED_FINAL,) if missed and not history.marked else ()),
+            allowed_anomalies=(STALE,) if stale else (),
+            examples=decision.examples + ((_example(min(stale, key=_by_read)),) if stale else ()),
+        )
+
+    def _violation(self, violations: Sequence[_Violation], summary: str) -> Decision:
+        first = min(violations, key=_by_read)
+        counts = {first.anomaly: 0} | dict(sorted(Counter(violation.anomaly for violation in violations).items()))
+        examples = tuple(
+            _example(min((violation for violation in violations if violation.anomaly == anomaly), key=_by_read))
+            for anomaly in counts
+        )
         return Decision(
             Verdict.INVALID,
-            reason,
-            core=core,
+            f"{self.guarantee} is violated: {examples[0].sentence}. {summary}",
+            core=examples[0].core,
             anomaly=first.anomaly,
             offending=first.read,
             counts=counts,
-            warnings=warnings,
-            allowed_anomalies=allowed,
+            warnings=(ONLY_DUPLICATES,) if counts.keys() == {DUPLICATE} else (),
+            examples=examples,
         )
+
+
+def _by_read(violation: _Violation) -> tuple[Any, ...]:
+    """Return the sort key that puts the earliest violation first."""
+    return by_call(violation.read), by_call(violation.evidence or violation.read), repr(violation[:2])
+
+
+def _example(violation: _Violation) -> AnomalyExample:
+    core = tuple(sorted(filter(None, (violation.evidence, violation.read)), key=by_call))
+    return AnomalyExample(violation.anomaly, _sentence(violation), core, is_allowed=violation.anomaly == STALE)
+
+
+def _has_effective_add(history: AddsAndReads, stable: set[Hashable]) -> bool:
+    """Return whether a client's add was acknowledged or seen, or there is only an initial value to check."""
+    if any(op.outcome is OK and op.process is not INITIAL for op in history.adds):
+        return True
+    initial = {op.input[1] for op in history.adds if op.process is INITIAL}
+    return bool(stable - initial) or history.has_only_initial_value()
 
 
 def _normalize(op: Operation) -> Operation:
@@ -177,4 +203,6 @@ def _sentence(violation: _Violation) -> str:
     name = f"operation {other.index} of process {other.process}"
     if violation.anomaly == UNEXPECTED:
         return f"{read} read {element}, but its add ({name}) {'failed' if other.outcome is FAIL else 'began later'}"
-    return f"{name} {'added' if other.input[0] == 'add' else 'read'} {element}, but a final read ({read}) lacks it"
+    verb = "added" if other.input[0] == "add" else "read"
+    kind = "later" if violation.anomaly == STALE else "final"
+    return f"{name} {verb} {element}, but a {kind} read ({read}) lacks it"

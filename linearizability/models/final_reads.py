@@ -5,7 +5,8 @@ The checker cannot know how long a system needs to converge, so the recorder say
 called after every acknowledged add had returned.
 
 A lost add looks like a slow one until a read reflects it. So a valid verdict needs *closing* reads that reflect every
-acknowledged add: the final reads or, if none is marked, the last read, whenever it was called.
+acknowledged add: the final reads or, if none is marked, the last read, whenever it was called. Reads that overlap
+an unmarked last read must not be stale either, since it is chance which of them was called last.
 """
 
 from __future__ import annotations
@@ -24,6 +25,8 @@ EVENTUAL_CONSISTENCY = "eventual consistency"
 
 FINAL_READ = "final-read"
 
+STALE = "stale-read"
+
 NO_FINAL_READ = (
     "no final read was answered after the last acknowledged add, so lost adds cannot be told from slow ones. "
     "Stop the adds, wait until the system has converged, and read once more"
@@ -32,6 +35,11 @@ NO_FINAL_READ = (
 ASSUMED_FINAL = (
     "no read is marked as final, so the last one was taken as final and all others were allowed to be stale. "
     "Record each read that follows convergence as final-read, or mark it with :final?"
+)
+
+NOT_CONVERGED = (
+    "no read is marked as final, and of the concurrent reads at the end some lack acknowledged adds, which may be lost "
+    "or slow. Wait until the system has converged, and record the reads after that as final-read or with :final?"
 )
 
 ONLY_SEEN = "no add was acknowledged, so the verdict rests on adds that only a read has shown"
@@ -54,6 +62,14 @@ class AddsAndReads(NamedTuple):
 
     def closing_reads(self) -> list[Operation]:
         return self.final_reads() if self.marked else self.reads[-1:]
+
+    def beside_last_read(self) -> list[Operation]:
+        """Return the reads that could as well have been taken as final: they overlap the last, and follow all adds."""
+        if self.marked or not self.final:
+            return []
+        *earlier, last = self.reads
+        last_ack = _last_acknowledgment(self.adds)
+        return [read for read in earlier if read.call > last_ack and not read.precedes(last)]
 
     def has_only_initial_value(self) -> bool:
         """Return whether the reads are all there is to check, against an initial value."""
@@ -110,9 +126,12 @@ def adds_and_reads(
     if marked:
         final = marked.intersection(op.index for op in reads)
     else:
-        last_ack = max(map(returned_at, (op for op in adds if op.outcome is OK)), default=-math.inf)
-        final = {op.index for op in reads[-1:] if op.call > last_ack}
+        final = {op.index for op in reads[-1:] if op.call > _last_acknowledgment(adds)}
     return AddsAndReads(adds, reads, final, len(marked))
+
+
+def _last_acknowledgment(adds: Sequence[Operation]) -> float:
+    return max((returned_at(op) for op in adds if op.outcome is OK), default=-math.inf)
 
 
 def returned_at(op: Operation) -> float:

@@ -145,6 +145,8 @@ class Collection(Model[State]):
                 f"operation {op.index}: drain returned {shorten(literal(op.output))}",
                 advice="Record the list of the values that it removed, in that order and without null",
             )
+        if not values:
+            return rewrite(op, ("empty", None), None)
         return rewrite(op, (DRAIN, None), tuple(map(as_value, values)))
 
     def is_read_only(self, input: Any) -> bool:

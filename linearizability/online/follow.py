@@ -18,7 +18,7 @@ from linearizability import formats
 from linearizability.checker import check, verdict_of
 from linearizability.failed_writes import name_failed_writes
 from linearizability.formats import FORMATS, HEAD_BYTES, recognised, unknown_format
-from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, RecordReader, encoding_error
+from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, RecordReader
 from linearizability.history import History, HistoryError, Operation
 from linearizability.limits import Limits
 from linearizability.misread_warnings import add_warnings
@@ -234,7 +234,7 @@ class Tail:
             try:
                 text = raw.decode("utf-8") + "\n"
             except UnicodeDecodeError as error:
-                raise encoding_error(self.source, self._line, error.start) from None
+                text = self._reader.decode_damaged(self._line, raw, error.start) + "\n"
             operations = self._reader.take(self._line, text)
             if self._reader.first_uninvoked is not None:  # following needs real time
                 raise self._reader.first_uninvoked

@@ -19,6 +19,7 @@ from linearizability.__main__ import main
 from linearizability.models import find
 from linearizability.models.final_reads import ASSUMED_FINAL
 from linearizability.models.keyed import Keyed
+from linearizability.models.subset_sums import SubsetSums
 from linearizability.recording import Recording
 from linearizability.report.minimal_history import to_json_lines
 
@@ -171,6 +172,82 @@ def test_each_key_is_judged_separately() -> None:
     assert result.reason.startswith("in key 'e': eventual consistency is violated")
 
 
+def test_a_key_needs_an_effective_add_unless_it_was_only_read():
+    model = Keyed(find("eventual-set"), "key")
+    good = keyed("a", add(1), final([1]))
+    assert check(model, in_sequence(good + keyed("b", final([])))).verdict is Verdict.VALID
+    assert check(model, in_sequence(keyed("b", final([])))).verdict is Verdict.UNKNOWN
+    assert (
+        "in key 'b': nothing to check" in check(model, in_sequence(good + keyed("b", add(1, INFO), final([])))).reason
+    )
+
+
+def test_each_class_has_an_example_from_some_key():
+    calls = keyed("a", add(1), read([]), read([1])) + keyed("b", add(1), read([])) + keyed("c", add(1), read([1, 1]))
+    result = check(Keyed(find("eventual-set"), "key"), in_sequence(calls))
+    found = [(each.anomaly, each.sentence[:10], [op.index for op in each.core]) for each in result.examples]
+    assert found == [
+        ("lost-write", "in key 'b'", [3, 4]),
+        ("duplicate-element", "in key 'c'", [6]),
+        ("stale-read", "in key 'a'", [0, 1]),
+    ]
+
+    calls = [add(2), add(9, INFO), read(0), final(5), final(12), final(13)]
+    examples = check(find("eventual-counter"), in_sequence(calls)).examples
+    found = [(each.anomaly, each.core[0].index, each.is_allowed) for each in examples]
+    assert found == [("impossible-sum", 3, False), ("overcount", 4, False), ("stale-read", 2, True)]
+
+
+@pytest.mark.parametrize(("name", "stale", "fresh"), [("eventual-set", [], [1]), ("eventual-counter", 0, 1)])
+def test_a_stale_read_beside_the_last_one_is_judged_only_if_it_is_marked(name, stale, fresh):
+    added, behind, last = in_sequence([add(1), read(stale), read(fresh)])
+    behind = replace(behind, ret=last.ret)
+    assert check(find(name), [added, behind, last]).verdict is Verdict.UNKNOWN
+    assert check(find(name), [added, behind, replace(last, is_final=True)]).verdict is Verdict.VALID
+    assert check(find(name), [added, replace(behind, is_final=True), last]).verdict is Verdict.INVALID
+
+
+@pytest.mark.parametrize(("name", "fresh"), [("eventual-set", [1]), ("eventual-counter", 1)])
+def test_a_last_read_with_every_add_may_overlap_the_last_one(name, fresh):
+    added, last = in_sequence([add(1), read(fresh)])
+    assert check(find(name), [replace(added, ret=last.ret), last]).verdict is Verdict.VALID
+
+
+def test_a_valid_verdict_warns_of_what_it_does_not_cover():
+    def warning(*calls):
+        result = check(find("eventual-counter"), in_sequence(calls))
+        assert result.verdict is Verdict.VALID
+        return " ".join(result.warnings)
+
+    assert "the final reads differ: [2, 7]" in warning(add(2), add(5, INFO), final(7), final(2))
+    assert "only 1 of 2 final reads" in warning(add(2), final(2), final(UNKNOWN, INFO))
+    assert "no add was acknowledged" in warning(add(2, INFO), final(2))
+
+
+def test_sums_beyond_the_limit_are_unknown_and_hide_no_other_violation(monkeypatch):
+    unanswered = [add(10_000 * 3**n + 1, INFO) for n in range(10)]
+    calls = [add(1), *unanswered, final(5)]
+    assert check(find("eventual-counter"), in_sequence(calls)).anomaly == "impossible-sum"
+
+    monkeypatch.setattr("linearizability.models.eventual_counter.MAX_STEPS", 0)
+    assert "too many different sums" in check(find("eventual-counter"), in_sequence(calls)).reason
+    assert check(find("eventual-counter"), in_sequence([*calls, final(0)])).anomaly == "undercount"
+
+
+@pytest.mark.parametrize("max_blocks", [16, 1_000])
+def test_subset_sums_agree_with_enumeration(max_blocks, monkeypatch):
+    monkeypatch.setattr("linearizability.models.subset_sums.MAX_BLOCKS", max_blocks)
+    rng = random.Random(5)
+    for size in (9, 700, 3_000, 10**20) * 5:
+        amounts = [rng.randint(-size, size) for _ in range(7)]
+        expected = {sum(subset) for count in range(8) for subset in combinations(amounts, count)}
+        sums = SubsetSums(10**9, lambda: None)
+        for amount in amounts[:5]:
+            sums.add(amount)
+        for value in {each + error for each in expected for error in (0, 1)}:
+            assert sums.has(value, amounts[5:]) is (value in expected)
+
+
 def drawn(rng: random.Random, value: Callable[[], Any], output: Callable[[], Any]) -> list[Operation]:
     """Return a few overlapping adds and reads, with arbitrary replies and many shared instants."""
     operations, reads = [], rng.choice((["read"], ["read", "final-read"]))
@@ -194,6 +271,15 @@ def parts(operations: list[Operation]) -> tuple[list[Operation], list[Operation]
     return adds, reads, finals, finals if is_marked else reads[-1:]
 
 
+def beside_last(operations):
+    """Return the reads that follow all acknowledged adds and overlap an unmarked final read."""
+    adds, reads, finals, _ = parts(operations)
+    if not finals or finals[0].input[0] == "final-read":
+        return []
+    late = [op for op in reads if all(each.precedes(op) for each in adds if each.outcome is OK)]
+    return [op for op in late if not op.precedes(finals[0])]
+
+
 @pytest.mark.long
 def test_the_set_agrees_with_its_definition() -> None:
     rng, seen = random.Random(1), Counter[str]()
@@ -210,7 +296,9 @@ def test_the_set_agrees_with_its_definition() -> None:
             proofs = [op for op in own if op.outcome is OK] + (showing if own else [])
             expected["lost-write"] += any(op.precedes(last) for op in proofs for last in finals if last not in showing)
             has_effect |= bool(proofs)
-            is_complete &= not any(op.precedes(last) for op in proofs for last in closing if last not in showing)
+            is_complete &= not any(
+                op.precedes(last) for op in proofs for last in closing + beside_last(operations) if last not in showing
+            )
             if any(op.outcome is OK for op in own):
                 is_complete &= any(op in closing or not is_marked for op in showing)
             expected["phantom"] += any(all(op.precedes(each) for each in own) for op in showing)
@@ -249,10 +337,11 @@ def test_the_counter_agrees_with_the_sums_of_all_subsets(name: str) -> None:
         if name == "counter-bounds":
             is_complete = is_seen or any(each.precedes(op) for each in acknowledged for op in reads)
         else:
-            is_complete = (is_seen or acknowledged) and any(
+            is_complete = bool(is_seen or acknowledged) and any(
                 op.output in possible_sums(adds, op, acknowledged) and not any(map(op.precedes, acknowledged))
                 for op in closing[-1:]
             )
+            is_complete &= all(op.output in possible_sums(adds, op, acknowledged) for op in beside_last(operations))
         result = check(find(name), operations)
         verdict = "invalid" if +expected else "valid" if is_complete else "unknown"
         assert (result.verdict, result.anomalies) == (verdict, +expected), operations
