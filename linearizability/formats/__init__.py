@@ -39,7 +39,7 @@ def line_of(path: Path, format: str | None, is_wanted: Callable[[Operation], boo
     """Return the first line that invokes or completes an operation for which ``is_wanted`` is true, or 0."""
     with _opened_as(path, format) as (file, name):
         reader = FORMATS[name].reader(str(path))
-        for line, text in numbered_lines(file, reader):
+        for line, text in numbered_lines(file, str(path), reader.decode_damaged):
             if any(map(is_wanted, reader.take(line, text))):
                 return line
     return 0

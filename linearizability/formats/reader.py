@@ -401,7 +401,7 @@ def read_with(new_reader: Callable[[str], RecordReader], path: str | Path) -> Hi
 def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], source: str) -> History:
     """Read the rest of an open file as a history. Raise ``HistoryError`` if it is malformed, or ``OSError``."""
     reader = new_reader(source)
-    for line, text in numbered_lines(file, reader):
+    for line, text in numbered_lines(file, source, reader.decode_damaged):
         reader.take(line, text)
     reader.finish()
     history = reader.history()
@@ -447,13 +447,20 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
         raise HistoryError(fault, source=str(path), advice="Write it as UTF-8") from None
 
 
-def numbered_lines(file: IO[bytes], reader: RecordReader) -> Iterator[tuple[int, str]]:
-    """Yield the remaining lines with their newlines, numbered from 1. Raise ``HistoryError`` for invalid UTF-8."""
+def numbered_lines(
+    file: IO[bytes], source: str, decode_damaged: Callable[[int, bytes, int], str] | None = None
+) -> Iterator[tuple[int, str]]:
+    """Yield the remaining lines with their newlines, numbered from 1.
+
+    Invalid UTF-8 raises ``HistoryError``, unless ``decode_damaged`` accepts it (see ``RecordReader``).
+    """
     for number, raw in enumerate(file, start=1):
         try:
             yield number, raw.decode("utf-8")
         except UnicodeDecodeError as error:
-            yield number, reader.decode_damaged(number, raw, error.start)
+            if decode_damaged is None:
+                raise encoding_error(source, number, error.start) from None
+            yield number, decode_damaged(number, raw, error.start)
 
 
 def encoding_error(source: str, line: int, position: int) -> HistoryError:
