@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 import random
 from dataclasses import replace
+from itertools import count
 
 import pytest
 
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
 from linearizability.models import find
-from linearizability.models.counter import Counter
 from linearizability.models.keyed import Keyed
 
 FAILED = object()
@@ -136,19 +136,11 @@ def test_an_initial_value_and_malformed_failed_calls_are_no_obstacle():
 
 @pytest.mark.long
 def test_the_work_is_bounded_if_no_subset_of_many_failed_writes_helps():
-    class CountingSteps(Counter):
-        steps = 0
-
-        def step(self, state, input, output):
-            self.steps += 1
-            assert self.steps < 200_000
-            return super().step(state, input, output)
-
     generator = random.Random(1)
     adds = [("add", 2 * generator.randrange(10**9), FAILED) for _ in range(200)]
-    model = CountingSteps()
-    assert named(model, calls(*adds, ("read", None, 10**10 + 1))) == []
-    assert model.steps < 200_000
+    readings = count()  # each step of the model reads the clock
+    assert named("counter", calls(*adds, ("read", None, 10**10 + 1)), deadline_s=500_000, clock=readings.__next__) == []
+    assert next(readings) < 200_000
 
 
 @pytest.mark.long
