@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache
+from math import inf
 from typing import NamedTuple, Protocol
 
 from linearizability.history import OK
@@ -32,13 +33,10 @@ from linearizability.transactions.levels import (
 from linearizability.transactions.refutation import explain_refutation
 from linearizability.transactions.version_order import Refutation, search
 
-MAX_DEADLOCKS = 1_000_000
-"""The limit of the search for the requested level. Each deadlock leaves about a kilobyte."""
-
 MAX_TRANSACTIONS_FOR_WEAKER = 10_000
 """Longer invalid histories are not searched for violations of weaker levels than those already found."""
 
-MAX_DEADLOCKS_FOR_WEAKER = 2_000
+MAX_WORK_FOR_WEAKER = 150_000
 """The limit of each such search: under a second."""
 
 
@@ -49,13 +47,12 @@ class Infer(Protocol):
 class Analysis(NamedTuple):
     """The ``findings`` of a history. ``schedule`` is a witness for the level, if it needs one and one was found.
 
-    ``is_complete`` is false if the search gave up. ``is_replayed`` is false if the witness is wrong.
+    ``is_replayed`` is false if the witness is wrong.
     """
 
     inference: Inference
     findings: dict[Anomaly, Finding]
     schedule: Schedule | None = None
-    is_complete: bool = True
     is_replayed: bool = True
 
 
@@ -127,9 +124,11 @@ def _confirm(analysis: Analysis, level: Level, order: list[int] | None) -> Analy
     inference = analysis.inference
     if inference.needs_search(level.strength, is_cyclic=order is None):
         accesses = inference.accesses()
-        outcome = search(accesses, level.strength, level.form, MAX_DEADLOCKS, inference.tick)
-        if outcome is None:
-            return analysis._replace(is_complete=False)
+        try:
+            outcome = search(accesses, level.strength, level.form, inf, inference.tick)
+        except Exhausted as limit:
+            raise Exhausted(f"{limit} in the search for an order of the {inference.writes_noun}") from None
+        assert outcome is not None, "the work is not limited"
         if isinstance(outcome, Refutation):
             analysis.findings.update(explain_refutation(inference, accesses.only(outcome.transactions), level))
             return analysis
@@ -153,7 +152,7 @@ def _search_weaker_levels(
         is_known = _is_violated(level, findings) or any(other.implies(level) for other in satisfied)
         if is_known or not inference.needs_search(level.strength, is_cyclic=is_cyclic):
             continue
-        outcome = search(accesses(), level.strength, level.form, MAX_DEADLOCKS_FOR_WEAKER, inference.tick)
+        outcome = search(accesses(), level.strength, level.form, MAX_WORK_FOR_WEAKER, inference.tick)
         if isinstance(outcome, Refutation):
             findings.update(explain_refutation(inference, accesses().only(outcome.transactions), level))
         elif outcome is not None:

@@ -97,7 +97,7 @@ class Inference(ABC):
 
     @abstractmethod
     def missing_writes(self) -> Iterator[MissingWrite]:
-        """Yield the acknowledged writes that are gone at the end of the history."""
+        """Yield the acknowledged writes that are gone at the end of the history. The deadline does not apply."""
 
     @abstractmethod
     def count_acknowledged_writes(self) -> int:

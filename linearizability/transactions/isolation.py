@@ -106,10 +106,6 @@ def _violation(level: Level, forbidden: Mapping[Anomaly, Finding], first: Anomal
 
 
 def _no_violation(analysis: Analysis, level: Level, operations: Sequence[Operation]) -> Decision:
-    if not analysis.is_complete:
-        reason = f"no violation of {level.noun} was found, but the search gave up on the order of the "
-        reason += f"{analysis.inference.writes_noun} that no read shows. Use fewer clients, or more reads of each key"
-        return Decision(Verdict.UNKNOWN, reason)
     if not analysis.is_replayed:
         return Decision(Verdict.UNKNOWN, "the order of the transactions failed its replay: the checker is wrong")
     if analysis.schedule is None or level.strength < SERIALIZABLE:

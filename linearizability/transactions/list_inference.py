@@ -304,7 +304,7 @@ class ListInference(Inference):
         return True
 
     def missing_writes(self) -> Iterator[MissingWrite]:
-        for key in ticking(list(self.keys.values()), self.tick):
+        for key in self.keys.values():
             if key.reads and len(key.reads[-1][1]) < len(key.writers):
                 reader, values, _, _ = key.reads[-1]
                 present = set(values)

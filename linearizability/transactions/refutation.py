@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Hashable
 from itertools import pairwise
+from math import inf
 
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
 from linearizability.transactions.cycles import find_cycles
@@ -32,7 +33,8 @@ from linearizability.transactions.levels import (
 )
 from linearizability.transactions.version_order import Refutation, search
 
-MAX_DEADLOCKS = 500
+SEARCH_WORK = 5_000
+SEARCH_WORK_PER_TRANSACTION = 10
 """The limit of each search among the refuted transactions."""
 
 MAX_REDUCTION_WORK = 50_000
@@ -56,8 +58,13 @@ def explain_refutation(inference: Inference, refuted: Accesses, level: Level) ->
     return {anomaly: finding._replace(transactions=tuple(core.committed))}
 
 
+def _search(accesses: Accesses, strength: int, form: int, tick: Callable[[], None]) -> Schedule | Refutation | None:
+    max_work = SEARCH_WORK + SEARCH_WORK_PER_TRANSACTION * len(accesses.committed)
+    return search(accesses, strength, form, max_work, tick, assumes=False)
+
+
 def _is_refuted(accesses: Accesses, level: Level, tick: Callable[[], None]) -> bool:
-    return isinstance(search(accesses, level.strength, level.form, MAX_DEADLOCKS, tick), Refutation)
+    return isinstance(_search(accesses, level.strength, level.form, tick), Refutation)
 
 
 def _reduced(refuted: Accesses, level: Level, tick: Callable[[], None]) -> Accesses:
@@ -81,10 +88,10 @@ def _reduced(refuted: Accesses, level: Level, tick: Callable[[], None]) -> Acces
 def _plausible_schedule(core: Accesses, level: Level, tick: Callable[[], None]) -> Schedule:
     """Return a schedule at a weaker level, so that its cycles are of the class that ``level`` adds."""
     if level.strength == SERIALIZABLE:
-        outcome = search(core, SNAPSHOT_ISOLATION, level.form, MAX_DEADLOCKS, tick)
+        outcome = _search(core, SNAPSHOT_ISOLATION, level.form, tick)
         if isinstance(outcome, Schedule):
             return outcome
-    outcome = search(core, READ_COMMITTED, level.form, len(core.committed) ** 2, tick)
+    outcome = search(core, READ_COMMITTED, level.form, inf, tick, assumes=False)
     assert isinstance(outcome, Schedule), "a level is searched only if read committed holds"
     return outcome
 

@@ -276,7 +276,7 @@ class RegisterInference(Inference):
 
     def missing_writes(self) -> Iterator[MissingWrite]:
         last_readers = {key: reader for reader, sources in enumerate(self._sources) for key in sources}
-        for writer in ticking(range(len(self.operations)), self.tick):
+        for writer in range(len(self.operations)):
             for key, value in self._written[writer].items():
                 reader = last_readers.get(key, writer)
                 source = self._sources[reader].get(key, writer)

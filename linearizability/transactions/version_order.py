@@ -17,7 +17,8 @@ schedule back to the latest of those choices, and from then on makes an event wa
 nogood is learned twice, so the search ends: with a schedule, or with a deadlock that has no condition.
 
 Real time keeps the choices local, so a level that ignores it still starts with it, as an *assumption* about each
-transaction. A deadlock that has assumptions but no condition gives one of them up.
+transaction. A deadlock that has assumptions but no condition gives one of them up. That is slow if the violation
+spans a long time, so a search that makes no progress alternates between its assumptions and none, in turns that double.
 """
 
 from __future__ import annotations
@@ -36,6 +37,9 @@ UNSCHEDULED = sys.maxsize
 """The position of an event that is not in the schedule."""
 
 NO_EVENT = -1
+
+PATIENCE = 5_000
+"""The steps without progress after which the search first tries to do without assumptions."""
 
 Assumption: TypeAlias = tuple[float, int]
 """An instant and a transaction: the transaction follows all that had returned by then."""
@@ -70,13 +74,17 @@ _BY_REAL_TIME = -2
 
 
 def search(
-    accesses: Accesses, strength: int, form: int, max_deadlocks: int, tick: Callable[[], None]
+    accesses: Accesses, strength: int, form: int, max_work: float, tick: Callable[[], None], *, assumes: bool = True
 ) -> Schedule | Refutation | None:
-    """Decide whether the transactions satisfy a level. Return None if that takes more than ``max_deadlocks``.
+    """Decide whether the transactions satisfy a level. Return None if that takes more steps than ``max_work``.
 
-    Below snapshot isolation, the schedule only puts each transaction after its sources.
+    Below snapshot isolation, the schedule only puts each transaction after its sources. Without ``assumes``, the
+    search makes no assumptions, which suits transactions that are known to contradict real time.
     """
-    return _Search(accesses, strength, form, tick).run(max_deadlocks)
+    searcher = _Search(accesses, strength, form, tick)
+    if not assumes and form != STRONG:
+        searcher.calls = searcher.assumed_calls = searcher.no_calls
+    return searcher.run(max_work)
 
 
 class _Search:
@@ -88,8 +96,13 @@ class _Search:
         self.keeps_real_time = form == STRONG
         operations = [accesses.operations[number] for number in self.numbers]
         self.recorded_calls = [op.call for op in operations]
-        self.calls: list[float] = list(self.recorded_calls)
-        """The calls as assumed. Giving up an assumption makes one earlier."""
+        self.assumed_calls: list[float] = list(self.recorded_calls)
+        """Giving up an assumption makes a call earlier."""
+        self.no_calls = [-inf] * len(operations)
+        self.calls = self.assumed_calls
+        """The calls in force."""
+        self.work = 0
+        """The number of times that an event was looked at."""
         self.returns = [inf if op.ret is None else op.ret for op in operations]
 
         # By transaction.
@@ -176,30 +189,38 @@ class _Search:
         self.readers.append([])
         return len(self.key_of) - 1
 
-    def run(self, max_deadlocks: int) -> Schedule | Refutation | None:
-        deadlocks_left = max_deadlocks
+    def run(self, max_work: float) -> Schedule | Refutation | None:
+        farthest = 0
+        patience = PATIENCE
+        switch_at = PATIENCE
         while self.returned < len(self.by_return):
-            if self.returned % ITEMS_PER_TICK == 0:
-                self.tick()
             commit = self.commit_of[self.by_return[self.returned]]
             if self.position[commit] != UNSCHEDULED:
                 self.returned += 1
                 continue
+            if self.work > max_work:
+                return None
+
+            if self.returned > farthest:
+                farthest = self.returned
+                patience = PATIENCE
+                switch_at = self.work + patience
+                self.calls = self.assumed_calls
+            elif self.work > switch_at and not self.keeps_real_time:
+                self.calls = self.no_calls if self.calls is self.assumed_calls else self.assumed_calls
+                patience *= 2
+                switch_at = self.work + patience
 
             deadlock = self._schedule_with_blockers(commit)
             if deadlock is None:
                 continue
-            self.tick()
             nogood = self._explain(deadlock)
-            if not nogood.conditions and not nogood.assumed:
-                return Refutation(self._transactions_behind(nogood))
-            if not deadlocks_left:
-                return None
-            deadlocks_left -= 1
             if nogood.conditions:
                 self._learn(nogood)
-            else:
+            elif nogood.assumed:
                 self._give_up_one(nogood.assumed)
+            else:
+                return Refutation(self._transactions_behind(nogood))
 
         starts = dict(zip(self.numbers, self.position, strict=False))
         commits = dict(zip(self.numbers, map(self.position.__getitem__, self.commit_of), strict=True))
@@ -210,6 +231,9 @@ class _Search:
         path = [(goal, self._waits(goal))]
         waiting: dict[int, _Wait] = {}
         while path:
+            self.work += 1
+            if self.work % ITEMS_PER_TICK == 0:
+                self.tick()
             event, waits = path[-1]
             wait = next(waits, None)
             if wait is None:

@@ -10,7 +10,7 @@ import pytest
 
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
-from linearizability.transactions import cycles
+from linearizability.transactions import cycles, version_order
 from linearizability.transactions.levels import FORBIDDEN_FROM, LEVELS, SUFFIXES
 from linearizability.transactions.tests.brute_force import BASES, FORMS, must_precede, satisfied_levels
 from linearizability.transactions.tests.stores import as_registers, small_history, snapshot_history
@@ -89,6 +89,12 @@ def test_histories_that_need_the_search_match_brute_force(name: str) -> None:
 def test_verdicts_do_not_depend_on_the_limits_of_the_cycle_search(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cycles, "WORK_PER_START", ())
     assert compare(name, map(small_history, range(600, 750)))["G2-item"] > 0
+
+
+@pytest.mark.long
+def test_verdicts_do_not_depend_on_when_the_search_drops_its_assumptions(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(version_order, "PATIENCE", 1)
+    assert compare("multi-register", map(snapshot_history, range(100, 160)))["by search"] > 0
 
 
 @pytest.mark.slow

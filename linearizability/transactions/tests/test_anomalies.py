@@ -7,6 +7,7 @@ from itertools import count
 import pytest
 
 from linearizability import Verdict, check
+from linearizability.limits import Exhausted
 from linearizability.transactions import cycles, findings, isolation
 from linearizability.transactions.levels import FORBIDDEN_FROM
 from linearizability.transactions.list_append import ListAppend
@@ -189,10 +190,13 @@ def test_the_deadline_interrupts_the_work_on_one_key(transactions: list[object])
 
 
 def test_an_unfinished_search_is_not_valid(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(findings, "MAX_DEADLOCKS", 0)
+    def interrupted(*_: object) -> None:
+        raise Exhausted("the deadline of 1 s was reached")
+
+    monkeypatch.setattr(findings, "search", interrupted)
     result = checked("x+1 y= z+1 | x+2 z= y+1", SI)
     assert (result.verdict, result.is_complete) == (Verdict.UNKNOWN, False)
-    assert "the search gave up on the order of the appends that no read shows" in result.reason
+    assert "was reached in the search for an order of the appends" in result.reason
 
 
 @pytest.mark.parametrize("text", ["x+1 ! | x=", "x+1 ? | x=", "x= | y="])

@@ -15,7 +15,7 @@ from linearizability.transactions.accesses import Schedule
 from linearizability.transactions.tests.brute_force import BASES
 from linearizability.transactions.tests.notation import checked_registers as checked
 from linearizability.transactions.tests.notation import concurrent, history
-from linearizability.transactions.tests.stores import as_registers, run_store
+from linearizability.transactions.tests.stores import as_registers, run_store, transaction
 
 RU, RC, MAV, RA, SI, SER = BASES
 
@@ -149,6 +149,25 @@ def test_without_a_level_unique_values_need_no_states() -> None:
     assert (part.verdict, part.configurations) == (Verdict.VALID, 0)
     result = check(find("multi-register"), misread(operations, 3, 500))
     assert result.reason.startswith("strict serializability is violated by G")
+
+
+@pytest.mark.long
+def test_a_violation_that_spans_the_history_takes_linear_work(monkeypatch: pytest.MonkeyPatch) -> None:
+    searches, run = [], version_order._Search.run
+    monkeypatch.setattr(version_order._Search, "run", lambda self, limit: searches.append(self) or run(self, limit))
+    steps = [[["w", "x", n]] for n in range(3_000)] + [[["r", "x", 0]]]
+    operations = [transaction(n, each, 2 * n, 2 * n + 1, 0) for n, each in enumerate(steps)]
+    result = check(find("multi-register", level=f"strong-session-{SI}"), operations)
+    assert (result.anomaly, len(result.core)) == ("G-single-process", 3)
+    assert max(search.work for search in searches) < 10 * len(operations)
+
+
+def test_a_violation_stands_if_the_deadline_ends_the_search_for_weaker_levels(monkeypatch: pytest.MonkeyPatch) -> None:
+    now = []
+    monkeypatch.setattr(findings, "search", lambda *arguments: now.append(0) or arguments[-1]())
+    operations = as_registers(history("x= y+1 | y= x+2"))
+    result = check(find("multi-register", level=SER), operations, deadline_s=1, clock=now.__len__)
+    assert (now, result.anomaly) == ([0], "G2-item")
 
 
 def compare_with_linearizability(seeds: range) -> int:
