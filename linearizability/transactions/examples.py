@@ -32,14 +32,18 @@ def shortest_cycle(cycles: Collection[Cycle], form: int, operations: Sequence[Op
 
 
 def cycle_finding(
-    inference: Inference, cycle: Cycle, explain: Callable[[str, int, int], Example], occurrences: int
+    inference: Inference,
+    cycle: Cycle,
+    explain: Callable[[str, int, int], Example],
+    occurrences: int,
+    tick: Callable[[], None],
 ) -> Finding:
     """Return the finding for a cycle. ``explain`` gives the evidence for an edge from data."""
     operations = inference.operations
     transactions = [node for node, _ in cycle]
     edges = []
     for (source, kind), (target, _) in pairwise((*cycle, cycle[0])):
-        inference.tick()
+        tick()
         if kind in (PROCESS, REALTIME):
             sentence = describe_order(kind, operations[source], operations[target])
         else:

@@ -93,7 +93,7 @@ def _evident_anomalies(inference: Inference) -> tuple[dict[Anomaly, Finding], li
         cycles = find_cycles(without_nodes(graph.edges, order), len(operations), inference.form, inference.tick)
         for anomaly, examples in cycles.items():
             cycle = shortest_cycle(examples, anomaly.form, operations)
-            findings[anomaly] = cycle_finding(inference, cycle, inference.explain_edge, len(examples))
+            findings[anomaly] = cycle_finding(inference, cycle, inference.explain_edge, len(examples), inference.tick)
         if _is_violated(level_of(SNAPSHOT_ISOLATION, PLAIN), cycles):  # as it is by every breach of read atomic
             inference.examine_atomicity(inference.committed.difference(order))
 

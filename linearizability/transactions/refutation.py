@@ -8,9 +8,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Hashable
+from contextlib import suppress
 from itertools import pairwise
 from math import inf
 
+from linearizability.limits import Exhausted
 from linearizability.transactions.accesses import NOBODY, Accesses, Schedule
 from linearizability.transactions.cycles import find_cycles
 from linearizability.transactions.dependencies import DependencyGraph
@@ -37,25 +39,31 @@ SEARCH_WORK = 5_000
 SEARCH_WORK_PER_TRANSACTION = 10
 """The limit of each search among the refuted transactions."""
 
-MAX_REDUCTION_WORK = 50_000
+MAX_REDUCTION_WORK = 20_000
 """The transactions that all trials of a reduction may have together: about a second."""
 
 
 def explain_refutation(inference: Inference, refuted: Accesses, level: Level) -> dict[Anomaly, Finding]:
     """Return the one anomaly that explains why the ``refuted`` transactions violate ``level``."""
-    tick = inference.tick
-    level = next((weaker for weaker in searched_levels(level) if _is_refuted(refuted, weaker, tick)), level)
-    core = _reduced(refuted, level, tick)
+    core = refuted
+    with suppress(Exhausted):  # the verdict stands, so the deadline only ends the work on a better example
+        violated = (weaker for weaker in searched_levels(level) if _is_refuted(refuted, weaker, inference.tick))
+        level = next(violated, level)
+        core = _reduced(refuted, level, inference.tick)
 
-    ordered = _OrderedWrites(inference, core, _plausible_schedule(core, level, tick), level.form)
-    cycles = find_cycles(ordered.graph.edges, len(core.operations), level.form, tick)
+    ordered = _OrderedWrites(inference, core, _plausible_schedule(core, level), level.form)
+    cycles = find_cycles(ordered.graph.edges, len(core.operations), level.form, _no_deadline)
     first = min((anomaly for anomaly in cycles if level.implies(anomaly.level)), key=Anomaly.rank)
     cycle = shortest_cycle(cycles[first], first.form, core.operations)
 
     # The order of the writes may rest on the form although no edge of the cycle does.
     anomaly = Anomaly(first.base, level.form, min_strength=level.strength)
-    finding = cycle_finding(inference, cycle, ordered.explain, 1)
+    finding = cycle_finding(inference, cycle, ordered.explain, 1, _no_deadline)
     return {anomaly: finding._replace(transactions=tuple(core.committed))}
+
+
+def _no_deadline() -> None:
+    """Stand in for ``tick`` in work that is bounded anyway."""
 
 
 def _search(accesses: Accesses, strength: int, form: int, tick: Callable[[], None]) -> Schedule | Refutation | None:
@@ -85,13 +93,13 @@ def _reduced(refuted: Accesses, level: Level, tick: Callable[[], None]) -> Acces
     return refuted.only(kept)
 
 
-def _plausible_schedule(core: Accesses, level: Level, tick: Callable[[], None]) -> Schedule:
+def _plausible_schedule(core: Accesses, level: Level) -> Schedule:
     """Return a schedule at a weaker level, so that its cycles are of the class that ``level`` adds."""
     if level.strength == SERIALIZABLE:
-        outcome = _search(core, SNAPSHOT_ISOLATION, level.form, tick)
+        outcome = _search(core, SNAPSHOT_ISOLATION, level.form, _no_deadline)
         if isinstance(outcome, Schedule):
             return outcome
-    outcome = search(core, READ_COMMITTED, level.form, inf, tick, assumes=False)
+    outcome = search(core, READ_COMMITTED, level.form, inf, _no_deadline, assumes=False)
     assert isinstance(outcome, Schedule), "a level is searched only if read committed holds"
     return outcome
 

@@ -170,6 +170,14 @@ def test_a_violation_stands_if_the_deadline_ends_the_search_for_weaker_levels(mo
     assert (now, result.anomaly) == ([0], "G2-item")
 
 
+def test_a_refutation_stands_if_the_deadline_ends_its_reduction(monkeypatch: pytest.MonkeyPatch) -> None:
+    now, explain = [], findings.explain_refutation
+    monkeypatch.setattr(findings, "explain_refutation", lambda *arguments: now.append(0) or explain(*arguments))
+    operations = as_registers(history("x+1 | x+2 | x=1", "realtime"))
+    result = check(find("multi-register", level="strict-serializable"), operations, deadline_s=1, clock=now.__len__)
+    assert (now, result.anomaly) == ([0], "G-single-realtime")
+
+
 def compare_with_linearizability(seeds: range) -> int:
     """Assert that the general search gives the same verdicts on histories beyond brute force. Count invalid ones."""
     invalid = 0
