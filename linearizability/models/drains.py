@@ -6,8 +6,8 @@ as many removals of unknown outcome as there are values that nobody is known to 
 
 Intervals cannot say that steps follow each other, unless nothing else begins or ends during the drain. So the fast
 check runs with *wide* steps, which all have the drain's interval: if those are invalid, so is the history. It then runs
-with *narrow* ones, which follow each other at likely instants: if those are valid, so is the history. What remains is
-searched with a model that enforces the order of the steps.
+with *narrow* ones, which follow each other at likely instants: if those are valid, so is the history. Next, each drain
+is checked without the others. What remains is searched with a model that enforces the order of the steps.
 """
 
 from __future__ import annotations
@@ -74,6 +74,12 @@ def check(model: Drainable, operations: Sequence[Operation], tick: Callable[[], 
     if found is not None and found.verdict is Verdict.VALID and history.follows_steps(found.order):
         return history.valid(found.order)
 
+    for own in _single_drains(model, operations):
+        alone = _Steps(model, own, tick)
+        found = model.check_unique_values(alone.wide(), tick)
+        if found is not None and found.verdict is Verdict.INVALID and found.contradiction is not None:
+            return alone.invalid(found.contradiction)
+
     def clock() -> float:
         tick()  # the deadline is the caller's
         return 0.0
@@ -91,6 +97,20 @@ def check(model: Drainable, operations: Sequence[Operation], tick: Callable[[], 
     if fault := replay_error(stepwise, wide, order, tick):
         raise Exhausted(f"the order found for the drains failed its replay ({fault}): the checker is wrong")
     return history.valid(order)
+
+
+def _single_drains(model: Drainable, operations: Sequence[Operation]) -> Iterator[list[Operation]]:
+    """Yield each answered drain with the insertions of its values, if no value is inserted twice.
+
+    A valid history stays valid without the other values, and the drain's steps then overlap less.
+    """
+    inserted = [op for op in operations if op.input[0] == model.puts]
+    puts = {op.input[1]: op for op in inserted}
+    if len(puts) < len(inserted):
+        return
+    for drain in operations:
+        if drain.input[0] == DRAIN and drain.output is not UNKNOWN:
+            yield sorted([drain, *(puts[value] for value in set(drain.output) if value in puts)], key=by_call)
 
 
 class _StepIndex(int):
@@ -244,7 +264,7 @@ class _Steps:
 
     def _stretched(self, op: Operation) -> Operation:
         ret = None if op.ret is None else (op.ret + 1) * self._scale - 1
-        return replace(op, call=op.call * self._scale, ret=ret)
+        return Operation(op.index, op.process, op.call * self._scale, ret, op.input, op.output, op.outcome)
 
     def _steps_of(self, drain: Operation) -> list[Operation]:
         steps = []
@@ -261,11 +281,11 @@ class _Steps:
         index = _StepIndex(self._next_index)
         index.drain = drain.index
         self._next_index += 1
-        return replace(self._stretched(drain), index=index, input=input, output=output)
+        return self._stretched(Operation(index, drain.process, drain.call, drain.ret, input, output, drain.outcome))
 
 
 def _at(step: Operation, instant: int) -> Operation:
-    return replace(step, call=instant, ret=instant)
+    return Operation(step.index, step.process, instant, instant, step.input, step.output)
 
 
 def _end(op: Operation) -> float:

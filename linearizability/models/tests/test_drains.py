@@ -187,6 +187,9 @@ def test_long_concurrent_drains_need_no_search(name, monkeypatch):
         return check(model, puts + drains).verdict
 
     assert verdict() == "valid"
+    shares[0].reverse()
+    assert verdict() == ("valid" if name == "unordered-queue" else "invalid")
+    shares[0].reverse()
     del shares[1][50]
     assert verdict() == "invalid"
 
