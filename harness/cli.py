@@ -254,8 +254,8 @@ def run_command(
             "--faults",
             metavar="NAME,...",
             help=f"Comma-separated fault families, or none. `all` is {', '.join(DEFAULT_FAULTS)}; with --system, "
-            f"without disk faults. Optional: {', '.join(OPTIONAL_FAULTS)}, and the adapter's own. If a named family "
-            "does not fire, the verdict is unknown.",
+            f"disk faults must be named. Optional: {', '.join(OPTIONAL_FAULTS)}, and the adapter's own. If a named "
+            "family does not fire, the verdict is unknown.",
         ),
     ] = ALL_FAULTS,
     targets: Annotated[

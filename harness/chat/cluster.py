@@ -68,6 +68,9 @@ class Node(SupervisedNode):
         if not has_real_passwords:
             self.command.append("--cheap-hashes")
 
+    def harness_files(self) -> list[Path]:
+        return [*super().harness_files(), self.config_path.with_suffix(ENTRIES_SUFFIX)]
+
     def state_machines(self) -> list[int]:
         return self.killable_children() if self.is_out_of_process else []
 

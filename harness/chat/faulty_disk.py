@@ -20,9 +20,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-import msgspec
-
-from harness.cluster.disk_control import HEALTHY_DISK, DiskState
+from harness.cluster.disk_control import HEALTHY_DISK, DiskState, read_state
 from impl.storage.disk import RealDisk, RealFile
 
 POLL_INTERVAL_S = 0.01
@@ -71,7 +69,7 @@ class Faults:
             return
         version = (stat.st_ino, stat.st_mtime_ns)
         if version != self._version:
-            self._state = msgspec.json.decode(self._path.read_bytes(), type=DiskState)
+            self._state = read_state(self._path)
             self._version = version
 
     def raise_if_full(self, path: str) -> None:

@@ -1,6 +1,8 @@
-"""Controls a node's disk faults (full, slow, hung), which ``harness.chat.faulty_disk`` applies inside the node.
+"""Controls a node's disk faults: full, slow, hung or failing.
 
-A control file holds the active faults; a missing file means none. Overlapping faults heal independently.
+A control file holds the active faults; a missing file means none. Overlapping faults heal independently. The node's
+tracer applies them to its syncs (``harness.cluster.tracer_main``). A system with ``Capabilities.disk_faults`` simulates
+the first three itself, as Telegraft does in ``harness.chat.faulty_disk``.
 """
 
 from __future__ import annotations
@@ -12,28 +14,42 @@ import msgspec
 
 
 class DiskState(msgspec.Struct, frozen=True):
-    """The faults that are active on a node's disk: full, slow or hung. The default is a healthy disk."""
+    """The faults that are active on a node's disk. The default is a healthy disk."""
 
     full: bool = False
     slow_ms: int = 0  # added to every sync
     hung: bool = False
+    failing: bool = False  # syncs fail with EIO
 
 
 HEALTHY_DISK = DiskState()
 
 
+def read_state(path: Path) -> DiskState:
+    """Return the faults in a control file."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=DiskState)
+    except FileNotFoundError:
+        return HEALTHY_DISK
+
+
 class DiskControl:
-    """Injects faults into one node's disk by writing them to a control file, which the node reads."""
+    """Injects faults into one node's disk by writing them to a control file."""
 
     def __init__(self, path: Path) -> None:
-        self._path = path
+        self.path = path
         self._held: dict[Hashable, DiskState] = {}
 
     @property
     def state(self) -> DiskState:
         """The combination of all active faults, with the longest sync delay."""
         held = [HEALTHY_DISK, *self._held.values()]
-        return DiskState(any(s.full for s in held), max(s.slow_ms for s in held), any(s.hung for s in held))
+        return DiskState(
+            full=any(state.full for state in held),
+            slow_ms=max(state.slow_ms for state in held),
+            hung=any(state.hung for state in held),
+            failing=any(state.failing for state in held),
+        )
 
     def hold(self, holder: Hashable, state: DiskState) -> None:
         """Apply the disk faults in ``state`` until ``release`` is called with the same key, ``holder``."""
@@ -46,6 +62,6 @@ class DiskControl:
             self._write()
 
     def _write(self) -> None:
-        fresh = self._path.with_name(f".{self._path.name}.new")
+        fresh = self.path.with_name(f".{self.path.name}.new")
         fresh.write_bytes(msgspec.json.encode(self.state))
-        fresh.replace(self._path)
+        fresh.replace(self.path)

@@ -8,8 +8,8 @@ import os
 import stat
 import struct
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -29,28 +29,35 @@ AT_SYMLINK_NOFOLLOW = 0x100
 AT_EMPTY_PATH = 0x1000
 STATX_ALL = 0xFFF
 STATX_BTIME = 0x800
-STATX = struct.Struct("=I16xIIH2xQ40xqI164x")  # mask, uid, gid, mode, inode, birth in s and ns
+STATX = struct.Struct("=I28xQ40xqI44xII112x")  # mask, inode, birth in s and ns, major and minor device number
+STATFS_WORDS = 15
+INOTIFY_EVENT = struct.Struct("=i8xI")  # watch, length of the name that follows
 NAME_EVENTS = 0x3C4  # IN_ATTRIB, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE
 
 
 class FileId(NamedTuple):
     """Identifies a file across renames. Inode numbers alone do not, since they are reused."""
 
+    device: int
     inode: int
-    born_ns: int
+    born_ns: int  # 0 if the file system does not record it
 
 
-class Entry(NamedTuple):
-    """What a name refers to."""
+@dataclass(frozen=True)
+class Entry:
+    """What a name refers to, and its metadata."""
 
     file: FileId
     mode: int
     owner: tuple[int, int]
-    link_target: str = ""
+    attributes: Mapping[str, bytes]  # extended attributes, which include access control lists
+    link_target: str
+    special_device: int
+    modified_ns: int = field(compare=False)
 
 
 Tree = dict[Path, Entry]
-"""The directories, regular files and symbolic links below a directory, parents first."""
+"""A directory and everything below it, parents first."""
 
 
 @dataclass
@@ -59,6 +66,15 @@ class Content:
 
     size: int = 0
     blocks: dict[int, bytes] = field(default_factory=dict)
+    modified_ns: int = field(default=0, compare=False)  # 0 if unknown
+
+    @property
+    def held_bytes(self) -> int:
+        return sum(map(len, self.blocks.values()))
+
+    def resized(self, size: int) -> Content:
+        blocks = {at: block[: size - at] for at, block in self.blocks.items() if at < size}
+        return Content(size, blocks, self.modified_ns)
 
     def page(self, offset: int) -> bytes:
         within = offset % BLOCK_BYTES
@@ -70,14 +86,15 @@ class Content:
         pages = (offset for at in blocks for offset in range(at, at + BLOCK_BYTES, PAGE_BYTES))
         return [offset for offset in pages if self.page(offset) != other.page(offset)]
 
-    def with_pages(self, other: Content, offsets: list[int], size: int) -> Content:
+    def with_pages(self, other: Content, offsets: Sequence[int], size: int) -> Content:
         """Return a copy of the given size that has ``other``'s pages at these offsets."""
         starts = {offset - offset % BLOCK_BYTES for offset in offsets}
         blocks = {at: bytearray(self.blocks.get(at, b"").ljust(BLOCK_BYTES, b"\0")) for at in starts}
         for offset in offsets:
             within = offset % BLOCK_BYTES
             blocks[offset - within][within : within + PAGE_BYTES] = other.page(offset)
-        return Content(size, self.blocks | {at: bytes(block[: size - at]) for at, block in blocks.items()})
+        changed = {at: bytes(block) for at, block in blocks.items()}
+        return Content(size, self.blocks | changed, other.modified_ns).resized(size)
 
 
 @cache
@@ -96,24 +113,52 @@ def file_clock_ns() -> int:
     return time.clock_gettime_ns(CLOCK_REALTIME_COARSE)
 
 
-def entry_of(file: Path | int) -> Entry:
-    """Describe a path or an open descriptor. Raises ``OSError``."""
+def identify(file: Path | int) -> FileId:
+    """Identify the file of an open descriptor, or of a path without following a last link. Raises ``OSError``."""
     found = ctypes.create_string_buffer(STATX.size)
     where = (file, b"", AT_EMPTY_PATH) if isinstance(file, int) else (AT_FDCWD, bytes(file), AT_SYMLINK_NOFOLLOW)
     _checked(_libc().statx(*where, STATX_ALL, found), file)
-    mask, user, group, mode, inode, born_s, born_ns = STATX.unpack(found)
-    target = os.readlink(file) if isinstance(file, Path) and stat.S_ISLNK(mode) else ""
-    return Entry(FileId(inode, born_s * 10**9 + born_ns if mask & STATX_BTIME else 0), mode, (user, group), target)
+    mask, inode, born_s, born_ns, major, minor = STATX.unpack(found)
+    return FileId(os.makedev(major, minor), inode, born_s * 10**9 + born_ns if mask & STATX_BTIME else 0)
 
 
-def read_blocks(descriptor: int, size: int) -> Iterator[tuple[int, bytes]]:
-    """Yield a file's blocks with their offsets, without reading holes or space that is only reserved."""
-    os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_RANDOM)  # reserved space counts as data once it is read ahead
-    at = 0
+def entry_of(path: Path) -> Entry:
+    """Raises ``OSError``."""
+    status = path.lstat()
+    target = os.readlink(path) if stat.S_ISLNK(status.st_mode) else ""
+    owner = (status.st_uid, status.st_gid)
+    return Entry(identify(path), status.st_mode, owner, _attributes(path), target, status.st_rdev, status.st_mtime_ns)
+
+
+def _attributes(path: Path) -> dict[str, bytes]:
+    attributes = {}
     try:
-        while at < size:
+        for name in os.listxattr(path, follow_symlinks=False):
+            attributes[name] = os.getxattr(path, name, follow_symlinks=False)
+    except OSError as error:
+        if error.errno == errno.ENODATA:
+            raise FileNotFoundError(f"an attribute of {path} was removed") from error
+        if error.errno != errno.ENOTSUP:
+            raise
+    return attributes
+
+
+def file_system_type(path: Path | str) -> int:
+    """Return the magic number of the file system that holds a file (see ``statfs(2)``). Raises ``OSError``."""
+    found = (ctypes.c_long * STATFS_WORDS)()
+    _checked(_libc().statfs(os.fsencode(path), found), path)
+    return int(found[0])
+
+
+def read_blocks(descriptor: int, size: int, span: range) -> Iterator[tuple[int, bytes]]:
+    """Yield the blocks that overlap ``span`` with their offsets, without reading holes or merely reserved space."""
+    os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_RANDOM)  # reserved space counts as data once it is read ahead
+    at = span.start - span.start % PAGE_BYTES
+    stop = min(size, span.stop + -span.stop % PAGE_BYTES)
+    try:
+        while at < stop:
             at = os.lseek(descriptor, at, os.SEEK_DATA)
-            end = min(os.lseek(descriptor, at, os.SEEK_HOLE), size)
+            end = min(os.lseek(descriptor, at, os.SEEK_HOLE), stop)
             at -= at % BLOCK_BYTES
             while at < end:
                 yield at, os.pread(descriptor, min(BLOCK_BYTES, size - at), at)
@@ -123,74 +168,172 @@ def read_blocks(descriptor: int, size: int) -> Iterator[tuple[int, bytes]]:
             raise
 
 
-class TreeWatcher:
-    """Lists a directory tree, and tells whether a name in it has changed since (with inotify)."""
+class Inotify:
+    """Reports events on files, whichever process causes them (see ``inotify(7)``)."""
 
-    def __init__(self, root: Path) -> None:
-        self._root = root
+    def __init__(self) -> None:
         self._events = _checked(_libc().inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC), "inotify")
 
-    def scan(self) -> Tree:
-        tree: Tree = {}
-        directories = [self._root]
-        for directory in directories:  # the list grows during the loop
-            with suppress(FileNotFoundError, NotADirectoryError):  # removed meanwhile, which ``has_changed`` reports
-                _checked(_libc().inotify_add_watch(self._events, bytes(directory), NAME_EVENTS), directory)
-                for path in sorted(directory.iterdir()):
-                    with suppress(FileNotFoundError):
-                        entry = entry_of(path)
-                        if stat.S_IFMT(entry.mode) in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK):
-                            tree[path] = entry
-                        if stat.S_ISDIR(entry.mode):
-                            directories.append(path)
-        return tree
+    def watch(self, path: Path | str, events: int) -> int:
+        """Return the number of the watch. Raises ``OSError``."""
+        return _checked(_libc().inotify_add_watch(self._events, os.fsencode(path), ctypes.c_uint32(events)), path)
 
-    def has_changed(self) -> bool:
-        """Return whether a name has changed since the last call."""
-        has_events = False
+    def take_events(self) -> set[int]:
+        """Return the watches that have had an event since the last call, and -1 if events were dropped."""
+        watches = set()
         with suppress(BlockingIOError):
-            while os.read(self._events, BLOCK_BYTES):
-                has_events = True
-        return has_events
+            while events := os.read(self._events, BLOCK_BYTES):
+                at = 0
+                while at < len(events):
+                    watch, name_bytes = INOTIFY_EVENT.unpack_from(events, at)
+                    watches.add(watch)
+                    at += INOTIFY_EVENT.size + name_bytes
+        return watches
 
     def close(self) -> None:
         os.close(self._events)
 
 
-def restore(current: Tree, wanted: Tree, contents: Mapping[FileId, Content]) -> None:
-    """Turn the tree ``current`` into ``wanted``. The files in ``contents`` are written anew, and the others stay."""
-    stays = {path for path, entry in current.items() if wanted.get(path) == entry and entry.file not in contents}
+class TreeWatcher:
+    """Lists a directory tree, and tells whether a name or its metadata has changed since."""
 
-    # In reverse order, a directory comes after its content.
-    for path, entry in reversed(current.items()):
-        if not stat.S_ISDIR(entry.mode):
-            if path not in stays:
-                path.unlink()
-        elif path not in wanted or not stat.S_ISDIR(wanted[path].mode):
-            for special in path.iterdir():  # sockets and pipes
-                special.unlink()
-            path.rmdir()
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._inotify = Inotify()
+        self._has_missed_name = False
 
-    written: dict[FileId, Path] = {}
-    for path, entry in wanted.items():
+    def scan(self) -> Tree:
+        tree = {self._root: entry_of(self._root)}
+        directories = [self._root]
+        for directory in directories:  # the list grows during the loop
+            with self._tolerating_removal():
+                self._inotify.watch(directory, NAME_EVENTS)
+                for name in sorted(os.listdir(directory)):
+                    path = directory / name
+                    with self._tolerating_removal():
+                        tree[path] = entry_of(path)
+                        if stat.S_ISDIR(tree[path].mode):
+                            directories.append(path)
+        return tree
+
+    @contextmanager
+    def _tolerating_removal(self) -> Iterator[None]:
+        try:
+            yield
+        except (FileNotFoundError, NotADirectoryError):
+            self._has_missed_name = True  # the event of a rename may come after its effect
+
+    def has_changed(self) -> bool:
+        """Return whether something has changed since the last call."""
+        has_changed = bool(self._inotify.take_events()) or self._has_missed_name
+        self._has_missed_name = False
+        return has_changed
+
+    def close(self) -> None:
+        self._inotify.close()
+
+
+class Rewrite(NamedTuple):
+    """The content that a file is to have, and the offsets of the pages in which it differs now."""
+
+    content: Content
+    pages: Sequence[int]
+
+
+def restore(current: Tree, wanted: Tree, rewrites: Mapping[FileId, Rewrite]) -> None:
+    """Turn the tree ``current`` into ``wanted``. ``rewrites`` has each regular file that changes or gets a name back.
+
+    A file that keeps one of its names keeps its inode, and so its reserved space and its hard links elsewhere.
+    """
+    if current == wanted and not rewrites:
+        return
+    stays = {path for path, entry in current.items() if path in wanted and _is_same_file(entry, wanted[path])}
+    touched = {path for path in current | wanted if current.get(path) != wanted.get(path)}
+    touched |= {path for path, entry in wanted.items() if entry.file in rewrites}
+    touched |= {path.parent for path in touched if path not in stays}
+
+    for path in touched & current.keys():
+        if stat.S_ISDIR(current[path].mode) or stat.S_ISREG(current[path].mode):
+            _make_writable(path, current[path])
+    for path, entry in reversed(current.items()):  # a directory comes after its content
         if path in stays:
             continue
         if stat.S_ISDIR(entry.mode):
-            path.mkdir(exist_ok=True)
-        elif stat.S_ISLNK(entry.mode):
-            path.symlink_to(entry.link_target)
-        elif written.setdefault(entry.file, path) != path:
-            path.hardlink_to(written[entry.file])
+            path.rmdir()
         else:
-            _write(path, contents[entry.file])
-        os.lchown(path, *entry.owner)
-        if not stat.S_ISLNK(entry.mode):
-            path.chmod(stat.S_IMODE(entry.mode))
+            path.unlink()
+
+    names = {entry.file: path for path, entry in wanted.items() if path in stays}
+    for file in rewrites.keys() & names.keys():
+        _patch(names[file], rewrites[file])
+    for path, entry in wanted.items():
+        if path not in stays:
+            _create(path, entry, names.setdefault(entry.file, path), rewrites)
+
+    for path, entry in reversed(wanted.items()):  # a directory may forbid changes to its content
+        if path in touched:
+            _set_metadata(path, entry, rewrites.get(entry.file))
+
+
+def _is_same_file(one: Entry, other: Entry) -> bool:
+    return one.file == other.file or (stat.S_ISDIR(one.mode) and stat.S_ISDIR(other.mode))
+
+
+def _make_writable(path: Path, entry: Entry) -> None:
+    if not entry.mode & stat.S_IWUSR:
+        path.chmod(stat.S_IMODE(entry.mode) | stat.S_IWUSR)
+
+
+def _patch(path: Path, rewrite: Rewrite) -> None:
+    with path.open("r+b") as file:
+        for offset in rewrite.pages:
+            if offset < rewrite.content.size:
+                file.seek(offset)
+                file.write(rewrite.content.page(offset)[: rewrite.content.size - offset])
+        file.truncate(rewrite.content.size)
+
+
+def _create(path: Path, entry: Entry, first_name: Path, rewrites: Mapping[FileId, Rewrite]) -> None:
+    if stat.S_ISDIR(entry.mode):
+        path.mkdir()
+    elif first_name != path:
+        os.link(first_name, path, follow_symlinks=False)
+    elif stat.S_ISLNK(entry.mode):
+        path.symlink_to(entry.link_target)
+    elif stat.S_ISREG(entry.mode):
+        _write(path, rewrites[entry.file].content)
+    else:
+        os.mknod(path, entry.mode, entry.special_device)
 
 
 def _write(path: Path, content: Content) -> None:
     with path.open("xb") as file:
         for at, block in content.blocks.items():
-            file.seek(at)
-            file.write(block)
+            for within in range(0, len(block), PAGE_BYTES):
+                page = block[within : within + PAGE_BYTES]
+                if page != ZERO_BLOCK[: len(page)]:  # holes stay holes
+                    file.seek(at + within)
+                    file.write(page)
         file.truncate(content.size)
+
+
+def _set_metadata(path: Path, entry: Entry, rewrite: Rewrite | None) -> None:
+    found = entry_of(path)
+    if found.owner != entry.owner:
+        os.lchown(path, *entry.owner)  # first, because it clears the setuid bit and the file's capabilities
+
+    attributes = _attributes(path)
+    for name in attributes.keys() - entry.attributes.keys():
+        os.removexattr(path, name, follow_symlinks=False)
+    for name, value in entry.attributes.items():
+        if attributes.get(name) != value:
+            os.setxattr(path, name, value, follow_symlinks=False)
+    if not stat.S_ISLNK(entry.mode):
+        path.chmod(stat.S_IMODE(entry.mode))
+
+    if rewrite is None and stat.S_ISREG(entry.mode):
+        return  # a write changes the time without an event, so the entry's may be older than the last sync
+    modified_ns = entry.modified_ns
+    if rewrite is not None and rewrite.content.modified_ns:
+        modified_ns = rewrite.content.modified_ns
+    os.utime(path, ns=(modified_ns, modified_ns), follow_symlinks=False)

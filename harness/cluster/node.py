@@ -25,7 +25,7 @@ from harness.cluster.disk_control import DiskControl
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.ld_preload import SteppedClock, merge_environments
 from harness.cluster.links import Links
-from harness.cluster.power_loss import PowerLoss
+from harness.cluster.traced_disk import TracedDisk
 from impl.runtime.supervisor import (
     POLL_S,
     REAP_TIMEOUT_S,
@@ -50,6 +50,9 @@ READY_TIMEOUT_S = 60.0
 
 
 CRASH_POLL_S = 0.1
+
+HOLD_SYNCS_S = 0.3
+"""How long syncs are held before a power loss: time to begin one, and for any premature reply to reach its client."""
 
 LOG_TAIL_LINES = 12
 """The number of lines of a log that an error message quotes."""
@@ -78,6 +81,7 @@ class SupervisedNode:
     ) -> None:
         self.node_id = node_id
         self.log_path = log_path
+        self.trace_path: Path | None = None
         self.commands = commands
         self.state: NodeState = "down"
         self.processes: list[Process] = []  # of the last start
@@ -88,8 +92,7 @@ class SupervisedNode:
         self.move_on_after: TimeLimit = trio.move_on_after
         self.disk = DiskControl(log_path.with_suffix(".disk"))
         self.clock: SteppedClock | None = None  # set if faults step the clock
-        self.power_loss: PowerLoss | None = None  # set if a kill discards unsynced writes
-        self.writes_lost = 0
+        self.traced_disk: TracedDisk | None = None  # set if faults need to see the node's syncs
         self._directory = directory
         self._is_ready_line = is_ready_line
         self._graceful = graceful
@@ -97,6 +100,19 @@ class SupervisedNode:
         self._files = trio.Lock()  # keeps a start from overlapping the rollback of unsynced writes
         self._groups: list[int] = []  # process groups that may contain orphans
         self._log_offset = 0  # where the log of the last start begins
+
+    @property
+    def loses_unsynced(self) -> bool:
+        """Whether a kill is a power loss."""
+        return self.traced_disk is not None and self.traced_disk.settings.loses_unsynced
+
+    def has_failed_sync(self) -> bool:
+        """Return whether a fault has made a sync fail since the last start, after which the node may exit."""
+        return self.traced_disk is not None and self.traced_disk.query().has_failed_sync
+
+    def harness_files(self) -> list[Path]:
+        """Return the files that the node writes for the harness, and that a power loss does not affect."""
+        return [self.log_path] if self.trace_path is None else [self.log_path, self.trace_path]
 
     async def before_start(self) -> None:
         """Prepare the node's files; a hook for subclasses. Raises ``NodeFailed``."""
@@ -138,9 +154,9 @@ class SupervisedNode:
 
         commands = self.commands()
         environment = node_environment()
-        if self.power_loss is not None:
+        if self.traced_disk is not None:
             try:
-                await trio.to_thread.run_sync(self.power_loss.begin)
+                await trio.to_thread.run_sync(self.traced_disk.begin, self.harness_files())
             except FaultUnsupported as error:
                 raise NodeFailed(f"node {self.node_id}: {error}") from error
         if self.clock is not None:
@@ -156,8 +172,8 @@ class SupervisedNode:
                 end_with_parent=not self._graceful,
             )
             try:
-                process = start() if self.power_loss is None else self.power_loss.spawn(start)
-            except OSError as error:
+                process = start() if self.traced_disk is None else self.traced_disk.spawn(start)
+            except (OSError, FaultUnsupported) as error:
                 self._signal(signal.SIGKILL)
                 raise NodeFailed(f"node {self.node_id}: {command[0]} cannot be started: {error}") from error
             self.processes.append(process)
@@ -173,12 +189,24 @@ class SupervisedNode:
         return any(line.endswith(b"\n") and self._is_ready_line(line) for line in self._log().splitlines(keepends=True))
 
     async def kill(self) -> None:
-        """Send SIGKILL and wait for the processes to exit. With ``--lose-unsynced``, also undo unsynced writes."""
+        """Send SIGKILL and wait for the processes to exit.
+
+        With ``--lose-unsynced``, do so during a sync if one comes, and undo the unsynced writes.
+        """
         async with self._files:
-            was_up = self.state != "down"
-            await self._kill()
-            if was_up and self.power_loss is not None:
-                self.writes_lost += await trio.to_thread.run_sync(self.power_loss.discard_unsynced)
+            if self.traced_disk is None:
+                await self._kill()
+                return
+
+            with trio.CancelScope(shield=True):  # held syncs end only with the kill
+                has_power = self.state != "down" or self.has_failed_sync()
+                if self.state == "up" and self.loses_unsynced:
+                    await trio.to_thread.run_sync(self.traced_disk.hold_syncs)
+                    with self.move_on_after(HOLD_SYNCS_S):
+                        await trio.sleep_forever()
+                await self._kill()
+                if has_power:
+                    await trio.to_thread.run_sync(self.traced_disk.power_off)
 
     async def _kill(self) -> None:
         self.note_crash()
@@ -187,7 +215,8 @@ class SupervisedNode:
         self.state = "down"
         self._signal(signal.SIGKILL)
         await self._reap()
-        if self._returncode not in (None, -signal.SIGKILL):  # it exited before the signal
+        has_exited_before = self._returncode not in (None, -signal.SIGKILL)
+        if has_exited_before and not self.has_failed_sync():
             self._note("exited unexpectedly")
 
     async def stop(self) -> bool:
@@ -235,7 +264,8 @@ class SupervisedNode:
         if self.state == "down" or self._returncode is None:
             return False
         self.state = "down"
-        self.crashed = self._note("exited unexpectedly")
+        if not self.has_failed_sync():  # exiting is a correct response to that, and the fault restarts the node
+            self.crashed = self._note("exited unexpectedly")
         self._signal(signal.SIGKILL)
         return True
 
@@ -263,7 +293,7 @@ class SupervisedNode:
 
     def _signal(self, number: signal.Signals, processes: Iterable[Process] | None = None) -> None:
         # With power loss, no child may go on writing while the unsynced writes are rolled back.
-        descendants = not self._graceful or self.power_loss is not None
+        descendants = not self._graceful or self.loses_unsynced
         send_signal(self.processes if processes is None else processes, number, descendants=descendants)
         while number == signal.SIGKILL and self._groups:
             with contextlib.suppress(ProcessLookupError, PermissionError):
@@ -329,16 +359,16 @@ class SupervisedCluster(Generic[N]):
                 for node in self.nodes.values():
                     nursery.start_soon(node.stop)
         for node in self.nodes.values():
-            if node.power_loss is not None:
-                node.power_loss.close()
+            if node.traced_disk is not None:
+                node.traced_disk.close()
             if node.clock is not None:
                 node.clock.remove()
 
     async def check_fault_support(self) -> None:
-        """Raise ``FaultUnsupported`` if power loss or clock steps cannot be applied to some node."""
+        """Raise ``FaultUnsupported`` if power loss, disk faults or clock steps cannot be applied to some node."""
         for number, node in self.nodes.items():
-            if node.power_loss is not None and node.power_loss.problem:
-                raise FaultUnsupported(f"node {number}: {node.power_loss.describe_problem()}")
+            if node.traced_disk is not None and (await trio.to_thread.run_sync(node.traced_disk.query)).problem:
+                raise FaultUnsupported(f"node {number}: {node.traced_disk.describe_problem()}")
             processes = with_descendants(process.pid for process in node.processes)
             if node.clock and (reason := await trio.to_thread.run_sync(node.clock.bypass_reason, processes)):
                 raise FaultUnsupported(

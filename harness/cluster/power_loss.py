@@ -1,10 +1,10 @@
-"""Discards what a killed node has not synced, as a power failure would; SIGKILL alone leaves the page cache intact.
+"""Keeps what a node has synced, and discards the rest as a power failure would; SIGKILL leaves the page cache intact.
 
-The node is stopped at each call that syncs (``sync_calls``), and what the call makes durable is copied into memory: the
-content of the file, and all names in the node's directory. After a kill, the directory is put back to those copies. A
-copy is complete before the call proceeds and replaces the previous one in one step, so a kill may come at any time.
+When a sync begins, what it covers is copied into memory: the file's content, and all names in the node's directory. The
+copies become durable only when the call returns. After a kill, the directory is put back to the durable copies.
 
-Wherever the harness cannot tell whether something is durable, it keeps it. ``docs/faults/power_loss.md`` has the model.
+Wherever the harness cannot tell whether something is durable, it keeps it and reports the file.
+``docs/faults/power_loss.md`` has the model.
 """
 
 from __future__ import annotations
@@ -12,286 +12,387 @@ from __future__ import annotations
 import os
 import stat
 import time
-from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import count
 from pathlib import Path
 from random import Random
-from typing import TypeVar
+from typing import NamedTuple
 
-from harness.cluster import file_tree, sync_calls
-from harness.cluster.fault_interface import FaultUnsupported
-from harness.cluster.file_tree import PAGE_BYTES, ZERO_BLOCK, Content, FileId, Tree, TreeWatcher, entry_of
-from harness.cluster.seccomp import Call, Interceptor
+from harness.cluster import file_tree
+from harness.cluster.file_tree import BLOCK_BYTES, PAGE_BYTES, ZERO_BLOCK, Content, FileId, Rewrite, Tree, TreeWatcher
+from harness.cluster.open_file import OpenFile
+from harness.cluster.outside_files import OutsideFiles
+from harness.cluster.sync_calls import Name
+from harness.cluster.tracer_messages import TracerSettings, TracerStatus, UnjudgedFile
 
-T = TypeVar("T")
-
-MAX_DATA_BYTES = 2**30
-"""The most data of one node that is held in memory."""
-
-SCAN_ATTEMPTS = 3
+SCAN_ATTEMPTS = 10
 """If names change during this many scans in a row, no name is lost until the next sync."""
 
 CLOCK_TICK_S = 0.011
 """More than the longest tick of ``file_tree.file_clock_ns``."""
 
-WRITERS_TIMEOUT_S = 10.0
-"""Time for the killed processes to close their files."""
+MOVED_IN = "it was moved into the node's directory with unsynced changes, which it kept"
+RESTLESS = "its names changed during every attempt to list them, so none was rolled back"
+
+
+@dataclass(eq=False)
+class Truncation:
+    """The smallest size that a file has had since its last sync. Even a sync of a part makes that durable."""
+
+    size: int
+    is_durable: bool = False
+
+
+class Update(NamedTuple):
+    """What a sync makes durable of one file: all of ``content``, or only its size and some bytes."""
+
+    content: Content
+    spans: Sequence[range] | None = None
+    truncation: Truncation | None = None
+
+    def applied_to(self, durable: Content) -> Content:
+        if self.spans is None:
+            return self.content
+        if self.truncation is not None and not self.truncation.is_durable:
+            durable = durable.resized(min(self.truncation.size, durable.size))
+        with_data = durable.blocks.keys() | self.content.blocks.keys()  # a mapping may be far larger than its data
+        pages = [page for span in self.spans for page in _pages_in(span, with_data)]
+        return durable.with_pages(self.content, pages, self.content.size)
+
+
+@dataclass(eq=False)
+class Sync:
+    """A sync that has begun, and what it will make durable."""
+
+    number: int
+    covers_names: bool = False
+    names: Tree | None = None  # None if they could not be listed
+    updates: dict[FileId, Update] = field(default_factory=dict)
+    whole_files: list[FileId] = field(default_factory=list)
+    outside: list[FileId] = field(default_factory=list)  # the files that it covers outside the directory
+    overtaken_by: list[Sync] = field(default_factory=list)  # syncs that began later and have returned
 
 
 class PowerLoss:
-    """Tracks what a node has synced in ``directory``, from ``begin`` to ``discard_unsynced`` or ``close``."""
+    """Tracks one start of a node, from the construction until ``roll_back`` or ``close``. Methods raise ``OSError``.
 
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory.resolve()
-        self._interceptor: Interceptor | None = None
-        self._resources = ExitStack()
-        self.seed: str | None = None
-        """If set, a loss keeps a random part of the unsynced data, drawn from this seed."""
-        self.problem = ""
-        """Why the node's syncs cannot be tracked. Once set, nothing is discarded."""
-        self.has_seen_writes = False
-        self.losses = self.scans = self.bytes_read = 0
+    Everything that is in the directory at first is durable. Findings go to ``status`` and ``unjudged``.
+    """
 
-    def begin(self) -> None:
-        """Take everything in the directory as durable, before the node starts. Raises ``FaultUnsupported``."""
-        self.close()
-        if self.problem:  # a rollback that failed halfway may have damaged the files
-            raise FaultUnsupported(self.describe_problem())
+    def __init__(self, settings: TracerSettings, status: TracerStatus, outside: OutsideFiles) -> None:
+        self._settings = settings
+        self._directory = settings.directory
+        self._status = status
+        self._outside = outside
+        self._file_system = file_tree.file_system_type(self._directory)
+        self._numbers = count(1)  # orders writes and the beginnings of syncs
+        self.unjudged: list[UnjudgedFile] = []
 
         self._names: Tree | None = None  # the durable names; None if all current names count as durable
+        self._names_number = 0
         self._synced: dict[FileId, Content] = {}
         self._held_bytes = 0
+        self._pending: set[Sync] = set()
+        self._has_synced_file = False
+
+        self._last_write: dict[FileId, int] = {}  # of the files with unsynced writes
+        self._truncations: dict[FileId, Truncation] = {}
+        self._mapped: set[FileId] = set()  # these can be written unseen
         self._synced_elsewhere: set[FileId] = set()  # files that were synced while they had no name in the directory
-        self._write_through: set[FileId] = set()  # files that are written with O_SYNC, O_DSYNC or RWF_DSYNC
-        self._opening: dict[int, Path] = {}  # such files that a thread is about to create
+        self._assumed_durable: set[FileId] = set()
 
-        try:
-            self._interceptor = Interceptor(sync_calls.RULES, self._handle, self._note_error)
-        except OSError as error:
-            raise FaultUnsupported(
-                "--lose-unsynced needs seccomp user notification (Linux 5.7 or newer, on x86-64 or aarch64), "
-                f"which is not available ({error})"
-            ) from error
-
-        try:
-            if not entry_of(self._directory).file.born_ns:
-                raise OSError("its file system has no birth times; choose another one with --out")
-            self._watcher = TreeWatcher(self._directory)
-            self._resources.callback(self._close_watcher)
-            self._all_synced_ns = file_tree.file_clock_ns()  # older files may be durable anywhere
-            had_seen_writes = self.has_seen_writes
-            self._sync_names(with_contents=True)
-            self.has_seen_writes = had_seen_writes
-        except OSError as error:
-            raise FaultUnsupported(f"cannot track unsynced writes in {self._directory}: {error}") from error
-
-    def spawn(self, start: Callable[[], T]) -> T:
-        """Call ``start``, and track the processes that it starts and their descendants."""
-        assert self._interceptor is not None
-        return self._interceptor.run(start)
+        self._watcher = TreeWatcher(self._directory)
+        self._scanned: Tree | None = None  # the current names, unless the watcher has seen a change
+        self._listed: set[FileId] = set()  # the files of the last scan
+        self._started_ns = file_tree.file_clock_ns()  # older files may be durable anywhere
+        time.sleep(CLOCK_TICK_S)
+        self._names = self._current_names()
 
     def close(self) -> None:
-        """Stop tracking, and leave the files as they are."""
-        if self._interceptor is not None:
-            self._interceptor.close()
-        self._resources.close()
-        self._interceptor = None
-        self._synced = {}
-
-    def _close_watcher(self) -> None:
-        self.has_seen_writes |= self._watcher.has_changed()
+        self._status.has_seen_writes |= self._watcher.has_changed()
         self._watcher.close()
 
-    def describe_problem(self) -> str:
-        return f"--lose-unsynced is not supported for this program: {self.problem}"
+    def files_inside(self) -> set[FileId]:
+        return {entry.file for entry in self._scan().values()}
 
-    # --- while the node runs ---
+    # --- changes ---
 
-    def _note_error(self, error: Exception) -> None:
-        advice = "; the harness must be allowed to inspect the node (ptrace)" * isinstance(error, PermissionError)
-        self.problem = self.problem or f"a sync could not be recorded: {error}{advice}"
+    def note_write(self, file: OpenFile, *, is_synchronous: bool = False) -> None:
+        """Call this before the write. One that syncs itself leaves nothing unsynced, if it returns."""
+        if not file.is_below(self._directory):
+            self._outside.note_write(file)
+        elif self._is_moved_in(file.id):
+            self._adopt(file.id, file.link)
+        if not is_synchronous:
+            self._last_write[file.id] = next(self._numbers)
 
-    def _handle(self, call: Call) -> None:
-        self.problem = self.problem or sync_calls.INVISIBLE_SYNCS.get(call.name, "")
-        if self.problem:
+    def note_truncation(self, file: OpenFile, size: int) -> None:
+        if size == 0:
+            self._outside.note_emptied(file.id)
+        earlier = self._truncations.get(file.id)
+        if earlier is None or earlier.is_durable or size < earlier.size:
+            self._truncations[file.id] = Truncation(size)
+
+    def note_read(self, file: OpenFile) -> None:
+        self._outside.note_read(file.id)
+
+    def note_writable_mapping(self, file: OpenFile) -> None:
+        self.note_write(file, is_synchronous=True)
+        self._mapped.add(file.id)
+
+    def note_attributes(self, file: OpenFile) -> None:
+        if not file.is_below(self._directory) and file.status().st_nlink:
+            self._outside.note_attributes(file, next(self._numbers))
+
+    def note_names(self, changed: Name | None, removed: Name | None) -> None:
+        """Call this after the change. The watcher sees those in the directory."""
+        is_changed_inside = changed is not None and self._is_inside(changed.directory)
+        if removed is not None and not self._is_inside(removed.directory):
+            self._outside.note_removal(removed, next(self._numbers), is_moved_in=is_changed_inside)
+        if changed is None or is_changed_inside:
             return
-        self._identify_opened_files()
-        self._opening.pop(call.thread, None)  # its open has failed
-        match call.name:
-            case "fsync" | "fdatasync":
-                self._sync_file(sync_calls.descriptor_path(call))
-            case "msync":
-                for path in sync_calls.mapped_paths(call):
-                    if not self._sync_file(path) and path.is_relative_to(self._directory):  # it has lost that name
-                        self._sync_names(with_contents=True)
-            case "sync" | "syncfs":
-                self._all_synced_ns = time.time_ns()
-                self._sync_names(with_contents=True)
-            case "pwritev2":
-                self._add_write_through(sync_calls.descriptor_path(call))
-            case "open" | "openat" | "openat2":
-                if (opened := sync_calls.path_opened_for_sync(call)) and not self._add_write_through(opened):
-                    self._opening[call.thread] = opened
 
-    def _identify_opened_files(self) -> None:
-        self._opening = {thread: path for thread, path in self._opening.items() if not self._add_write_through(path)}
+        self._outside.note_name(changed, next(self._numbers))
+        top = Path(changed.directory.link, changed.name)  # it may have come from inside
+        below = top.rglob("*") if top.is_dir() and not top.is_symlink() else ()
+        for path in (top, *below):
+            with suppress(FileNotFoundError):
+                if self._is_unsynced(file_tree.identify(path)):
+                    self._outside.note_write(OpenFile(path))
 
-    def _add_write_through(self, path: Path) -> bool:
-        """Exempt a file from loss, because its writes sync themselves. Return whether it exists."""
-        try:
-            descriptor = os.open(path, os.O_PATH)
-        except (FileNotFoundError, NotADirectoryError):
-            return False
-        entry = entry_of(descriptor)
-        os.close(descriptor)
-        if stat.S_ISREG(entry.mode):
-            self._write_through.add(entry.file)
-        return True
+    def _is_inside(self, file: OpenFile) -> bool:
+        """Return whether a file has a name in the directory, also if a bind mount or a link gives it another."""
+        return file.is_below(self._directory) or file.id in self._listed
 
-    def _sync_file(self, path: Path) -> bool:
-        """Make all names durable, and the content of ``path`` if it is a regular file. Return whether it exists."""
-        with ExitStack() as stack:
-            try:
-                handle = os.open(path, os.O_PATH)
-            except FileNotFoundError:
-                return False
-            stack.callback(os.close, handle)
-            tree = self._sync_names()
-            entry = entry_of(handle)
-            if stat.S_ISREG(entry.mode):
-                if entry.file in self._synced or any(entry.file == other.file for other in tree.values()):
-                    self._record(Path(f"/proc/self/fd/{handle}"))
-                else:
-                    self._synced_elsewhere.add(entry.file)
-        return True
+    def _is_unsynced(self, file: FileId) -> bool:
+        return file in self._last_write or file in self._mapped
 
-    def _sync_names(self, *, with_contents: bool = False) -> Tree:
-        """Make all names durable, and optionally all contents. Return the names."""
-        if not self._watcher.has_changed() and self._names is not None and not with_contents:
-            return self._names
-        self._names = None
+    # --- syncs ---
+
+    def begin_sync(self, files: Mapping[OpenFile, Sequence[range] | None]) -> Sync:
+        """Copy all names, and these byte ranges of these files; None stands for the whole file."""
+        sync = Sync(next(self._numbers))
+        if any(file.file_system == self._file_system or self._is_inside(file) for file in files):
+            self._copy_names(sync)
+
+        for file, spans in files.items():
+            if spans is None:
+                sync.whole_files.append(file.id)
+            if file.id not in self._listed and file.id not in self._synced:
+                sync.outside.append(file.id)
+            elif stat.S_ISREG(file.mode):
+                sync.updates[file.id] = self._copy(file, spans)
+            self._has_synced_file |= not stat.S_ISDIR(file.mode)
+        self._pending.add(sync)
+        return sync
+
+    def begin_sync_of_all(self, file_system: int | None) -> Sync:
+        """Copy all files, or those on one type of file system.
+
+        Device numbers would be more precise, but one btrfs or overlay file system has several.
+        """
+        sync = Sync(next(self._numbers))
+        names = self._current_names() or self._scan()
+        for path, entry in names.items():
+            with suppress(FileNotFoundError):
+                file = OpenFile(path) if stat.S_ISREG(entry.mode) or stat.S_ISDIR(entry.mode) else None
+                if file is None or file_system not in (None, file.file_system):
+                    continue
+                sync.covers_names = True
+                if stat.S_ISREG(file.mode):
+                    sync.updates[file.id] = self._copy(file, None)
+
+        if sync.covers_names:
+            self._copy_names(sync)
+        sync.outside = self._outside.files_of(file_system)
+        sync.whole_files = [*sync.updates, *sync.outside]
+        self._has_synced_file = True
+        self._pending.add(sync)
+        return sync
+
+    def finish_sync(self, sync: Sync) -> None:
+        """Make what a sync has copied durable."""
+        self._pending.remove(sync)
+        for file, update in sync.updates.items():
+            content = update.applied_to(self._synced.get(file, Content()))
+            for later in sorted(sync.overtaken_by, key=lambda other: other.number):
+                if file in later.updates:
+                    content = later.updates[file].applied_to(content)
+            if update.truncation is not None:
+                update.truncation.is_durable = True
+            self._status.has_seen_writes |= content != self._synced.get(file, Content())
+            self._keep(file, content)
+        for earlier in self._pending:
+            if earlier.number < sync.number and earlier.updates.keys() & sync.updates.keys():
+                earlier.overtaken_by.append(sync)
+
+        for file in sync.whole_files:
+            self._assumed_durable.discard(file)
+            if self._last_write.get(file, sync.number) < sync.number:
+                del self._last_write[file]
+        self._synced_elsewhere.update(sync.outside)
+        self._outside.note_sync(sync.number, is_outside=bool(sync.outside))
+
+        if sync.covers_names and sync.number > self._names_number:
+            self._names_number = sync.number
+            if sync.names is not self._names:
+                self._names = sync.names
+                self._forget_removed_files()
+
+    def abandon_sync(self, sync: Sync) -> None:
+        """Note that a sync has failed, or will never return."""
+        self._pending.remove(sync)
+        for file in {*sync.updates, *sync.outside}.difference(sync.whole_files):
+            self._last_write[file] = next(self._numbers)
+
+    def _copy_names(self, sync: Sync) -> None:
+        sync.covers_names = True
+        sync.names = self._current_names()
+
+    def _current_names(self) -> Tree | None:
+        """Return the names in the directory at one instant, or None if they keep changing."""
+        if self._watcher.has_changed():
+            self._status.has_seen_writes = True
+            self._scanned = None
         for _ in range(SCAN_ATTEMPTS):
-            self.scans += 1
-            tree = self._watcher.scan()
-            for path, entry in tree.items():
-                if stat.S_ISREG(entry.mode) and (with_contents or self._is_moved_in(entry.file)):
-                    with suppress(FileNotFoundError):
-                        self._record(path)
-            if not self._watcher.has_changed():
-                self._names = tree
-                for file in self._synced.keys() - {entry.file for entry in tree.values()}:
-                    self._held_bytes -= sum(map(len, self._synced.pop(file).blocks.values()))
-                    self._synced_elsewhere.add(file)
+            if self._scanned is not None:
                 break
+            tree = self._scan()
+            for path, entry in tree.items():
+                if stat.S_ISREG(entry.mode) and self._is_moved_in(entry.file):
+                    with suppress(FileNotFoundError):
+                        self._adopt(entry.file, path)
+            if not self._watcher.has_changed():
+                self._scanned = tree
+        return self._scanned
+
+    def _scan(self) -> Tree:
+        self._status.scans += 1
+        tree = self._watcher.scan()
+        for path, entry in tree.items():
+            if not entry.file.born_ns:
+                raise OSError(f"the file system of {path} has no birth times; choose another one with --out")
+        self._listed = {entry.file for entry in tree.values()}
         return tree
 
     def _is_moved_in(self, file: FileId) -> bool:
-        """Return whether a file may have durable content from the time when it was outside the directory."""
-        return file not in self._synced and (file in self._synced_elsewhere or file.born_ns < self._all_synced_ns)
+        """Return whether a file may have durable content from before the start, or from outside the directory."""
+        return file not in self._synced and (file in self._synced_elsewhere or file.born_ns <= self._started_ns)
 
-    def _record(self, path: Path) -> None:
-        """Take a file's current content as durable."""
-        with path.open("rb", buffering=0) as opened:
-            file = entry_of(opened.fileno()).file
-            content = self._read(opened.fileno())
-            before = self._synced.get(file, Content())
-            self.has_seen_writes = self.has_seen_writes or content != before
-            self._held_bytes += sum(map(len, content.blocks.values())) - sum(map(len, before.blocks.values()))
-            self._synced[file] = content
-            # Keep the inode in use until the clock ticks, so that no later file gets the same FileId.
-            if file_tree.file_clock_ns() <= file.born_ns <= time.time_ns():
-                time.sleep(CLOCK_TICK_S)
+    def _adopt(self, file: FileId, path: Path | str) -> None:
+        """Take the current content of a file that was moved in as durable."""
+        opened = OpenFile(path)
+        if opened.id != file:  # it has been replaced since the scan
+            return
+        self._keep(file, self._read(opened))
+        if self._is_unsynced(file):
+            self._assumed_durable.add(file)
 
-    def _read(self, descriptor: int) -> Content:
-        content = Content(os.fstat(descriptor).st_size)
-        for at, block in file_tree.read_blocks(descriptor, content.size):
-            self.bytes_read += len(block)
-            if block != ZERO_BLOCK:
-                content.blocks[at] = block
-            if max(self._held_bytes, len(content.blocks) * len(block)) > MAX_DATA_BYTES:
-                raise OSError(f"the node has more than {MAX_DATA_BYTES:,} bytes of data; use a shorter or slower run")
+    def _forget_removed_files(self) -> None:
+        needed = set(self._listed)
+        for names in (self._names, *(sync.names for sync in self._pending)):
+            needed.update(entry.file for entry in (names or {}).values())
+        for file in self._synced.keys() - needed:
+            self._held_bytes -= self._synced.pop(file).held_bytes
+            self._synced_elsewhere.add(file)
+
+    def _keep(self, file: FileId, content: Content) -> None:
+        self._held_bytes += content.held_bytes - self._synced.get(file, Content()).held_bytes
+        self._synced[file] = content
+        self._check_size(self._held_bytes)
+
+    def _check_size(self, held_bytes: int) -> None:
+        if held_bytes > (limit := self._settings.max_data_bytes):
+            raise OSError(f"the node has more than {limit:,} bytes of data; use a shorter or slower run")
+
+    def _copy(self, file: OpenFile, spans: Sequence[range] | None) -> Update:
+        return Update(self._read(file, spans), spans, self._truncations.get(file.id))
+
+    def _read(self, file: OpenFile, spans: Sequence[range] | None = None) -> Content:
+        status = file.status()
+        content = Content(status.st_size, {}, status.st_mtime_ns)
+        durable = self._synced.get(file.id, Content())
+        with open(file.link, "rb", buffering=0) as opened:
+            for span in [range(content.size)] if spans is None else spans:
+                for at, block in file_tree.read_blocks(opened.fileno(), content.size, span):
+                    self._status.bytes_read += len(block)
+                    if block == durable.blocks.get(at):
+                        content.blocks[at] = durable.blocks[at]  # syncs in progress share what has not changed
+                    elif block != ZERO_BLOCK:
+                        content.blocks[at] = block
+                    self._check_size((len(content.blocks) - 1) * BLOCK_BYTES + len(block))
+
+        # Keep the inode in use until the clock ticks, so that no later file gets the same FileId.
+        if file_tree.file_clock_ns() <= file.id.born_ns <= time.time_ns():
+            time.sleep(CLOCK_TICK_S)
         return content
 
     # --- after a kill ---
 
-    def discard_unsynced(self) -> int:
-        """Roll back a killed node's directory, and return the number of pages and names that were lost.
+    def roll_back(self, seed: str | None) -> None:
+        """Undo what was not synced. With a seed, a random part of it stays."""
+        self._wait_for_writers()
+        current = self._scan()
+        wanted = self._surviving_names(current, seed)
+        regular_files = {entry.file: path for path, entry in wanted.items() if stat.S_ISREG(entry.mode)}
+        self._outside.note_loss(self._listed, self._is_unsynced, has_synced_file=self._has_synced_file)
 
-        If that is not possible, ``problem`` says why.
-        """
-        assert self._interceptor is not None
-        self._interceptor.close()
-        try:
-            if not self.problem:
-                self._wait_for_writers()
-                return self._roll_back()
-        except OSError as error:
-            self.problem = str(error)
-        finally:
-            self.close()
-        return 0
+        renamed = {path for path in current | wanted if current.get(path) != wanted.get(path)}
+        relinked = {wanted[path].file for path in renamed if path in wanted}
+        current_paths = {entry.file: path for path, entry in current.items()}
+
+        rewrites = {}
+        lost = len(renamed)
+        for file, path in regular_files.items():
+            if file in current_paths and self._is_moved_in(file):
+                self._adopt(file, current_paths[file])
+            if file in self._assumed_durable:
+                self.unjudged.append(UnjudgedFile(str(path), MOVED_IN, could_hide_loss=True))
+            synced = self._synced.get(file, Content())
+            latest = self._read(OpenFile(current_paths[file])) if file in current_paths else synced
+            self._status.has_seen_writes |= latest != synced
+
+            kept = synced
+            if latest != synced and (random := self._random(seed, path)):
+                kept = _random_part(synced, latest, random)
+            pages = kept.pages_unlike(latest)
+            if pages or kept.size != latest.size:
+                lost += max(len(pages), 1)
+                rewrites[file] = Rewrite(kept, pages)
+            elif file in relinked:
+                rewrites[file] = Rewrite(latest, [])
+
+        file_tree.restore(current, wanted, rewrites)
+        self._status.writes_lost += lost
 
     def _wait_for_writers(self) -> None:
-        deadline_s = time.monotonic() + WRITERS_TIMEOUT_S
+        deadline_s = time.monotonic() + self._settings.writers_timeout_s
         while writer := _find_writer(self._directory):
             if time.monotonic() > deadline_s:
                 raise OSError(f"{writer} after the kill; all writers must descend from the node's commands")
             time.sleep(CLOCK_TICK_S)
 
-    def _surviving_names(self, current: Tree) -> Tree:
-        # A write that syncs itself may also commit names, at a time that the harness does not see.
-        if self._names is None or self._write_through:
+    def _surviving_names(self, current: Tree, seed: str | None) -> Tree:
+        if self._names is None:
+            self.unjudged.append(UnjudgedFile(str(self._directory), RESTLESS, could_hide_loss=True))
             return current
-        random = self._random(self._directory)
+        random = self._random(seed, self._directory)
         if random and random.random() < 1 / 2:
             return current
         return self._names
 
-    def _surviving_content(self, file: FileId, path: Path, synced: Content, latest: Content) -> Content:
-        if file in self._write_through or self._is_moved_in(file):
-            return latest
-        if latest != synced and (random := self._random(path)):
-            return _random_part(synced, latest, random)
-        return synced
+    def _random(self, seed: str | None, path: Path) -> Random | None:
+        """Return the random choices for one path, or None if everything unsynced is to be lost."""
+        return None if seed is None else Random(os.fsencode(f"{seed} {path.relative_to(self._directory)}"))
 
-    def _roll_back(self) -> int:
-        """Undo what was not synced, and return the number of names and pages that are lost."""
-        self.losses += 1
-        self._identify_opened_files()
-        current = self._watcher.scan()
-        wanted = self._surviving_names(current)
 
-        renamed = {path for path in current | wanted if current.get(path) != wanted.get(path)}
-        relinked = {wanted[path].file for path in renamed if path in wanted}
-        current_paths = {entry.file: path for path, entry in current.items()}
-        regular_files = {entry.file: path for path, entry in wanted.items() if stat.S_ISREG(entry.mode)}
-
-        contents = {}
-        lost = len(renamed)
-        for file, path in regular_files.items():
-            synced = self._synced.get(file, Content())
-            latest = synced
-            if file in current_paths:
-                with current_paths[file].open("rb", buffering=0) as opened:
-                    latest = self._read(opened.fileno())
-            if latest != synced:
-                self.has_seen_writes = True
-
-            kept = self._surviving_content(file, path, synced, latest)
-            pages = len(kept.pages_unlike(latest))
-            if kept.size != latest.size:
-                pages = max(pages, 1)
-            lost += pages
-            if pages or file in relinked:
-                contents[file] = kept
-
-        file_tree.restore(current, wanted, contents)
-        return lost
-
-    def _random(self, path: Path) -> Random | None:
-        """Return the random choices for one path at this loss, or None if everything unsynced is to be lost."""
-        name = os.fsencode(f"{self.seed} {self.losses} {path.relative_to(self._directory)}")
-        return None if self.seed is None else Random(name)
+def _pages_in(span: range, blocks: Iterable[int]) -> Iterator[int]:
+    """Yield the offsets of the pages of these blocks that hold a byte of ``span``."""
+    first = span.start - span.start % PAGE_BYTES
+    for at in blocks:
+        yield from range(max(at, first), min(at + BLOCK_BYTES, span.stop), PAGE_BYTES)
 
 
 def _random_part(synced: Content, latest: Content, random: Random) -> Content:

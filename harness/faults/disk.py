@@ -1,4 +1,4 @@
-"""Injects full disks, slow syncs and hung syncs, while processes and links stay up.
+"""Injects full disks, and slow, hung and failing syncs.
 
 At most a minority of disks hang, because a cluster with a hung majority simply makes no progress.
 """
@@ -7,24 +7,26 @@ from __future__ import annotations
 
 from abc import abstractmethod
 
+import trio
+
 from harness.cluster.disk_control import DiskState
-from harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes
+from harness.cluster.tracer_messages import SyncFault
+from harness.faults.family import FaultMissed, FaultPlan, NodeFamily, Target, Track, describe_kill, format_nodes
 
 SLOW_MS = (40, 150, 400)
 """Sync delays: a busy disk, a bad disk, and more than the minimum election timeout. The plan's index selects one."""
 
 
 class DiskFamily(NodeFamily):
-    """Base class of disk faults, which make the disks of some nodes full, slow or hung until the fault heals."""
+    """Base class of disk faults, which make the disks of some nodes misbehave until the fault heals."""
 
     by_default = True
-    requires = "disk"
     # All three families get a turn in 30 s. A leader steps down after a hang of 1.5 s, so some faults are shorter.
-    track = Track("disks", window_s=8.0, fault_s=(1.0, 3.0))
+    track: Track | None = Track("disks", window_s=8.0, fault_s=(1.0, 3.0))
 
     @abstractmethod
     def state(self, plan: FaultPlan) -> DiskState:
-        """Return the condition (full, slow or hung) in which the planned fault puts the affected disks."""
+        """Return the condition in which the planned fault puts the affected disks."""
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         for node in hit:
@@ -39,6 +41,7 @@ class DiskFull(DiskFamily):
     """Makes writes fail for lack of space, while reads still work."""
 
     name = "disk-full"
+    requires = "disk"
     kinds = ("one", "minority", "some", "all")
     leader_share = 0.6
 
@@ -49,10 +52,28 @@ class DiskFull(DiskFamily):
         return f"disk full on {format_nodes(hit, target)}"
 
 
-class DiskSlow(DiskFamily):
+class SyncFamily(DiskFamily):
+    """Base class of faults that affect syncs. Such a fault is missed if none of its nodes syncs while it lasts."""
+
+    effect: SyncFault
+
+    async def confirm(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        affected = 0
+        for node in hit:
+            disk = target.cluster.nodes[node].traced_disk
+            if disk is None or not disk.applies(self.effect):  # the node simulates the fault
+                return
+            affected += await trio.to_thread.run_sync(disk.take_affected, self.effect)
+        if not affected:
+            raise FaultMissed("there was no sync while it lasted")
+
+
+class DiskSlow(SyncFamily):
     """A fault that delays every disk sync, which many systems handle worse than an outright failure."""
 
     name = "disk-slow"
+    effect = "slow"
+    requires = "delayed-syncs"
     kinds = ("one", "majority", "all")
     leader_share = 0.7
 
@@ -63,10 +84,12 @@ class DiskSlow(DiskFamily):
         return f"syncs of {format_nodes(hit, target)} take {self.state(plan).slow_ms} ms longer"
 
 
-class DiskHung(DiskFamily):
+class DiskHung(SyncFamily):
     """A fault that makes disk syncs hang. An affected leader must step down and not acknowledge unsynced writes."""
 
     name = "disk-hung"
+    effect = "hung"
+    requires = "delayed-syncs"
     kinds = ("one", "minority")
     leader_share = 0.7
 
@@ -75,3 +98,35 @@ class DiskHung(DiskFamily):
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         return f"the disk of {format_nodes(hit, target)} hangs"
+
+
+class DiskFailing(SyncFamily):
+    """Makes syncs fail with EIO, and then restarts the nodes, because a program may exit or stop writing for good.
+
+    With ``--lose-unsynced`` the restart is a power loss, which exposes writes that were acknowledged despite the error.
+    """
+
+    name = "disk-failing"
+    effect = "failed"
+    requires = "failed-syncs"
+    by_default = False
+    track = None
+    kills = True
+    kinds = ("one", "minority", "majority", "all")
+
+    def state(self, plan: FaultPlan) -> DiskState:
+        return DiskState(failing=True)
+
+    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        return f"syncs of {format_nodes(hit, target)} fail, then {describe_kill(target)}"
+
+    async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        nodes = target.cluster.nodes
+        # A node that another fault has killed stays down.
+        restarting = [node for node in hit if nodes[node].state != "down" or nodes[node].has_failed_sync()]
+        async with trio.open_nursery() as nursery:
+            for node in restarting:
+                nursery.start_soon(nodes[node].kill)
+
+        await super().heal(plan, hit, target)
+        await target.cluster.start(restarting)

@@ -110,7 +110,7 @@ def format_nodes(nodes: tuple[int, ...], target: Target) -> str:
 
 def describe_kill(target: Target) -> str:
     """Return what a kill is in this run: a power loss if the nodes lose their unsynced writes."""
-    return POWER_LOSS if any(node.power_loss for node in target.cluster.nodes.values()) else "kill -9"
+    return POWER_LOSS if any(node.loses_unsynced for node in target.cluster.nodes.values()) else "kill -9"
 
 
 @dataclass(frozen=True)
@@ -130,8 +130,8 @@ class Family(ABC):
     """Whether ``--faults all`` includes the family. Adding a default family changes the schedule of every seed."""
     track: Track | None = None
     """When its faults occur. None: they take nodes out of the quorum, and share a track with all faults that do."""
-    requires: ClassVar[Literal["", "disk", "clock"]] = ""
-    """``disk``: a system with ``Capabilities.disk_faults``. ``clock``: nodes that are started with a stepped clock."""
+    requires: ClassVar[Literal["", "disk", "delayed-syncs", "failed-syncs", "clock"]] = ""
+    """``disk``: a system with ``Capabilities.disk_faults``. The others: nodes that are started for such faults."""
     min_nodes: ClassVar[int] = 1
     """The smallest cluster in which the family has an effect. A single node has no peer links."""
     exclusive: bool = False
@@ -180,6 +180,9 @@ class Family(ABC):
     @abstractmethod
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         """Undo all effects of ``start``, even if it was interrupted. May raise ``NodeFailed``."""
+
+    async def confirm(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:  # noqa: B027
+        """Raise ``FaultMissed`` if the fault has started but has had no effect. Called just before ``heal``."""
 
     def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
         """Return the nodes that the planned fault affects."""

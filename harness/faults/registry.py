@@ -5,7 +5,7 @@ from __future__ import annotations
 from harness.faults.client_link import ClientLink
 from harness.faults.clock_step import ClockStep
 from harness.faults.corrupt_file import CorruptFile
-from harness.faults.disk import DiskFull, DiskHung, DiskSlow
+from harness.faults.disk import DiskFailing, DiskFull, DiskHung, DiskSlow
 from harness.faults.family import Family
 from harness.faults.kill import Kill
 from harness.faults.partial_partition import PartialPartition
@@ -31,5 +31,6 @@ FAMILIES: dict[str, Family] = {
         RollingRestart(),
         CorruptFile(),
         Rollback(),
+        DiskFailing(),
     )
 }

@@ -42,6 +42,7 @@ def render(run: RecordedRun) -> str:
         section("operations", "Operations", operations(run)),
         section("timeline", "Timeline", sections.timeline(run, logs, has_core)),
         section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
+        unjudged_files(run),
         checked_commands(run),
         section("reading", "Legend", sections.legend(run, logs, has_core)),
         params(run.params),
@@ -147,6 +148,15 @@ def evidence(run: RecordedRun) -> str:
         return ""
     items = "".join(f"<li><code>{escaped(line)}</code></li>" for line in run.verdict.evidence)
     return section("evidence", "Evidence", f'<ol class="steps">{items}</ol>')
+
+
+def unjudged_files(run: RecordedRun) -> str:
+    """Render the written files that a power loss could not roll back, or return "" if there are none."""
+    if not (files := run.verdict.unjudged_files):
+        return ""
+    columns = [Column("node", "n"), Column("file", "words mono"), Column("could hide a loss"), Column("why", "words")]
+    rows = [[str(file.node), file.path, "yes" if file.could_hide_loss else "no", file.reason] for file in files]
+    return section("unjudged-files", "Files that were not rolled back", table(columns, rows))
 
 
 def checked_commands(run: RecordedRun) -> str:

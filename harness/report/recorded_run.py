@@ -135,6 +135,15 @@ class Example(BaseModel):
     is_allowed: bool = False
 
 
+class UnjudgedFile(BaseModel):
+    """An entry of ``unjudged_files`` in verdict.json: a written file that a power loss could not roll back."""
+
+    node: int
+    path: str
+    reason: str
+    could_hide_loss: bool
+
+
 class Verdict(BaseModel):
     """The parts of verdict.json that the report shows. Unknown keys are ignored."""
 
@@ -158,6 +167,7 @@ class Verdict(BaseModel):
     reason: str | None = None
     lost: str = ""  # describes lost acknowledged writes: the count, and the node that acknowledged them
     unsynced_writes_lost: int = 0  # pages and names that power loss rolled back
+    unjudged_files: list[UnjudgedFile] = Field(default_factory=list)
     violation: str | None = Field(default=None, alias="class")
     anomaly: str = ""  # more specific than the class, where the model has no classes
     violations: dict[str, int] = Field(default_factory=dict)  # lower bounds, by class

@@ -287,7 +287,7 @@ class SystemParams(RunParams):
         ``ALL_FAULTS`` among the names selects the adapter's default faults.
         """
         taken = {*FAMILIES, ALL_FAULTS, "none"}
-        taken.remove("rollback")  # released adapters may use this name, and then replace the built-in family
+        taken -= {"rollback", "disk-failing"}  # released adapters may use these, and then replace the built-in family
         for fault in declared:
             if not isinstance(fault, AdapterFault):
                 raise ValueError(f"`faults` of the adapter must list AdapterFault objects, but has {fault!r}")

@@ -37,9 +37,11 @@ from harness.cluster import log_timestamps
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster
 from harness.cluster.ports import is_free
+from harness.cluster.traced_disk import TracedDisk
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
+from harness.run import disk_findings
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
 from harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
@@ -202,9 +204,12 @@ class Run(ABC, Generic[C]):
 
     def verdict_extras(self) -> dict[str, Any]:
         """Return additional keys for verdict.json."""
-        if not self.params.lose_unsynced or self.cluster is None:
-            return {}
-        return {"unsynced_writes_lost": sum(node.writes_lost for node in self.cluster.nodes.values())}
+        return disk_findings.power_loss_record(self._traced_disks) if self.params.lose_unsynced else {}
+
+    @property
+    def _traced_disks(self) -> dict[int, TracedDisk]:
+        nodes = self.cluster.nodes if self.cluster else {}
+        return {number: node.traced_disk for number, node in nodes.items() if node.traced_disk is not None}
 
     @property
     def check_deadline_s(self) -> float:
@@ -213,9 +218,12 @@ class Run(ABC, Generic[C]):
     @property
     def cluster_options(self) -> dict[str, Any]:
         """The keyword arguments for ``harness.systems.cluster.prepare`` that enable this run's faults and tracing."""
+        required = {self.params.families[name].requires for name in self.params.faults}
         return {
             "lose_unsynced": self.params.lose_unsynced,
-            "step_clocks": any(self.params.families[name].requires == "clock" for name in self.params.faults),
+            "delay_syncs": "delayed-syncs" in required,
+            "fail_syncs": "failed-syncs" in required,
+            "step_clocks": "clock" in required,
             "traces": self.folder.traces if self.params.trace else None,
         }
 
@@ -271,8 +279,10 @@ class Run(ABC, Generic[C]):
             self.cluster = self.view.cluster = cluster
             for node in cluster.nodes.values():
                 node.move_on_after = self.machine.move_on_after
-                if node.power_loss is not None and self.params.unsynced_loss == "random":
-                    node.power_loss.seed = f"{self.params.seed} {node.node_id}"
+            for number, disk in self._traced_disks.items():
+                disk.seed = self.params.seed
+                if self.params.unsynced_loss == "random":
+                    disk.partial_loss_seed = f"{self.params.seed} {number}"
 
             try:
                 await self._start_and_run(cluster)
@@ -366,6 +376,7 @@ class Run(ABC, Generic[C]):
         fired = dict.fromkeys(self.params.faults, 0) | (dict(self.nemesis.fired) if self.nemesis is not None else {})
         effective = self.nemesis.effective if self.nemesis is not None else set()
         nemesis_problems = self.nemesis.problems if self.nemesis is not None else []
+        disk_problems = disk_findings.problems(self._traced_disks, has_operations=bool(self.recorder.tallies))
         return Findings(
             history_check=history_check,
             operations=self.recorder.tallies,
@@ -377,7 +388,7 @@ class Run(ABC, Generic[C]):
             split_terms=self.observer.split_terms if self.observer is not None else [],
             all_exited=self.all_exited,
             crashes=self.crashes,
-            problems=self.problems + nemesis_problems + self._power_loss_problems(),
+            problems=self.problems + nemesis_problems + disk_problems,
             liveness=self.liveness,
             interrupted=self.interrupted,
             faults_under_load=self.nemesis.faults_under_load if self.nemesis is not None else 0,
@@ -386,22 +397,11 @@ class Run(ABC, Generic[C]):
             machine=self.machine.record(),
         )
 
-    def _power_loss_problems(self) -> list[str]:
-        """Describe why ``--lose-unsynced`` could not be applied to some node, or had no effect on any."""
-        nodes = self.cluster.nodes if self.cluster else {}
-        tracked = {number: node.power_loss for number, node in nodes.items() if node.power_loss is not None}
-        problems = [f"node {n}: {one.describe_problem()}" for n, one in tracked.items() if one.problem]
-        if problems or not tracked or not self.recorder.tallies or any(one.has_seen_writes for one in tracked.values()):
-            return problems
-        return [
-            "--lose-unsynced had no effect: no write to a file in `site.directory` was seen on any node. "
-            "Keep the nodes' data there"
-        ]
-
     def processes(self) -> list[int]:
-        """Return the PIDs of the harness and the started nodes."""
+        """Return the PIDs of the harness, its tracers and the started nodes."""
         nodes = self.cluster.nodes.values() if self.cluster is not None else ()
-        return [os.getpid(), *(process.pid for node in nodes for process in node.processes)]
+        tracers = (disk.process.pid for disk in self._traced_disks.values() if disk.process is not None)
+        return [os.getpid(), *tracers, *(process.pid for node in nodes for process in node.processes)]
 
     # --- background tasks ---
 

@@ -14,7 +14,8 @@ from harness.cluster.ld_preload import SteppedClock
 from harness.cluster.links import Links, dedicated_routes
 from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
 from harness.cluster.ports import free_ports, own_hosts
-from harness.cluster.power_loss import PowerLoss
+from harness.cluster.traced_disk import TracedDisk
+from harness.cluster.tracer_messages import TracerSettings
 from harness.systems.adapter_calls import describe_error
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
@@ -34,13 +35,16 @@ async def prepare(
     nodes: int,
     *,
     lose_unsynced: bool = False,
+    delay_syncs: bool = False,
+    fail_syncs: bool = False,
     step_clocks: bool = False,
     traces: Path | None = None,
     dedicated_proxies: bool = False,
 ) -> SystemCluster:
     """Create a cluster in ``directory``/nodes and open its links, without starting it.
 
-    With ``lose_unsynced`` a kill discards unsynced writes. With ``step_clocks`` faults can step the nodes' clocks, and
+    With ``lose_unsynced`` a kill discards unsynced writes. With ``delay_syncs`` faults can make syncs slow or hung,
+    and with ``fail_syncs`` they can make them fail. With ``step_clocks`` faults can step the nodes' clocks, and
     a missing compiler raises ``FaultUnsupported``. ``traces`` is the folder for the nodes' traces.
 
     ``dedicated_proxies`` gives each link its own address (``Site.peer_proxies``), which works on every platform. It
@@ -58,10 +62,17 @@ async def prepare(
             sites, lambda number: [process.pid for process in made[number].processes], system.udp_ports
         )
         await links.open()
+
+    delays_syncs = not system.capabilities.disk_faults  # otherwise the nodes do so themselves
+    is_traced = lose_unsynced or fail_syncs or (delay_syncs and delays_syncs)
     for number, site in sites.items():
         made[number] = node = system.supervised_node(site)
         node.commands = partial(_adapter_commands, number, node.commands)
-        node.power_loss = PowerLoss(site.directory) if lose_unsynced else None
+        node.trace_path = site.trace
+        if is_traced:
+            scratch = tuple(system.scratch_files)
+            settings = TracerSettings(site.directory.resolve(), node.disk.path, lose_unsynced, delays_syncs, scratch)
+            node.traced_disk = TracedDisk(settings)
         node.clock = None if for_clocks is None else SteppedClock(home / f"{number}.clock", for_clocks)
     return SystemCluster(made, links, sites)
 

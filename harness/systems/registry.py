@@ -278,7 +278,7 @@ def misspellings(adapter: type[System]) -> Iterator[str]:
 
 def _check_attributes(adapter: type[System]) -> None:
     """Raise ``SystemUnusable`` if a class attribute has the wrong form."""
-    for name in ("faults", "data_files", "udp_ports"):
+    for name in ("faults", "data_files", "scratch_files", "udp_ports"):
         if not isinstance(declared := getattr(adapter, name), tuple | list):
             raise SystemUnusable(f"`{name}` of the adapter must be a tuple, not {declared!r}; is a comma missing?")
     if any(name not in adapter.ports for name in adapter.udp_ports):

@@ -36,12 +36,20 @@ def spawn(
     environment: Mapping[str, str] | None = None,
     directory: Path | None = None,
     end_with_parent: bool = False,
+    before_exec: Callable[[], None] | None = None,
 ) -> Process:
     """Start a process that appends its output to ``log``. Raises OSError.
 
     The process gets its own process group, so Ctrl-C reaches only the caller, which can then shut it down cleanly.
     Set ``end_with_parent`` for programs that do not arrange to exit with their parent themselves (Linux only).
+    ``before_exec`` is called in the new process.
     """
+    hooks = [parent_death_hook() if end_with_parent else None, before_exec]
+
+    def run_hooks() -> None:
+        for hook in filter(None, hooks):
+            hook()
+
     # Not trio's open_process: it forks in a short-lived worker thread, and the kernel sends the parent-death signal
     # when the forking thread exits.
     with log.open("ab") as output:
@@ -53,7 +61,7 @@ def spawn(
             stderr=output,
             process_group=0,
             env=environment,
-            preexec_fn=parent_death_hook() if end_with_parent else None,
+            preexec_fn=run_hooks if any(hooks) else None,
         )
 
 

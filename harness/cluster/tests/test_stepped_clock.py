@@ -109,7 +109,7 @@ def test_libraries_of_several_faults_are_all_loaded():
 async def test_a_run_refuses_to_step_clocks_that_its_system_does_not_read(tmp_path):
     clock = SteppedClock(tmp_path / "1.clock", tmp_path / "none.so")
     without_library = SimpleNamespace(pid=os.getpid())
-    node = SimpleNamespace(power_loss=None, clock=clock, processes=[without_library])
+    node = SimpleNamespace(traced_disk=None, clock=clock, processes=[without_library])
     with pytest.raises(
         FaultUnsupported, match=r"--faults clock-step is not supported .* node 1: \S+ did not load the preloaded"
     ):

@@ -12,6 +12,8 @@ from typer.testing import CliRunner
 
 from harness import cli
 from harness.chat.run import ChatRun
+from harness.cluster.traced_disk import TracedDisk
+from harness.cluster.tracer_messages import TracerSettings
 from harness.faults.nemesis import Nemesis
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import GAP_S, Schedule, draw_schedule, fault_interval
@@ -130,7 +132,7 @@ def test_every_family_is_scheduled_where_the_duration_allows(params):
 def test_a_kill_that_loses_unsynced_writes_is_called_a_power_loss(family):
     here, fault = target(), plan(family, "bit-flip")
     assert FAMILIES[family].describe(fault, (1,), here).startswith("kill -9 ")
-    here.cluster.nodes[1].power_loss = object()
+    here.cluster.nodes[1].traced_disk = TracedDisk(TracerSettings(Path("x"), Path("x")))
     assert FAMILIES[family].describe(fault, (1,), here).startswith("power loss ")
 
 

@@ -14,6 +14,8 @@ from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import failed
 from harness.chat.workloads.tests.spec_service import SpecifiedService
 from harness.cli import harness_app
+from harness.cluster.traced_disk import TracedDisk
+from harness.cluster.tracer_messages import TracerSettings
 from harness.faults.schedule import draw_schedule
 from harness.faults.tests.support import target
 from harness.run.built_in_workloads import MIXES
@@ -197,7 +199,7 @@ def test_bypasses_are_named_unless_their_port_is_declared_uncut(tmp_path):
 def test_lose_unsynced_without_any_write_is_unknown(tmp_path):
     run = system_run(Table(), tmp_path, io.BytesIO(), lose_unsynced=True)
     links = SimpleNamespace(bypasses=set(), has_client_traffic=True)
-    node = SimpleNamespace(journal=None, power_loss=SimpleNamespace(problem="", has_seen_writes=False))
+    node = SimpleNamespace(journal=None, traced_disk=TracedDisk(TracerSettings(tmp_path, tmp_path / "disk")))
     run.cluster = SimpleNamespace(nodes={1: node}, sites={}, links=links)
     run.recorder.invoke(0, "write", {"key": "a"})
     word, reason = decide(run.findings(VALID), [])

@@ -1,0 +1,195 @@
+"""Records what a node writes outside its directory, and decides whether that could hide a loss.
+
+Such files are not the harness's to roll back, so a power loss spares their unsynced changes. That cannot matter if
+there were none, or if nothing reads them afterwards, as with a log file. A change of names is different: a program can
+notice it without reading, so it counts at once, unless it only gave a name to a file with content.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import NamedTuple
+
+from harness.cluster.file_tree import FileId, Inotify
+from harness.cluster.open_file import MEMORY_FILE_SYSTEMS, OpenFile
+from harness.cluster.sync_calls import Name
+from harness.cluster.tracer_messages import UnjudgedFile
+
+MAX_FILES = 10_000
+"""The most files and names of one node that are recorded."""
+
+FIRST_PRUNING = 64
+"""At this number of files, and whenever it has doubled, those that have been removed are forgotten."""
+
+CACHES = ("*/__pycache__", "*/__pycache__/*")
+"""Python writes these beside a program's modules, and runs the same without them."""
+
+READ_ONCE = 0x80000001  # IN_ACCESS and IN_ONESHOT
+
+SYNCED = "outside the node's directory; no power loss found unsynced changes in it"
+SCRATCH = "outside the node's directory; a scratch file"
+UNREAD = "outside the node's directory; it kept unsynced changes, but was not read afterwards"
+READ = "outside the node's directory; it kept unsynced changes, and was read afterwards"
+IN_MEMORY = "outside the node's directory, on a file system in memory; it was read after a power loss"
+ONLY_COPY = "outside the node's directory; it kept unsynced changes, and the node synced no file"
+NAME_KEPT = "outside the node's directory; it kept an unsynced change of its name or attributes"
+
+
+class NameChange(NamedTuple):
+    """An unsynced change of a name, or of the extended attributes of its file."""
+
+    number: int  # its place among the node's writes and syncs
+    directory: OpenFile | None  # None for attributes
+
+
+class Suspect(NamedTuple):
+    """A file or directory that a power loss has spared, and what is to be reported if it is read."""
+
+    file: OpenFile
+    path: str
+    reason: str
+    watch: int | None = None
+
+
+class OutsideFiles:
+    """The files outside one node's directory that the node has written, in all of its starts."""
+
+    def __init__(self, scratch_patterns: Sequence[str]) -> None:
+        self._scratch_patterns = (*CACHES, *scratch_patterns)
+        self._written: dict[FileId, OpenFile] = {}
+        self._prune_at = FIRST_PRUNING
+        self._names: dict[str, NameChange] = {}
+        self._created: set[str] = set()
+        self._has_synced = False
+        self._suspects: dict[FileId, Suspect] = {}
+        self._reads = Inotify()
+        self._judged: dict[str, UnjudgedFile] = {}
+
+    # --- while the node runs ---
+
+    def note_write(self, file: OpenFile) -> None:
+        self._written[file.id] = file
+        if len(self._written) >= self._prune_at:
+            self._written = {one.id: one for one in self._written.values() if one.status().st_nlink}
+            self._prune_at = max(FIRST_PRUNING, 2 * len(self._written))
+        self._check_size()
+
+    def note_read(self, file: FileId) -> None:
+        """Note that the node maps a file or lists a directory. Inotify reports every other way to read."""
+        if suspect := self._suspects.pop(file, None):
+            self._judge(suspect.path, suspect.reason, could_hide_loss=True)
+
+    def note_emptied(self, file: FileId) -> None:
+        """Note that the node has discarded a file's content, so that later reads do not see what a loss has spared."""
+        if file in self._suspects:
+            self._take_reads()
+            self._suspects.pop(file, None)
+
+    def note_name(self, name: Name, number: int) -> None:
+        self._names[name.path] = NameChange(number, name.directory)
+        self._created.add(name.path)
+        self._check_size()
+
+    def note_attributes(self, file: OpenFile, number: int) -> None:
+        self._names[file.name] = NameChange(number, None)
+        self._check_size()
+
+    def note_removal(self, name: Name, number: int, *, is_moved_in: bool) -> None:
+        is_temporary = name.path in self._created and (is_moved_in or not self._has_synced)
+        self._created.discard(name.path)
+        if is_temporary:
+            self._names.pop(name.path, None)
+        else:
+            self._names[name.path] = NameChange(number, name.directory)
+        self._check_size()
+
+    def note_sync(self, number: int, *, is_outside: bool) -> None:
+        """Take the changes of names before ``number`` as durable, as in the node's directory."""
+        self._has_synced |= is_outside
+        self._names = {path: change for path, change in self._names.items() if change.number > number}
+
+    def files_of(self, file_system: int | None) -> list[FileId]:
+        """Return the written files on one type of file system, or on all."""
+        return [file.id for file in self._written.values() if file_system in (None, file.file_system)]
+
+    def _check_size(self) -> None:
+        if max(len(self._written), len(self._names), len(self._created)) > MAX_FILES:
+            raise OSError(f"it has written more than {MAX_FILES:,} files outside its directory; keep its data inside")
+
+    # --- at a power loss, and afterwards ---
+
+    def note_loss(
+        self, inside: Collection[FileId], is_unsynced: Callable[[FileId], bool], *, has_synced_file: bool
+    ) -> None:
+        """Note what a power loss spares. The files in ``inside`` also have a name in the node's directory."""
+        self._take_reads()
+        for file in self._remaining(inside):
+            is_in_memory = file.file_system in MEMORY_FILE_SYSTEMS
+            if not is_in_memory and not is_unsynced(file.id):
+                self._judge(file.name, SYNCED)
+            elif has_synced_file:
+                self._suspect(file, IN_MEMORY if is_in_memory else READ)
+            else:
+                self._judge(file.name, ONLY_COPY, could_hide_loss=True)
+        self._written = {file.id: file for file in self._remaining(inside)}
+
+        for path, change in self._names.items():
+            named = _file_with_content(path)
+            if named is None or change.directory is None:
+                self._judge(path, NAME_KEPT, could_hide_loss=True)
+            elif named.id not in inside and not self._is_scratch(path):
+                self._suspect(named, READ)
+                self._suspects[change.directory.id] = Suspect(change.directory, path, NAME_KEPT)
+        self._names.clear()
+
+    def _remaining(self, inside: Collection[FileId]) -> list[OpenFile]:
+        return [file for file in self._written.values() if file.id not in inside and file.status().st_nlink]
+
+    def _suspect(self, file: OpenFile, reason: str) -> None:
+        self._judge(file.name, UNREAD)
+        try:
+            watch = self._reads.watch(file.link, READ_ONCE)
+        except OSError:  # reads would go unseen
+            self._judge(file.name, reason, could_hide_loss=True)
+            return
+        self._suspects[file.id] = Suspect(file, file.name, reason, watch)
+
+    def _take_reads(self) -> None:
+        watches = self._reads.take_events()
+        for file, suspect in list(self._suspects.items()):
+            if suspect.watch in watches or -1 in watches:
+                self.note_read(file)
+
+    def _is_scratch(self, path: str) -> bool:
+        return any(fnmatchcase(path, pattern) for pattern in self._scratch_patterns)
+
+    def _judge(self, path: str, reason: str, *, could_hide_loss: bool = False) -> None:
+        """Record a finding about a path, unless an earlier one is more serious."""
+        earlier = self._judged.get(path)
+        if self._is_scratch(path):
+            self._judged[path] = UnjudgedFile(path, SCRATCH, could_hide_loss=False)
+        elif earlier is None or (not earlier.could_hide_loss and reason != SYNCED):
+            self._judged[path] = UnjudgedFile(path, reason, could_hide_loss)
+
+    def unjudged(self, inside: Collection[FileId]) -> list[UnjudgedFile]:
+        """Return every file that has outlasted a start of the node, or exists now."""
+        self._take_reads()
+        for file in self._remaining(inside):
+            self._judge(file.name, SYNCED)
+        return list(self._judged.values())
+
+    def close(self) -> None:
+        self._reads.close()
+
+
+def _file_with_content(path: str) -> OpenFile | None:
+    with suppress(OSError):
+        status = os.lstat(path)
+        if stat.S_ISREG(status.st_mode) and status.st_size:
+            return OpenFile(Path(path))
+    return None

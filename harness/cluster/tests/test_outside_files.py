@@ -1,0 +1,151 @@
+"""Every file that a node writes outside its directory is named, with whether it could hide a loss."""
+
+import subprocess
+import tempfile
+
+import pytest
+
+pytestmark = pytest.mark.long
+
+SYNCS = "os.fsync(put('own', b'data')); "
+"""The node does sync something, and the names so far are durable."""
+
+READS = "open('../f').read()"
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        "put('../f', b'new')",
+        "os.symlink('../f', 'link'); put('link', b'new')",
+        "put(os.path.abspath('../f'), b'new')",
+        "mmap.mmap(os.open('../f', os.O_RDWR), 0)[:] = b'new'",
+        "os.truncate('../f', 1)",
+        "os.fsync(put('../f', b'new')); put('../f', b'newer')",
+        "put('../f', b'new', os.O_DSYNC); put('../f', b'newer')",
+        "put('f', b'new'); os.rename('f', '../f'); sync_directory()",
+        "os.spawnve(os.P_WAIT, '/bin/sh', ['sh', '-c', 'echo new >> ../f'], {})",
+    ],
+)
+def test_unsynced_content_that_is_read_afterwards_could_hide_a_loss(write, machine, home):
+    (home.parent / "f").write_bytes(b"old")
+    machine.lose(SYNCS + write)
+    machine.run(READS)
+    assert machine.unjudged() == {"../f": True}
+
+
+@pytest.mark.parametrize(
+    ("afterwards", "could_hide_loss"),
+    [
+        ("mmap.mmap(os.open('../f', 0), 0, access=mmap.ACCESS_COPY)", True),
+        ("os.rename('../f', 'f'); open('f').read()", True),
+        (f"{READS}; put('../f', b'', os.O_TRUNC)", True),
+        ("put('../f', b'a line of a log', os.O_APPEND)", False),
+        (f"put('../f', b'a process id', os.O_TRUNC); {READS}", False),
+    ],
+)
+def test_only_a_read_of_the_spared_content_counts(afterwards, could_hide_loss, machine):
+    machine.lose(f"put('../f', b'new'); {SYNCS}")
+    machine.run(afterwards)
+    assert machine.unjudged() == {"../f": could_hide_loss}
+
+
+def test_a_read_by_another_process_counts(machine, home):
+    machine.lose(f"put('../f', b'new'); {SYNCS}")
+    (home.parent / "f").read_bytes()
+    assert machine.unjudged() == {"../f": True}
+
+
+def test_a_node_that_syncs_no_file_may_keep_its_data_in_any(machine):
+    machine.lose("put('../f', b'its size is the data'); sync_directory()")
+    assert machine.unjudged() == {"../f": True}
+
+
+@pytest.mark.parametrize("write", ["os.fsync(put('../f', b'new'))", "put('../f', b'new', os.O_DSYNC)"])
+def test_a_synced_file_is_named_but_hides_nothing(write, machine):
+    machine.lose(write)
+    machine.run(READS)
+    assert machine.unjudged() == {"../f": False}
+
+
+def test_a_sync_does_not_save_a_file_in_memory(machine):
+    with tempfile.NamedTemporaryFile(dir="/dev/shm") as file:
+        machine.lose(f"os.fsync(put({file.name!r}, b'new'))")
+        machine.run(f"open({file.name!r}).read()")
+        assert list(machine.unjudged().values()) == [True]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "put('../f', b'')",
+        "os.mkdir('../f')",
+        "os.symlink('a value', '../f')",
+        "os.fsync(put('../f', b'data')); os.unlink('../f')",
+        "os.fsync(put('../f', b'data')); os.setxattr('../f', 'user.value', b'new')",
+    ],
+)
+def test_an_unsynced_name_could_hide_a_loss_without_a_read(change, machine):
+    machine.lose(SYNCS + change)
+    assert machine.unjudged() == {"../f": True}
+
+
+@pytest.mark.parametrize(("afterwards", "could_hide_loss"), [("os.listdir('..')", True), ("", False)])
+def test_a_new_file_with_content_counts_once_its_directory_is_listed(afterwards, could_hide_loss, machine):
+    machine.lose(SYNCS + "put('../f', b'data')")
+    machine.run(afterwards)
+    assert machine.unjudged() == {"../f": could_hide_loss}
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "for n in range(200): put(f'../{n}', b'temporary'); os.unlink(f'../{n}')",
+        "os.write(os.memfd_create('memory'), b'data')",
+        "put('/dev/null', b'data'); put('/proc/self/comm', b'name')",
+        "os.fsync(put('../f', b'data')); os.rename('../f', 'f'); sync_directory()",
+        "put('f', b''); os.link('f', '../f'); sync_directory(); put('../f', b'data')",
+    ],
+)
+def test_files_that_are_gone_or_rolled_back_are_not_named(body, machine):
+    machine.lose(body)
+    assert machine.unjudged() == {}
+
+
+@pytest.mark.parametrize(("then", "unjudged"), [("sync_directory()", {"f": True}), ("os.fsync(f)", {})])
+def test_a_file_that_is_moved_in_with_unsynced_changes_is_named_until_it_is_synced(then, unjudged, machine):
+    machine.lose(f"f = put('../f', b'synced'); os.fsync(f); os.write(f, b' and not'); os.rename('../f', 'f'); {then}")
+    assert machine.unjudged() == unjudged
+
+
+def test_writes_after_a_file_was_moved_in_are_lost(machine):
+    machine.lose("f = put('../f', b'synced'); os.fsync(f); os.rename('../f', 'f'); os.write(f, b'!'); sync_directory()")
+    assert (machine.files(), machine.unjudged()) == ({"f": b"synced"}, {})
+
+
+def test_scratch_files_are_named_but_hide_nothing(make_machine):
+    machine = make_machine(scratch_patterns=("*/f",))
+    machine.lose("put('../f', b'new'); os.mkdir('../__pycache__')")
+    machine.run(READS)
+    assert machine.unjudged() == {"../f": False, "../__pycache__": False}
+
+
+@pytest.mark.parametrize(
+    ("mount", "body", "files", "hides_loss"),
+    [
+        ("b'../volume', b'd', None, 4096", "put('d/f', b'new')", {}, True),
+        ("b'd', b'../volume', None, 4096", "put('../volume/f', b'new')", {"d/f": b"old"}, False),
+        ("b'd', b'../volume', None, 4096", "put('../volume/f', b'new', os.O_DSYNC)", {"d/f": b"new"}, False),
+    ],
+)
+def test_a_bind_mount_in_another_namespace_is_seen_through(mount, body, files, hides_loss, machine, home):
+    if subprocess.run(["sh", "-c", "unshare --mount true"], capture_output=True, check=False).returncode:
+        pytest.skip("creating a mount namespace needs root")
+    for directory in (home / "d", home.parent / "volume"):
+        directory.mkdir()
+        (directory / "f").write_bytes(b"old")
+
+    private = "assert libc.unshare(0x20000) == 0; assert libc.mount(None, b'/', None, 0x44000, None) == 0"
+    machine.lose(f"{private}; assert libc.mount({mount}, None) == 0; {body}")
+    assert machine.files() == {"d/f": b"old"} | files
+    assert any(machine.unjudged().values()) == hides_loss

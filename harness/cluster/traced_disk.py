@@ -1,0 +1,175 @@
+"""Gives any program a disk that loses unsynced writes, and whose syncs can be slow, hung or failing.
+
+This is the harness's side. The work is done by a process for each node (``harness.cluster.tracer_main``).
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+import subprocess
+import sys
+import threading
+from collections import Counter
+from collections.abc import Callable, Sequence
+from multiprocessing.connection import Connection, Pipe
+from pathlib import Path
+from typing import TypeVar
+
+from harness.cluster import ptrace, seccomp, sync_calls
+from harness.cluster.fault_interface import FaultUnsupported
+from harness.cluster.tracer_messages import (
+    Attach,
+    Begin,
+    HoldSyncs,
+    PowerOff,
+    Query,
+    Request,
+    SyncFault,
+    TracerSettings,
+    TracerStatus,
+    UnjudgedFile,
+)
+
+T = TypeVar("T")
+
+REPLY_TIMEOUT_S = 120.0
+"""A rollback of the most data that a node may have takes seconds."""
+
+PASSING_SYNCS = (0, 1, 0, 2, 1, 3)
+"""How many syncs still return once a power loss is due. Successive losses use these in turn, so that they also strike
+the later syncs of an operation that needs several."""
+
+REQUIREMENTS = "ptrace and seccomp filters (Linux 5.3 or newer, on x86-64 or aarch64)"
+
+
+class TracedDisk:
+    """The disk of one node, through all its starts. The methods block, and any thread may call them."""
+
+    def __init__(self, settings: TracerSettings) -> None:
+        self.settings = settings
+        self.seed = 0
+        """Selects the syncs during which the power fails."""
+        self.partial_loss_seed: str | None = None
+        """If set, a loss keeps a random part of the unsynced data, drawn from this seed."""
+        self.status = TracerStatus()
+        """The tracer's last reply."""
+        self.unjudged: list[UnjudgedFile] = []
+        """The written files that a power loss could not roll back; set by ``close``."""
+        self.process: subprocess.Popen[bytes] | None = None
+        self._connection: Connection | None = None
+        self._lock = threading.RLock()
+        self._losses = 0
+        self._taken: Counter[SyncFault] = Counter()
+
+    @property
+    def _feature(self) -> str:
+        return "--lose-unsynced" if self.settings.loses_unsynced else "a disk fault"
+
+    def describe_problem(self) -> str:
+        return f"{self._feature} is not supported for this program: {self.status.problem}"
+
+    def begin(self, harness_files: Sequence[Path] = ()) -> None:
+        """Take everything in the directory as durable, before the node starts. Raises ``FaultUnsupported``.
+
+        Writes to ``harness_files``, such as the node's output, are ignored.
+        """
+        if sys.platform != "linux" or platform.machine() not in seccomp.ARCHITECTURES:
+            here = f"{platform.system()} on {platform.machine()}"
+            raise FaultUnsupported(f"{self._feature} needs {REQUIREMENTS}, but this is {here}")
+
+        with self._lock:
+            if self.process is None:
+                self._start_tracer()
+            request = Begin(frozenset(os.path.realpath(path) for path in harness_files))
+            if self._ask(request).problem:  # a rollback that failed halfway may have damaged the files
+                raise FaultUnsupported(self.describe_problem())
+
+    def _start_tracer(self) -> None:
+        self._connection, theirs = Pipe()
+        with theirs:
+            self.process = subprocess.Popen(
+                [sys.executable, "-P", "-m", f"{__package__}.tracer_main", str(theirs.fileno())],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                pass_fds=[theirs.fileno()],
+                process_group=0,  # it must outlive Ctrl-C, so that the nodes can shut down
+            )
+        self._connection.send(self.settings)
+
+    def spawn(self, start: Callable[..., T]) -> T:
+        """Trace the process that ``start`` creates, and its descendants. Raises ``FaultUnsupported``.
+
+        ``start`` gets the argument ``before_exec``, a function that the new process must call.
+        """
+        with self._lock:
+            try:
+                return start(before_exec=self._become_traced)
+            except subprocess.SubprocessError as error:
+                cause = self.query().problem or "the filter was rejected"
+                message = f"{self._feature} needs {REQUIREMENTS}, which are not available ({cause})"
+                raise FaultUnsupported(message) from error
+
+    def _become_traced(self) -> None:
+        """Runs in the new process, which borrows the connection while its parent waits for the exec."""
+        assert self.process is not None
+        ptrace.allow_tracer(self.process.pid)
+        if problem := self._exchange(Attach(os.getpid())).problem:
+            raise OSError(problem)
+        seccomp.install_filter(sync_calls.RULES)
+
+    def hold_syncs(self) -> None:
+        """Let only a few more syncs return, so that the coming power loss strikes during one."""
+        self._ask(HoldSyncs(PASSING_SYNCS[(self.seed + self._losses) % len(PASSING_SYNCS)]))
+
+    def power_off(self) -> None:
+        """Kill what is left of the node, and roll back its directory if it loses unsynced writes."""
+        self._losses += 1
+        self._ask(PowerOff(None if self.partial_loss_seed is None else f"{self.partial_loss_seed} {self._losses}"))
+
+    def query(self) -> TracerStatus:
+        return self._ask(Query())
+
+    def applies(self, fault: SyncFault) -> bool:
+        """Return whether the tracer injects this fault, rather than the node itself."""
+        return fault == "failed" or self.settings.delays_syncs
+
+    def take_affected(self, fault: SyncFault) -> int:
+        """Return how many syncs this fault has affected since the last call."""
+        with self._lock:
+            new = self.query().affected_syncs[fault] - self._taken[fault]
+            self._taken[fault] += new
+            return new
+
+    def close(self) -> None:
+        """Stop tracing, which kills any process of the node. The files stay as they are."""
+        with self._lock:
+            if self._connection is not None:
+                self.unjudged = self._ask(Query(with_files=True)).unjudged
+            self._stop_tracer()
+
+    def _stop_tracer(self) -> None:
+        if self._connection is not None and self.process is not None:
+            self._connection.close()
+            self._connection = None
+            self.process.kill()
+            self.process.wait()
+
+    def _ask(self, request: Request) -> TracerStatus:
+        """Update ``status`` and return it. If the tracer fails, that becomes the ``problem``."""
+        with self._lock:
+            if self._connection is not None:
+                try:
+                    self.status = self._exchange(request)
+                except (OSError, EOFError):
+                    self.status.problem = self.status.problem or "its tracer process has exited or does not respond"
+                    self._stop_tracer()
+            return self.status
+
+    def _exchange(self, request: Request) -> TracerStatus:
+        assert self._connection is not None
+        self._connection.send(request)
+        if not self._connection.poll(REPLY_TIMEOUT_S):
+            raise TimeoutError
+        status: TracerStatus = self._connection.recv()
+        return status

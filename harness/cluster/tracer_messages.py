@@ -1,0 +1,81 @@
+"""Defines the requests of the harness to a node's tracer process, and their reply."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Literal, NamedTuple, TypeAlias
+
+SyncFault: TypeAlias = Literal["slow", "hung", "failed"]
+
+
+class UnjudgedFile(NamedTuple):
+    """A file that a node has written, and that a power loss could not roll back."""
+
+    path: str
+    reason: str
+    could_hide_loss: bool
+
+
+@dataclass(frozen=True)
+class TracerSettings:
+    """The first message to a tracer."""
+
+    directory: Path
+    control_file: Path  # has the disk's faults; see ``harness.cluster.disk_control``
+    loses_unsynced: bool = True
+    delays_syncs: bool = True  # False if the node simulates slow and hung syncs itself
+    scratch_patterns: tuple[str, ...] = ()  # see ``System.scratch_files``
+    max_data_bytes: int = 2**30  # the most data of the node that is held in memory
+    writers_timeout_s: float = 10.0  # for other processes to close the node's files after a kill
+
+
+@dataclass(frozen=True)
+class Begin:
+    """The node is about to start. Everything in its directory is durable."""
+
+    harness_files: frozenset[str]  # written by the node for the harness, such as its output
+
+
+@dataclass(frozen=True)
+class Attach:
+    process: int
+
+
+@dataclass(frozen=True)
+class HoldSyncs:
+    """The node is about to be killed. Only ``passing`` more of its syncs return."""
+
+    passing: int
+
+
+@dataclass(frozen=True)
+class PowerOff:
+    """Kill what is left of the node, and discard its unsynced writes: all, or a part that is drawn from ``seed``."""
+
+    seed: str | None
+
+
+@dataclass(frozen=True)
+class Query:
+    with_files: bool = False  # whether to update ``TracerStatus.unjudged``
+
+
+Request = Begin | Attach | HoldSyncs | PowerOff | Query
+
+
+@dataclass
+class TracerStatus:
+    """The reply to every request. The counters cover all starts of the node."""
+
+    problem: str = ""  # why the node's syncs cannot be tracked; once set, nothing is discarded
+    has_seen_writes: bool = False
+    writes_lost: int = 0  # pages and names
+    unjudged: list[UnjudgedFile] = field(default_factory=list)
+    affected_syncs: Counter[SyncFault] = field(default_factory=Counter)
+    has_failed_sync: bool = False  # since the node's last start
+    held_syncs: int = 0  # those that are waiting now
+    losses_during_sync: int = 0
+    scans: int = 0
+    bytes_read: int = 0

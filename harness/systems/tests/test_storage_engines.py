@@ -1,0 +1,143 @@
+"""Real storage engines survive power loss in their safe modes only, and any system gets disk faults.
+
+``pytest -m slow -rP`` on this file prints the figures of docs/faults/power_loss.md.
+"""
+
+import ctypes.util
+import io
+import json
+import os
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+
+import pytest
+from rich.console import Console
+
+from harness.run.summary import summary
+from harness.systems import registry
+
+ADAPTER = Path(__file__).with_name("engine_system.py")
+
+PATIENCE_S = 600
+SEEDS = range(1, 11)
+
+POWER_LOSS = "--faults kill --lose-unsynced"
+LIBRARY_PACKAGES = {"lmdb": "liblmdb0", "leveldb": "libleveldb1d"}
+
+SAFE = (
+    "sqlite-wal-full",
+    "sqlite-delete-extra",
+    "redis",
+    "lmdb",
+    "lmdb-writemap",
+    "leveldb-sync",
+    "postgresql",
+)
+UNSAFE = ("sqlite-wal-normal", "redis-everysec", "lmdb-nosync", "leveldb", "postgresql-async")
+
+BUILT_IN = {
+    "redis": ("--system redis --fault-duration 0.5..0.8", {}),
+    "redis-everysec": ("--system redis --fault-duration 0.5..0.8 --option everysec", {}),
+    "postgresql": ("--system postgresql --model set --fault-duration 0.5..0.8", {}),
+    "postgresql-async": (
+        "--system postgresql --model set --fault-duration 0.5..0.8",
+        {"PGOPTIONS": "-c synchronous_commit=off"},
+    ),
+}
+"""The arguments and the environment of the modes that a built-in adapter runs."""
+
+
+def skip_if_missing(mode):
+    engine = mode.partition("-")[0]
+    if mode in BUILT_IN and (missing := registry.load(engine)().missing()):
+        pytest.skip(missing)
+    if engine in LIBRARY_PACKAGES and not ctypes.util.find_library(engine):
+        pytest.skip(f"{engine} is not installed: `apt install {LIBRARY_PACKAGES[engine]}`")
+
+
+def run(mode, out, arguments, seed=1):
+    """Return the verdict.json of a run with one node."""
+    command = [sys.executable, "-P", "-m", "impl", "harness", "run", "--json", "--nodes", "1", "--out", str(out)]
+    command += ["--seed", str(seed), *arguments.split()]
+    environment = {}
+    if mode in BUILT_IN:
+        system, environment = BUILT_IN[mode]
+        command += system.split()
+    else:
+        command += ["--system", str(ADAPTER), "--option", f"engine={mode}"]
+
+    done = subprocess.run(command, capture_output=True, timeout=PATIENCE_S, check=False, env=os.environ | environment)
+    assert done.stdout, done.stderr
+    return json.loads(done.stdout)
+
+
+def run_ten_seeds(mode, out):
+    skip_if_missing(mode)
+    records = [run(mode, out, f"{POWER_LOSS} --duration 6 --no-report", seed) for seed in SEEDS]
+    losses = sum(record["faults"]["kill"] for record in records)
+    during_sync = sum(record["power_losses_during_sync"] for record in records)
+    verdicts = dict(Counter(record["verdict"] for record in records))
+    print(f"{mode}: {verdicts}, {losses} power losses, {during_sync} during a sync")
+    return records
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", SAFE)
+def test_a_safe_mode_is_valid_with_every_seed(mode, tmp_path):
+    assert [record["reason"] for record in run_ten_seeds(mode, tmp_path) if record["verdict"] != "valid"] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", UNSAFE)
+def test_an_unsafe_mode_is_never_valid(mode, tmp_path):
+    verdicts = {record["verdict"] for record in run_ten_seeds(mode, tmp_path)}
+    assert "valid" not in verdicts
+    assert "invalid" in verdicts
+
+
+@pytest.mark.slow
+def test_nearly_every_power_loss_exposes_a_reply_before_the_sync(tmp_path):
+    records = run_ten_seeds("journal-replies-first", tmp_path)
+    # The server holds a lock until its sync returns, so each loss takes at most one add.
+    lost = sum(int(record["lost"].split()[0]) for record in records)
+    print(f"{lost} acknowledged adds were lost")
+    assert lost >= 0.9 * sum(record["faults"]["kill"] for record in records)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("mode", "faults", "verdict"),
+    [
+        ("sqlite-wal-full", "kill,disk-slow,disk-hung", "valid"),
+        ("journal-replies-first", "kill", "invalid"),
+        ("journal", "disk-failing", "valid"),
+        ("journal-ignores-errors", "disk-failing", "invalid"),
+    ],
+)
+def test_a_short_run_gets_the_right_verdict(mode, faults, verdict, tmp_path):
+    record = run(mode, tmp_path, f"--faults {faults} --lose-unsynced --duration 5 --rate 60 --no-report")
+    assert (record["verdict"], record["faults_missed"], record["unjudged_files"]) == (verdict, [], []), record["reason"]
+
+
+@pytest.mark.long
+def test_a_disk_fault_that_meets_no_sync_makes_the_run_unknown(tmp_path):
+    record = run("sqlite-wal-off", tmp_path, "--faults disk-slow,disk-failing --duration 2 --no-report")
+    assert (record["verdict"], record["faults_missed"]) == ("unknown", ["disk-slow", "disk-failing"])
+    assert all("missed: there was no sync" in note for note in record["fault_notes"])
+
+
+@pytest.mark.long
+def test_data_outside_the_directory_is_named_in_the_json_the_terminal_and_the_report(tmp_path):
+    record = run("journal-outside", tmp_path, f"{POWER_LOSS} --duration 2 --rate 60")
+    journal = str(Path(record["run_dir"]).resolve() / "nodes" / "journal")
+
+    assert record["verdict"] == "unknown"
+    assert journal in record["reason"]
+    assert [(file["path"], file["could_hide_loss"]) for file in record["unjudged_files"]] == [(journal, True)]
+
+    console = Console(file=io.StringIO(), width=500)
+    console.print(summary(record))
+    assert f"not rolled back  node 1: {journal} (outside" in console.file.getvalue()
+    assert journal in Path(record["report"]).read_text().partition("Files that were not rolled back")[2]
