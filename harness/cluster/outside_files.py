@@ -99,12 +99,14 @@ class OutsideFiles:
         self._names[file.name] = NameChange(number, None)
         self._check_size()
 
-    def note_removal(self, name: Name, number: int, *, is_moved_in: bool) -> None:
-        is_temporary = name.path in self._created and (is_moved_in or not self._has_synced)
+    def forget_name(self, name: Name) -> None:
         self._created.discard(name.path)
-        if is_temporary:
-            self._names.pop(name.path, None)
-        else:
+        self._names.pop(name.path, None)
+
+    def note_removal(self, name: Name, number: int) -> None:
+        is_temporary = name.path in self._created and not self._has_synced
+        self.forget_name(name)
+        if not is_temporary:
             self._names[name.path] = NameChange(number, name.directory)
         self._check_size()
 

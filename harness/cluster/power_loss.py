@@ -30,8 +30,8 @@ from harness.cluster.tracer_messages import TracerSettings, TracerStatus, Unjudg
 SCAN_ATTEMPTS = 10
 """If names change during this many scans in a row, no name is lost until the next sync."""
 
-CLOCK_TICK_S = 0.011
-"""More than the longest tick of ``file_tree.file_clock_ns``."""
+CLOCK_POLL_S = 0.0005
+WRITERS_POLL_S = 0.01
 
 MOVED_IN = "it was moved into the node's directory with unsynced changes, which it kept"
 RESTLESS = "its names changed during every attempt to list them, so none was rolled back"
@@ -60,6 +60,14 @@ class Update(NamedTuple):
         with_data = durable.blocks.keys() | self.content.blocks.keys()  # a mapping may be far larger than its data
         pages = [page for span in self.spans for page in _pages_in(span, with_data)]
         return durable.with_pages(self.content, pages, self.content.size)
+
+
+class Arrival(NamedTuple):
+    """An unsynced move of a file or directory into the node's directory."""
+
+    number: int
+    file: FileId
+    source: Name
 
 
 @dataclass(eq=False)
@@ -92,6 +100,7 @@ class PowerLoss:
 
         self._names: Tree | None = None  # the durable names; None if all current names count as durable
         self._names_number = 0
+        self._arrivals: list[Arrival] = []
         self._synced: dict[FileId, Content] = {}
         self._held_bytes = 0
         self._pending: set[Sync] = set()
@@ -106,8 +115,8 @@ class PowerLoss:
         self._watcher = TreeWatcher(self._directory)
         self._scanned: Tree | None = None  # the current names, unless the watcher has seen a change
         self._listed: set[FileId] = set()  # the files of the last scan
-        self._started_ns = file_tree.file_clock_ns()  # older files may be durable anywhere
-        time.sleep(CLOCK_TICK_S)
+        self._started_ns = time.time_ns()  # older files may be durable anywhere
+        _wait_for_tick(self._started_ns)
         self._names = self._current_names()
 
     def close(self) -> None:
@@ -121,12 +130,17 @@ class PowerLoss:
 
     def note_write(self, file: OpenFile, *, is_synchronous: bool = False) -> None:
         """Call this before the write. One that syncs itself leaves nothing unsynced, if it returns."""
-        if not file.is_below(self._directory):
+        is_below = file.is_below(self._directory)
+        self._status.has_seen_writes |= is_below
+        self._before_change(file, is_below=is_below)
+        if not is_synchronous:
+            self._last_write[file.id] = next(self._numbers)
+
+    def _before_change(self, file: OpenFile, *, is_below: bool) -> None:
+        if not is_below:
             self._outside.note_write(file)
         elif self._is_moved_in(file.id):
             self._adopt(file.id, file.link)
-        if not is_synchronous:
-            self._last_write[file.id] = next(self._numbers)
 
     def note_truncation(self, file: OpenFile, size: int) -> None:
         if size == 0:
@@ -139,7 +153,7 @@ class PowerLoss:
         self._outside.note_read(file.id)
 
     def note_writable_mapping(self, file: OpenFile) -> None:
-        self.note_write(file, is_synchronous=True)
+        self._before_change(file, is_below=file.is_below(self._directory))
         self._mapped.add(file.id)
 
     def note_attributes(self, file: OpenFile) -> None:
@@ -150,17 +164,29 @@ class PowerLoss:
         """Call this after the change. The watcher sees those in the directory."""
         is_changed_inside = changed is not None and self._is_inside(changed.directory)
         if removed is not None and not self._is_inside(removed.directory):
-            self._outside.note_removal(removed, next(self._numbers), is_moved_in=is_changed_inside)
+            if changed is not None and is_changed_inside:
+                self._note_arrival(removed, changed)
+            else:
+                self._outside.note_removal(removed, next(self._numbers))
         if changed is None or is_changed_inside:
             return
 
         self._outside.note_name(changed, next(self._numbers))
-        top = Path(changed.directory.link, changed.name)  # it may have come from inside
+        self._note_unsynced_below(changed)  # it may have come from inside
+
+    def _note_unsynced_below(self, name: Name) -> None:
+        top = Path(name.directory.link, name.name)
         below = top.rglob("*") if top.is_dir() and not top.is_symlink() else ()
         for path in (top, *below):
             with suppress(FileNotFoundError):
                 if self._is_unsynced(file_tree.identify(path)):
                     self._outside.note_write(OpenFile(path))
+
+    def _note_arrival(self, source: Name, destination: Name) -> None:
+        self._outside.forget_name(source)
+        with suppress(FileNotFoundError):
+            file = file_tree.identify(Path(destination.directory.link, destination.name))
+            self._arrivals.append(Arrival(next(self._numbers), file, source))
 
     def _is_inside(self, file: OpenFile) -> bool:
         """Return whether a file has a name in the directory, also if a bind mount or a link gives it another."""
@@ -237,6 +263,7 @@ class PowerLoss:
 
         if sync.covers_names and sync.number > self._names_number:
             self._names_number = sync.number
+            self._arrivals = [arrival for arrival in self._arrivals if arrival.number > sync.number]
             if sync.names is not self._names:
                 self._names = sync.names
                 self._forget_removed_files()
@@ -325,8 +352,7 @@ class PowerLoss:
                     self._check_size((len(content.blocks) - 1) * BLOCK_BYTES + len(block))
 
         # Keep the inode in use until the clock ticks, so that no later file gets the same FileId.
-        if file_tree.file_clock_ns() <= file.id.born_ns <= time.time_ns():
-            time.sleep(CLOCK_TICK_S)
+        _wait_for_tick(file.id.born_ns)
         return content
 
     # --- after a kill ---
@@ -336,6 +362,9 @@ class PowerLoss:
         self._wait_for_writers()
         current = self._scan()
         wanted = self._surviving_names(current, seed)
+        if self._arrivals and wanted is not current:
+            self._move_back(current)
+            current = self._scan()
         regular_files = {entry.file: path for path, entry in wanted.items() if stat.S_ISREG(entry.mode)}
         self._outside.note_loss(self._listed, self._is_unsynced, has_synced_file=self._has_synced_file)
 
@@ -367,12 +396,21 @@ class PowerLoss:
         file_tree.restore(current, wanted, rewrites)
         self._status.writes_lost += lost
 
+    def _move_back(self, current: Tree) -> None:
+        """Undo the unsynced moves into the directory. A rename is atomic, so a file must not lose both of its names."""
+        paths = {entry.file: path for path, entry in current.items()}
+        for _, file, source in reversed(self._arrivals):
+            if file in paths and os.path.lexists(paths[file]) and not os.path.lexists(source.path):
+                with suppress(FileNotFoundError):  # the source's directory has been removed
+                    paths[file].rename(Path(source.directory.link, source.name))
+                    self._note_unsynced_below(source)
+
     def _wait_for_writers(self) -> None:
         deadline_s = time.monotonic() + self._settings.writers_timeout_s
         while writer := _find_writer(self._directory):
             if time.monotonic() > deadline_s:
                 raise OSError(f"{writer} after the kill; all writers must descend from the node's commands")
-            time.sleep(CLOCK_TICK_S)
+            time.sleep(WRITERS_POLL_S)
 
     def _surviving_names(self, current: Tree, seed: str | None) -> Tree:
         if self._names is None:
@@ -386,6 +424,12 @@ class PowerLoss:
     def _random(self, seed: str | None, path: Path) -> Random | None:
         """Return the random choices for one path, or None if everything unsynced is to be lost."""
         return None if seed is None else Random(os.fsencode(f"{seed} {path.relative_to(self._directory)}"))
+
+
+def _wait_for_tick(after_ns: int) -> None:
+    """Wait until new files get a later birth time than this, unless it lies in the future."""
+    while file_tree.file_clock_ns() <= after_ns <= time.time_ns():
+        time.sleep(CLOCK_POLL_S)
 
 
 def _pages_in(span: range, blocks: Iterable[int]) -> Iterator[int]:

@@ -19,7 +19,7 @@ from harness.faults.registry import FAMILIES
 from harness.randomness import substream
 from harness.run.built_in_workloads import WORKLOADS
 from harness.run.checker_process import load_model
-from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS, Checker, RunParams, SystemParams
+from harness.run.params import DEFAULT_FAULTS, OPTIONAL_FAULTS, SYSTEM_FAULTS, Checker, RunParams, SystemParams
 from harness.run.workload import Workload
 from harness.systems.adapter_calls import MODULE, describe_error
 from harness.systems.system import System
@@ -219,7 +219,10 @@ def _supported_faults(adapter: type[System], params: RunParams, *, chose_faults:
         name for name, family in FAMILIES.items() if family.requires != "disk" or adapter.capabilities.disk_faults
     ]
     if not chose_faults:
-        wanted = (*SYSTEM_FAULTS, *OPTIONAL_FAULTS, *params.named_faults)
+        named = set(params.named_faults)
+        if named.issuperset(DEFAULT_FAULTS) and not adapter.capabilities.disk_faults:
+            named.clear()  # the commands of earlier releases spell out `all`
+        wanted = (*SYSTEM_FAULTS, *OPTIONAL_FAULTS, *named)
         return tuple(name for name in params.faults if name in possible and name in wanted)
 
     if unsupported := [name for name in params.faults if name not in possible]:

@@ -123,6 +123,13 @@ def test_writes_after_a_file_was_moved_in_are_lost(machine):
     assert (machine.files(), machine.unjudged()) == ({"f": b"synced"}, {})
 
 
+@pytest.mark.parametrize("move", ["os.rename('../d/f', 'f')", "os.rename('../d', 'd')"])
+def test_an_unsynced_move_into_the_directory_is_undone_at_both_ends(move, machine, home):
+    machine.lose(f"os.mkdir('../d'); os.fsync(put('../d/f', b'data')); {move}")
+    assert (machine.files(), (home.parent / "d" / "f").read_bytes()) == ({}, b"data")
+    assert not any(machine.unjudged().values())
+
+
 def test_scratch_files_are_named_but_hide_nothing(make_machine):
     machine = make_machine(scratch_patterns=("*/f",))
     machine.lose("put('../f', b'new'); os.mkdir('../__pycache__')")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from harness.systems import System
 
-OPTIONS = {"engine": "=NAME: a key of ENGINES in engine_server.py"}
+OPTIONS = {"engine": "=NAME: a key of ENGINES in engine_server.py, or node"}
 
 SERVER = Path(__file__).with_name("engine_server.py")
 
@@ -21,7 +21,10 @@ class Engine(System):
     has_leader = False
 
     def commands(self, site):
-        return [[sys.executable, "-I", "-S", str(SERVER), str(site.bind["client"]), self.chosen["engine"]]]
+        port = str(site.bind["client"])
+        if self.chosen["engine"] == "node":
+            return [["env", "UV_USE_IO_URING=1", "node", str(SERVER.with_name("node_server.js")), port]]
+        return [[sys.executable, "-I", "-S", str(SERVER), port, self.chosen["engine"]]]
 
     def is_healthy(self, sites):
         socket.create_connection(("127.0.0.1", sites[1].bind["client"]), 1).close()

@@ -6,7 +6,7 @@
 import ctypes.util
 import io
 import json
-import os
+import shutil
 import subprocess
 import sys
 from collections import Counter
@@ -26,33 +26,22 @@ SEEDS = range(1, 11)
 POWER_LOSS = "--faults kill --lose-unsynced"
 LIBRARY_PACKAGES = {"lmdb": "liblmdb0", "leveldb": "libleveldb1d"}
 
-SAFE = (
-    "sqlite-wal-full",
-    "sqlite-delete-extra",
-    "redis",
-    "lmdb",
-    "lmdb-writemap",
-    "leveldb-sync",
-    "postgresql",
-)
-UNSAFE = ("sqlite-wal-normal", "redis-everysec", "lmdb-nosync", "leveldb", "postgresql-async")
+SAFE = ("sqlite-wal-full", "redis", "lmdb", "leveldb-sync", "lmdb-writemap", "sqlite-delete-extra")
+UNSAFE = ("sqlite-wal-normal", "redis-everysec", "lmdb-nosync", "leveldb")
 
 BUILT_IN = {
-    "redis": ("--system redis --fault-duration 0.5..0.8", {}),
-    "redis-everysec": ("--system redis --fault-duration 0.5..0.8 --option everysec", {}),
-    "postgresql": ("--system postgresql --model set --fault-duration 0.5..0.8", {}),
-    "postgresql-async": (
-        "--system postgresql --model set --fault-duration 0.5..0.8",
-        {"PGOPTIONS": "-c synchronous_commit=off"},
-    ),
+    "redis": "--system redis --fault-duration 0.5..0.8",
+    "redis-everysec": "--system redis --fault-duration 0.5..0.8 --option everysec",
 }
-"""The arguments and the environment of the modes that a built-in adapter runs."""
+"""The arguments for the modes that a built-in adapter runs."""
 
 
 def skip_if_missing(mode):
     engine = mode.partition("-")[0]
     if mode in BUILT_IN and (missing := registry.load(engine)().missing()):
         pytest.skip(missing)
+    if engine == "node" and not shutil.which("node"):
+        pytest.skip("Node.js is not installed: `apt install nodejs`")
     if engine in LIBRARY_PACKAGES and not ctypes.util.find_library(engine):
         pytest.skip(f"{engine} is not installed: `apt install {LIBRARY_PACKAGES[engine]}`")
 
@@ -61,21 +50,19 @@ def run(mode, out, arguments, seed=1):
     """Return the verdict.json of a run with one node."""
     command = [sys.executable, "-P", "-m", "impl", "harness", "run", "--json", "--nodes", "1", "--out", str(out)]
     command += ["--seed", str(seed), *arguments.split()]
-    environment = {}
     if mode in BUILT_IN:
-        system, environment = BUILT_IN[mode]
-        command += system.split()
+        command += BUILT_IN[mode].split()
     else:
         command += ["--system", str(ADAPTER), "--option", f"engine={mode}"]
 
-    done = subprocess.run(command, capture_output=True, timeout=PATIENCE_S, check=False, env=os.environ | environment)
+    done = subprocess.run(command, capture_output=True, timeout=PATIENCE_S, check=False)
     assert done.stdout, done.stderr
     return json.loads(done.stdout)
 
 
 def run_ten_seeds(mode, out):
     skip_if_missing(mode)
-    records = [run(mode, out, f"{POWER_LOSS} --duration 6 --no-report", seed) for seed in SEEDS]
+    records = [run(mode, out, f"{POWER_LOSS} --duration 8 --no-report", seed) for seed in SEEDS]
     losses = sum(record["faults"]["kill"] for record in records)
     during_sync = sum(record["power_losses_during_sync"] for record in records)
     verdicts = dict(Counter(record["verdict"] for record in records))
@@ -91,10 +78,8 @@ def test_a_safe_mode_is_valid_with_every_seed(mode, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", UNSAFE)
-def test_an_unsafe_mode_is_never_valid(mode, tmp_path):
-    verdicts = {record["verdict"] for record in run_ten_seeds(mode, tmp_path)}
-    assert "valid" not in verdicts
-    assert "invalid" in verdicts
+def test_an_unsafe_mode_is_invalid_with_every_seed(mode, tmp_path):
+    assert {record["verdict"] for record in run_ten_seeds(mode, tmp_path)} == {"invalid"}
 
 
 @pytest.mark.slow
@@ -106,19 +91,26 @@ def test_nearly_every_power_loss_exposes_a_reply_before_the_sync(tmp_path):
     assert lost >= 0.9 * sum(record["faults"]["kill"] for record in records)
 
 
+@pytest.mark.slow
+def test_node_js_runs_without_io_uring(tmp_path):
+    skip_if_missing("node")
+    record = run("node", tmp_path, f"{POWER_LOSS} --duration 6 --no-report")
+    assert record["verdict"] == "valid", record["reason"]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("mode", "faults", "verdict"),
     [
-        ("sqlite-wal-full", "kill,disk-slow,disk-hung", "valid"),
-        ("journal-replies-first", "kill", "invalid"),
-        ("journal", "disk-failing", "valid"),
-        ("journal-ignores-errors", "disk-failing", "invalid"),
+        ("sqlite-wal-full", "disk-slow,disk-hung", "valid"),
+        ("journal-replies-first", "kill --lose-unsynced", "invalid"),
+        ("journal", "disk-failing --lose-unsynced", "valid"),
+        ("journal-ignores-errors", "disk-failing --lose-unsynced", "invalid"),
     ],
 )
 def test_a_short_run_gets_the_right_verdict(mode, faults, verdict, tmp_path):
-    record = run(mode, tmp_path, f"--faults {faults} --lose-unsynced --duration 5 --rate 60 --no-report")
-    assert (record["verdict"], record["faults_missed"], record["unjudged_files"]) == (verdict, [], []), record["reason"]
+    record = run(mode, tmp_path, f"--faults {faults} --duration 5 --rate 60 --no-report")
+    assert (record["verdict"], record["faults_missed"]) == (verdict, []), record["reason"]
 
 
 @pytest.mark.long

@@ -115,12 +115,13 @@ def test_an_option_that_would_have_no_effect_is_refused(chosen, option, output, 
         (["--faults", "none"], "ran with "),
         (["--faults", "all,clock-step"], "ran with kill, pause, partition, client-link, clock-step"),
         (["--faults", "clock-step"], "ran with clock-step"),
-        (["--faults", "kill,disk-slow"], "this system does not support disk-slow"),
+        (["--faults", "kill,disk-slow,disk-failing"], "ran with kill, disk-slow, disk-failing"),
+        (["--faults", "all,disk-hung"], "ran with kill, pause, partition, client-link, disk-hung"),
         (
             ["--faults", ",".join(DEFAULT_FAULTS)],
             "ran with kill, pause, partition, client-link",
         ),  # was the default once
-        (["--faults", "disk-full,disk-slow"], "this system does not support disk-full, disk-slow"),
+        (["--faults", "disk-full,disk-slow"], "this system does not support disk-full"),
     ],
 )
 def test_faults_that_were_asked_for_are_injected_or_rejected(chosen, ends, monkeypatch):
