@@ -26,8 +26,8 @@ MAX_FILES = 10_000
 FIRST_PRUNING = 64
 """At this number of files, and whenever it has doubled, those that have been removed are forgotten."""
 
-CACHES = ("*/__pycache__", "*/__pycache__/*")
-"""Python writes these beside a program's modules, and runs the same without them."""
+CACHES = ("*/__pycache__", "*/__pycache__/*", "/tmp/hsperfdata_*")
+"""Python's compiled modules and Java's performance counters. A program runs the same without them."""
 
 READ_ONCE = 0x80000001  # IN_ACCESS and IN_ONESHOT
 

@@ -249,7 +249,8 @@ class NodeTracer:
 def main(descriptor: int) -> None:
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))  # for the files that are mapped, or written outside
-    with Connection(descriptor) as connection, suppress(EOFError, ConnectionError):
+    low = os.dup(descriptor)  # the harness's number may be too high for ``select``
+    with Connection(low) as connection, suppress(EOFError, ConnectionError):
         NodeTracer(connection.recv()).serve(connection)
 
 
