@@ -38,7 +38,8 @@ class HistoryCheck(msgspec.Struct):
 
     ``violations`` maps each type of violation to a lower bound on its count, starting with the type that ``core``
     proves. ``active_faults`` lists the faults during those operations, and ``fault_context`` says so in a sentence.
-    ``guarantee``, ``cycle``, ``evidence`` and ``coverage`` are those of ``linearizability.Result``.
+    ``guarantee``, ``cycle``, ``evidence``, ``coverage`` and ``warnings`` are those of ``linearizability.Result``.
+    ``examples`` are its examples of the classes that ``core`` does not show, with operations by index.
     """
 
     verdict: Literal["valid", "invalid", "unknown"]
@@ -55,6 +56,8 @@ class HistoryCheck(msgspec.Struct):
     cycle: list[tuple[int, int, str, str]] = []
     evidence: list[str] = []
     coverage: dict[str, dict[str, int]] = {}
+    warnings: list[str] = []
+    examples: list[dict[str, object]] = []
 
 
 async def check_in_subprocess(
@@ -116,6 +119,7 @@ def check_history(
     """Check the history file against ``model``, in the calling process."""
     from linearizability import HistoryError, Verdict, check
     from linearizability.formats import jsonl
+    from linearizability.report.headline import further_examples
 
     try:
         recorded = jsonl.read(history)
@@ -137,6 +141,17 @@ def check_history(
         cycle=list(result.cycle),
         evidence=[call.input for call in result.evidence],
         coverage={name: dict(counts) for name, counts in result.coverage.items()},
+        warnings=list(result.warnings),
+        examples=[
+            {
+                "anomaly": example.anomaly,
+                "sentence": example.sentence,
+                "core": [operation.index for operation in example.core],
+                "cycle": list(example.cycle),
+                "is_allowed": example.is_allowed,
+            }
+            for example in further_examples(result)
+        ],
     )
     if result.verdict is Verdict.INVALID:
         from linearizability.report.headline import faults_at

@@ -288,7 +288,10 @@ class SystemRun(Run[SystemCluster]):
                 **self._check_details,
                 "guarantee": history_check.guarantee,
                 "cycle": history_check.cycle,
+                "examples": history_check.examples,
             }
+        if history_check.warnings:
+            self._check_details = {**self._check_details, "warnings": history_check.warnings}
         return findings
 
     def _leader_problem(self) -> str:
