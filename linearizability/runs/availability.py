@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from fractions import Fraction
+from typing import NamedTuple
 
 from linearizability.history import FAIL, OK, PENDING, CheckError, History
 from linearizability.models.kafka_operations import WITHOUT_EFFECT
@@ -17,7 +18,16 @@ SHARES = {SOME: Fraction(0), TOTAL: Fraction(1)}
 
 MAX_SHARE_CHARACTERS = 20
 
-UNAVAILABILITY = "unavailability"
+AVAILABILITY = "availability"
+
+UNSUCCESSFUL = "unsuccessful-operation"
+
+
+class Shortfall(NamedTuple):
+    """How a history misses the requirement, and the number of unsuccessful ``operations`` behind that."""
+
+    description: str
+    operations: int
 
 
 def required_share(availability: str) -> Fraction | None:
@@ -38,8 +48,8 @@ def required_share(availability: str) -> Fraction | None:
     return share
 
 
-def shortfall(history: History, share: Fraction) -> str:
-    """Describe how a history misses the requirement, or return "".
+def shortfall(history: History, share: Fraction) -> Shortfall | None:
+    """Return how a history misses the requirement, or None if it meets it.
 
     Each type of operation must succeed at least once, and ``share`` of all. Calls that are still open do not count, nor
     do those that only tell a client to crash.
@@ -50,13 +60,15 @@ def shortfall(history: History, share: Fraction) -> str:
     succeeded = Counter(op.input[0] for op in operations if op.outcome is OK)
     failed = Counter(op.input[0] for op in operations if op.outcome is FAIL)
 
-    never = [
-        f"no {literal(f)} succeeded ({failed[f]:,} failed, {completed[f] - failed[f]:,} of unknown outcome)"
-        for f in sorted(completed.keys() - succeeded.keys())
-    ]
+    never = sorted(completed.keys() - succeeded.keys())
     if never:
-        return "; ".join(never)
+        clauses = [
+            f"no {literal(f)} succeeded ({failed[f]:,} failed, {completed[f] - failed[f]:,} of unknown outcome)"
+            for f in never
+        ]
+        return Shortfall("; ".join(clauses), sum(completed[f] for f in never))
     if succeeded.total() < share * completed.total():
         required = "all" if share == 1 else f"{float(share) * 100:g}%"
-        return f"{succeeded.total():,} of {completed.total():,} operations succeeded, but {required} must"
-    return ""
+        description = f"{succeeded.total():,} of {completed.total():,} operations succeeded, but {required} must"
+        return Shortfall(description, completed.total() - succeeded.total())
+    return None

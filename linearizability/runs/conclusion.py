@@ -15,7 +15,7 @@ from linearizability.models.eventual_set import EventualSet
 from linearizability.models.final_reads import FINAL_READ
 from linearizability.models.kafka import Kafka
 from linearizability.models.kafka_anomalies import LOST, UNSEEN
-from linearizability.runs.availability import UNAVAILABILITY, shortfall
+from linearizability.runs.availability import AVAILABILITY, UNSUCCESSFUL, shortfall
 from linearizability.runs.saved_run import SavedRun
 from linearizability.verdict import NO_VERDICT, Result, Verdict
 
@@ -29,17 +29,19 @@ def conclude(result: Result, history: History, run: SavedRun | None, share: Frac
         return replace(result, warnings=(*result.warnings, run.doubt)) if run and run.doubt else result
 
     about_history = f"For the history alone: {result.reason.removeprefix(NO_VERDICT)}"
-    missed = "" if share is None else shortfall(history, share)
+    missed = None if share is None else shortfall(history, share)
     if run is not None and run.doubt:
         sentences = [run.doubt]
         if missed:
-            sentences.append(f"Availability was missed: {missed}")
+            sentences.append(f"Availability was missed: {missed.description}")
         sentences.append(about_history if history.records else "It recorded no operation")
         reason = ". ".join(sentences)
         return _without_findings(result, Verdict.UNKNOWN, NO_VERDICT + reason)
     if missed:
-        violated = _without_findings(result, Verdict.INVALID, f"availability is violated: {missed}. {about_history}")
-        return replace(violated, anomaly=UNAVAILABILITY)
+        reason = f"{AVAILABILITY} is violated: {missed.description}. {about_history}"
+        violated = _without_findings(result, Verdict.INVALID, reason)
+        counts = {UNSUCCESSFUL: missed.operations}
+        return replace(violated, guarantee=AVAILABILITY, anomaly=UNSUCCESSFUL, anomalies=counts)
     return result
 
 

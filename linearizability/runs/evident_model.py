@@ -62,6 +62,8 @@ def evident_model(operations: Sequence[Operation], partition: str) -> str:
     if len(candidates) == 1:
         return next(iter(candidates))
 
+    if any(op.input[0] == "transfer" for op in operations):
+        raise CheckError(f"{NO_MODEL}. For transfers, give --model bank, and the starting balances with --initial")
     if not candidates:
         known = ", ".join(models.names())
         raise CheckError(f"{NO_MODEL}, and the history shows none. Select one with --model; known models: {known}")

@@ -69,7 +69,7 @@ def test_every_workload_is_checked_without_options(tmp_path, workload, code):
     renamed.rename(folder)
     result = checked(keep_only(folder, "history.txt"))  # only the folder does
     assert result["code"] == code
-    assert result["class"] != "unavailability"
+    assert result["class"] != "unsuccessful-operation"
     assert result["chosen"]["model"] == WORKLOADS[workload].model
 
 
@@ -101,6 +101,11 @@ def test_between_guarantees_the_user_decides(tmp_path, calls, options):
 
 def test_unknown_operations_show_no_model(tmp_path):
     assert "Select one with --model" in checked(bare(tmp_path, [call("launch")]))["error"]
+
+
+def test_a_bank_needs_its_starting_balances(tmp_path):
+    transfer = call("transfer", "{:from 0, :to 1, :amount 2}")
+    assert "--model bank, and the starting balances with --initial" in checked(bare(tmp_path, [transfer]))["error"]
 
 
 def test_a_folders_name_counts_only_if_the_operations_fit(tmp_path):
@@ -181,7 +186,9 @@ def test_maelstrom_requires_a_success_of_each_type(tmp_path, outcome):
     calls = [*RUNS["lin-kv"][0][2:3], call("read", "[2 nil]", "[2 4]"), call("cas", "[2 [4 5]]", outcome=outcome)]
     result = checked(save(tmp_path, "lin-kv", calls))
     assert result["code"] == 1
-    assert result["class"] == "unavailability"
+    assert result["class"] == "unsuccessful-operation"
+    assert result["guarantee"] == "availability"
+    assert result["anomalies"] == {"unsuccessful-operation": 1}
     assert result["reason"].startswith("availability is violated: no 'cas' succeeded")
     assert checked(save(tmp_path, "etcd", calls, is_maelstrom=False))["code"] == 0
 

@@ -5,6 +5,9 @@ import json
 
 import pytest
 
+from harness.faults.schedule import draw_schedule
+from harness.run.params import CustomParams
+from harness.run.run_folder import create
 from linearizability.runs.tests.stores import (
     CRASHED,
     ECHOES,
@@ -185,7 +188,7 @@ def test_a_report_does_not_overwrite_a_file_of_the_run(tmp_path):
 
 def test_a_file_of_a_run_is_checked_as_the_run_unless_a_model_is_given(tmp_path):
     folder = save(tmp_path, "echo", [*ECHOES, call("echo", "1", outcome="info")], options="--availability total")
-    assert checked(folder / "history.txt")["class"] == "unavailability"
+    assert checked(folder / "history.txt")["class"] == "unsuccessful-operation"
     assert checked(folder / "history.txt", "--model", "echo")["code"] == 0
 
 
@@ -210,6 +213,15 @@ def test_a_telegraft_run_is_checked_with_its_own_options(tmp_path):
     assert checked(telegraft_run(tmp_path, options))["code"] == 0
     assert checked(tmp_path, "--initial", "4")["code"] == 1
     assert checked(telegraft_run(tmp_path, options, is_finished=False))["code"] == 3
+
+
+def test_the_options_are_found_where_the_harness_writes_them(tmp_path):
+    params = CustomParams(seed=1, state_machine="program")
+    folder = create(tmp_path / "my runs", params, draw_schedule(params))
+    folder.history.touch()
+    result = checked(tmp_path / "my runs/latest")
+    assert result["chosen"] == {"model": "kv"}
+    assert result["code"] == 3
 
 
 def test_code_that_a_run_names_is_not_loaded(tmp_path):
