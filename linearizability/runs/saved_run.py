@@ -11,7 +11,7 @@ from pathlib import Path
 
 from linearizability import formats
 from linearizability.formats.reader import END_OF_RUN, HEAD_BYTES, open_history, read_stream
-from linearizability.history import PENDING, History, HistoryError
+from linearizability.history import PENDING, History, HistoryError, Outcome
 from linearizability.runs.folders import LOG, REPLAY, Location, history_files, saved_file
 from linearizability.runs.jepsen_settings import Settings, read_settings
 from linearizability.runs.maelstrom import WORKLOADS, with_final_reads
@@ -112,7 +112,13 @@ def _read(file: Path, format: str | None, settings: Settings) -> History:
         is_empty = not opened.read(HEAD_BYTES).strip()
     if is_empty or (_is_log(file) and not settings.invocations):
         return History(str(file), ())
-    return formats.read(file, format)
+
+    history = formats.read(file, format)
+    if not (_is_log(file) and settings.is_complete):
+        return history
+    # The log has no record for the end of a call that threw an exception.
+    ended = [replace(op, outcome=Outcome.UNKNOWN) if op.outcome is PENDING else op for op in history.operations]
+    return replace(history, operations=tuple(ended))
 
 
 def _without_unfinished_line(file: Path, format: str | None) -> History | None:

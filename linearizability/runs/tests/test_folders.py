@@ -113,6 +113,13 @@ def test_the_saved_verdict_has_no_influence(tmp_path, calls, saved, code):
     assert checked(folder)["code"] == code
 
 
+def test_a_finished_log_may_lack_the_end_of_a_call(tmp_path):
+    log = keep_only(save(tmp_path, "echo", [*ECHOES, call("echo", 1, outcome="info")]), "jepsen.log") / "jepsen.log"
+    log.write_text(log.read_text().replace("0\t:info\t:echo\t1", "Process 0 crashed"))
+    assert checked(log.parent)["code"] == 0
+    assert checked(log.parent, "--availability", "total")["code"] == 1
+
+
 def cut(file, lines, characters=0):
     kept = file.read_text().splitlines(keepends=True)
     file.write_text("".join(kept[:lines]) + kept[lines][:characters])
