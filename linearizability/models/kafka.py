@@ -82,9 +82,16 @@ class Kafka(Model[None]):
         )
         if not analysis.unconfirmed:
             return Decision(Verdict.VALID, reason)
+
+        unpolled = f"nobody polled {len(analysis.unconfirmed):,} of {acknowledged:,} acknowledged messages"
+        if analysis.began_final_polls:
+            reason = (
+                f"{unpolled}, which may be lost: the final polls were not answered, or ended before they reached them. "
+                "Poll until nothing is left"
+            )
+            return Decision(Verdict.UNKNOWN, reason)
         warning = (
-            f"nobody polled {len(analysis.unconfirmed):,} of {acknowledged:,} acknowledged messages, the last of their "
-            "keys. Consumers may lag, so that is allowed. To check them, assign every key after the last send, and "
-            "poll until nothing is left"
+            f"{unpolled}, the last of their keys. Consumers may lag, so that is allowed. "
+            "To check them, assign every key after the last send, and poll until nothing is left"
         )
         return Decision(Verdict.VALID, reason, warnings=(warning,))

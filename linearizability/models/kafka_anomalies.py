@@ -15,7 +15,7 @@ from typing import TypeAlias
 
 from linearizability.history import FAIL, OK, HistoryError, Operation, Process, by_call
 from linearizability.limits import ticking
-from linearizability.models.kafka_operations import ASSIGN, Call, Entry
+from linearizability.models.kafka_operations import ASSIGN, WITH_STEPS, Call, Entry
 from linearizability.values import literal, shorten
 from linearizability.verdict import AnomalyExample, Dependency
 
@@ -54,12 +54,16 @@ CLASSES = (
 
 MessageId: TypeAlias = tuple[str, Hashable]
 
+PolledFrom: TypeAlias = dict[int, dict[int, Entry]]
+"""By the index of an operation and then of a sender: the first of its messages that the operation polled."""
+
 
 class Analysis:
     """The anomalies of a history, with their ``counts`` and the first example of each class.
 
     ``sends`` has every send and ``first_polls`` the first poll of each message. ``unconfirmed`` are the acknowledged
-    messages that nobody polled, but that no poll had to return either.
+    messages that nobody polled, but that no poll had to return either. ``began_final_polls`` means that a client set
+    out to poll them.
     """
 
     def __init__(self, calls: Sequence[Call], tick: Callable[[], None]) -> None:
@@ -68,6 +72,7 @@ class Analysis:
         self.sends: dict[MessageId, Entry] = {}
         self.first_polls: dict[MessageId, Entry] = {}
         self.unconfirmed: list[Entry] = []
+        self.began_final_polls = False
         self._calls = calls
         self._tick = tick
         self._by_offset: dict[str, dict[int, Entry]] = defaultdict(dict)
@@ -142,11 +147,11 @@ class Analysis:
                     self._report(PHANTOM, sentence, (send.op, entry.op))
 
     def _check_read_cycles(self) -> None:
-        """Check that no transactions polled each other's messages in a circle."""
-        polled_from: dict[int, dict[int, Entry]] = {}
+        """Check that no transactions polled each other's messages in a circle, which real time may close."""
+        if not any(call.sent and call.polled for call in self._calls):
+            return
+        polled_from: PolledFrom = {}
         for call in self._calls:
-            if not call.sent or not call.polled:
-                continue
             self._tick()
             sources = polled_from[call.op.index] = {}
             for entry in call.polled:
@@ -155,16 +160,43 @@ class Analysis:
                     sources.setdefault(send.op.index, entry)
 
         try:
-            TopologicalSorter(polled_from).prepare()
+            order = list(TopologicalSorter(polled_from).static_order())
         except CycleError as error:
-            edges = []
-            readers = []
-            for source, target in pairwise(error.args[1]):
-                entry = polled_from[target][source]
-                edges.append(Dependency(source, target, "wr", f"{_polled(entry)}, which operation {source} sent"))
-                readers.append(entry.op)
+            circle = error.args[1]
+            readers = [polled_from[target][source].op for source, target in pairwise(circle)]
             sentence = f"{len(readers):,} transactions polled each other's messages before they could commit"
-            self._report(CIRCULAR_READS, sentence, readers, tuple(edges))
+            self._report(CIRCULAR_READS, sentence, readers, _read_edges(circle, polled_from))
+        else:
+            self._check_early_reads(order, polled_from)
+
+    def _check_early_reads(self, order: Sequence[int], polled_from: PolledFrom) -> None:
+        """Check that nobody polled a transaction's message before a send began that the transaction had polled.
+
+        ``order`` has the index of each operation after those whose messages it polled.
+        """
+        operations = {call.op.index: call.op for call in self._calls}
+        latest: dict[int, Operation] = {}  # the last to begin of an operation and of all that it depends on
+        through: dict[int, int] = {}  # the sender by which it depends on that one
+        for index in ticking(order, self._tick):
+            reader = operations[index]
+            latest[index] = reader
+            for source in polled_from[index]:
+                is_phantom = reader.precedes(operations[source])
+                if not is_phantom and latest[source].call > latest[index].call:
+                    latest[index] = latest[source]
+                    through[index] = source
+
+            origin = latest[index]
+            if reader.precedes(origin):
+                chain = [index]
+                while chain[-1] != origin.index:
+                    chain.append(through[chain[-1]])
+                too_early = f"{_name(reader)} returned before {_name(origin)} began"
+                closing_edge = Dependency(index, origin.index, "realtime", too_early)
+                sentence = f"{too_early}, but polled the message of a transaction that depends on it"
+                edges = (*_read_edges(chain[::-1], polled_from), closing_edge)
+                self._report(CIRCULAR_READS, sentence, [operations[each] for each in chain], edges)
+                return
 
     def _check_send_order(self) -> None:
         """Check that a producer's messages to a key get increasing offsets."""
@@ -223,7 +255,18 @@ class Analysis:
 
         acknowledged = [send for send in self.sends.values() if send.op.outcome is OK]
         missing = [send for send in acknowledged if (send.key, send.message) not in self.first_polls]
-        final_polls = self._final_polls({send.key for send in missing})
+        if not missing:
+            return
+
+        last_ack = max(send.op.ret or 0 for send in acknowledged)
+        closing = [call for call in self._calls if call.op.call > last_ack]
+        every_key = {send.key for send in acknowledged}
+        final_polls = self._final_polls(closing, every_key, {send.key for send in missing})
+
+        # Maelstrom 0.2.3 records its final polls without results, and requires nothing of them.
+        if not any(map(_lacks_result, closing)):
+            self.began_final_polls = any(_assigns(call, every_key) for call in closing)
+
         for send in ticking(missing, self._tick):
             sent = f"{_name(send.op)} sent {_message(send)}, which nobody polled"
             later = highest.get(send.key)
@@ -236,26 +279,19 @@ class Analysis:
             else:
                 self.unconfirmed.append(send)
 
-    def _final_polls(self, keys: set[str]) -> dict[str, Operation]:
-        """Find, for each of ``keys``, a final poll that returned nothing for it.
+    def _final_polls(self, closing: Sequence[Call], every_key: set[str], keys: set[str]) -> dict[str, Operation]:
+        """Find, for each of ``keys``, a final poll among the ``closing`` calls that returned nothing for it.
 
         Consumers may lag, so a poll is final only if it is the last of a consumer that was assigned every key after all
         sends were acknowledged. In a history without assignments, the poll itself must begin that late.
         """
-        if not keys:
-            return {}
-        acknowledged = [send for send in self.sends.values() if send.op.outcome is OK]
-        last_ack = max(send.op.ret or 0 for send in acknowledged)
-        every_key = {send.key for send in acknowledged}
         has_assignments = any(call.keys is not None for call in self._calls)
-
         has_every_key: dict[Process, bool] = defaultdict(lambda: not has_assignments)
         last_polls: dict[Process, Call] = {}
-        for call in ticking([call for call in self._calls if call.op.call > last_ack], self._tick):
+        for call in ticking(closing, self._tick):
             op = call.op
             if call.keys is not None and op.outcome is not FAIL:
-                # A subscription gives a consumer only some of its keys.
-                has_every_key[op.process] = op.outcome is OK and op.input[0] == ASSIGN and call.keys >= every_key
+                has_every_key[op.process] = op.outcome is OK and _assigns(call, every_key)
             if call.has_polled and has_every_key[op.process]:
                 last_polls[op.process] = call
 
@@ -272,6 +308,23 @@ class Analysis:
             return entry
         known = self._by_message.get((entry.key, entry.message))
         return entry if known is None else entry._replace(offset=known.offset)
+
+
+def _read_edges(chain: Sequence[int], polled_from: PolledFrom) -> tuple[Dependency, ...]:
+    """Return the edges between operations of which each polled a message of the one before."""
+    return tuple(
+        Dependency(source, target, "wr", f"{_polled(polled_from[target][source])}, which operation {source} sent")
+        for source, target in pairwise(chain)
+    )
+
+
+def _assigns(call: Call, keys: set[str]) -> bool:
+    """Return whether a call asks for all ``keys``. A subscription gives a consumer only some of its keys."""
+    return call.op.input[0] == ASSIGN and call.keys is not None and call.keys >= keys
+
+
+def _lacks_result(call: Call) -> bool:
+    return call.op.outcome is OK and call.op.input[0] in WITH_STEPS and not call.sent and not call.has_polled
 
 
 def _is_below(one: Entry, other: Entry) -> bool:

@@ -90,6 +90,17 @@ def test_transactions_that_poll_each_other_are_a_cycle():
     assert {(edge.source, edge.target) for edge in result.cycle} == {(0, 1), (1, 0)}
 
 
+def test_a_message_cannot_be_polled_before_its_transaction_could_commit():
+    long = by(0, txn(send(0, "a", "x"), poll((0, "b"), key="y")))
+    transaction, reader, sender = history(long, by(1, poll((0, "a"), key="x")), by(2, send(0, "b", "y")))
+    transaction = replace(transaction, ret=sender.ret + 1)
+
+    result = check(find("kafka"), [transaction, reader, sender])
+    assert result.anomalies == {"G1c": 1}
+    assert [edge[:3] for edge in result.cycle] == [(2, 0, "wr"), (0, 1, "wr"), (1, 2, "realtime")]
+    assert check(find("kafka"), [transaction, replace(reader, ret=sender.ret), sender]).verdict is Verdict.VALID
+
+
 def test_a_message_cannot_be_polled_before_its_send():
     assert checked(by(1, poll(A)), by(0, send(*A))).anomalies == {"phantom": 1}
 
@@ -133,7 +144,6 @@ def test_subscriptions_allow_jumps_only_between_polls():
     "calls",
     [
         [assign(1, "k"), *THREE_SENDS, by(1, poll(A, B)), by(1, poll())],  # it may lag
-        [*THREE_SENDS, assign(1, "k"), by(1, poll(A, B))],  # it had not finished
         [*THREE_SENDS, assign(1, "k", f="subscribe"), by(1, poll(A, B)), by(1, poll())],
         [*THREE_SENDS, assign(1, "k"), by(1, poll(A, B)), by(1, ([["poll"]], [["poll"]]))],  # no result is recorded
     ],
@@ -142,6 +152,21 @@ def test_last_messages_without_a_final_poll_are_counted_in_a_warning(calls):
     result = checked(*calls)
     assert result.verdict is Verdict.VALID
     assert result.warnings[0].startswith("nobody polled 1 of 3 acknowledged messages")
+
+
+@pytest.mark.parametrize(
+    "ending",
+    [
+        [assign(1, "k"), by(1, poll(A, B))],
+        [assign(1, "k"), by(1, poll(), Outcome.UNKNOWN), by(2, poll())],  # the new client has no keys
+        [assign(1, "k"), by(1, poll(), Outcome.FAIL)],
+        [assign(1, "k", outcome=Outcome.FAIL), by(1, poll())],
+    ],
+)
+def test_final_polls_that_do_not_reach_the_end_are_unknown(ending):
+    result = checked(*THREE_SENDS, by(9, poll(A, B)), *ending)
+    assert result.verdict is Verdict.UNKNOWN
+    assert "nobody polled 1 of 3 acknowledged messages, which may be lost" in result.reason
 
 
 def test_a_history_without_polled_messages_proves_nothing():
