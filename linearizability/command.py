@@ -37,7 +37,7 @@ from linearizability.runs.availability import required_share
 from linearizability.runs.choices import CHOOSABLE, Choices, choose_options
 from linearizability.runs.conclusion import conclude
 from linearizability.runs.evident_model import NO_MODEL
-from linearizability.runs.folders import history_files, locate, run_of
+from linearizability.runs.folders import history_files, locate, run_files, run_of
 from linearizability.runs.saved_run import SavedRun, read_run
 from linearizability.summary import json_summary, text_summary
 from linearizability.transactions.isolation import IsolationModel
@@ -125,6 +125,7 @@ class _Input(NamedTuple):
     recorded: History | None = None
     run: SavedRun | None = None
     choices: Choices | None = None
+    is_file: bool = False  # whether the user named one file of the run
 
     @property
     def notes(self) -> list[str]:
@@ -139,10 +140,17 @@ class _Input(NamedTuple):
     def command(self) -> str:
         """Return the command that repeats the check. It names the run itself, since a link may move."""
         arguments = self.arguments
-        path = shlex.quote(str(self.run.folder if self.run else arguments.history))
+        path = arguments.history
+        if self.run and self.is_file and history_files(self.run.folder)[:1] != [self.run.folder / path.name]:
+            # The folder stands for another file, and with --model this one would be checked without its run.
+            path = self.run.folder / path.name
+            arguments = replace(arguments, model="")
+        elif self.run:
+            path = self.run.folder
+
         repeated = ("model", "level", "format", "partition", "replies", "initial", "availability")
         deadline = "" if arguments.deadline_s == DEADLINE_S else f" --deadline {arguments.deadline_s:g}"
-        return f"{arguments.program} {path}{_format_options(arguments, *repeated)}{deadline}"
+        return f"{arguments.program} {shlex.quote(str(path))}{_format_options(arguments, *repeated)}{deadline}"
 
 
 class _NothingRecorded(CheckError):
@@ -231,21 +239,20 @@ def _resolve_input(arguments: Arguments) -> _Input:
 
     run = None
     if location is not None:
-        run = read_run(location, arguments.format or None, file, is_growing=arguments.follow)
-        recorded = run.history
-    elif arguments.follow:
-        raise CheckError(f"{NO_MODEL}, and --follow needs one before the first record. Select one with --model")
-    else:
-        recorded = _read_without_model(arguments)
+        run = read_run(location, arguments.format or None, file, follow=arguments.follow)
+        arguments = replace(arguments, follow=run.is_growing)
 
-    is_empty = not recorded.operations and not recorded.failed and not arguments.follow
-    if is_empty and run is not None and not (arguments.model or run.workload or run.options):
+    has_model = bool(arguments.model or (run and (run.workload or run.options)))
+    if arguments.follow and not has_model:
+        raise CheckError(f"{NO_MODEL}, and --follow needs one before the first record. Select one with --model")
+    recorded = run.history if run else _read_without_model(arguments)
+    if run and not has_model and not recorded.operations and not recorded.failed:
         raise _NothingRecorded(f"{run.folder} has no operations" + (f": {run.doubt}" if run.doubt else ""))
 
     choices = choose_options({name: getattr(arguments, name) for name in CHOOSABLE}, recorded, run)
     chosen: dict[str, Any] = choices.chosen
     completed = replace(arguments, history=Path(recorded.source), **chosen)
-    return _Input(completed, None if arguments.follow else recorded, run, choices)
+    return _Input(completed, None if arguments.follow else recorded, run, choices, is_file=file is not None)
 
 
 def _read_without_model(arguments: Arguments) -> History:
@@ -366,11 +373,11 @@ def _write_report(model: Model[Any], recorded: History, result: Result, given: _
 
 
 def _require_distinct_files(arguments: Arguments) -> None:
-    """Raise ``CheckError`` if a report would overwrite the history or another report."""
+    """Raise ``CheckError`` if a report would overwrite the history, a file of its run, or another report."""
     files = {"the history itself": arguments.history}
     with suppress(HistoryError, OSError):  # reported when the run is read
-        if location := locate(arguments.history):
-            files |= {f"the run's {file.name}": file for file in history_files(location.folder)}
+        if location := locate(arguments.history) or run_of(arguments.history):
+            files |= {f"the run's {file.name}": file for file in run_files(location.folder)}
     for option, path in (("--html", arguments.out), ("--junit", arguments.junit), ("--markdown", arguments.markdown)):
         if path is not None:
             for what, other in files.items():

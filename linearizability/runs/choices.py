@@ -11,7 +11,7 @@ from linearizability.misread_warnings import KEYED_MODELS, missing_partition
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, WITH_LEVELS
 from linearizability.models.multi_register import MultiRegister
 from linearizability.models.register import Register
-from linearizability.runs.availability import SOME
+from linearizability.runs.availability import SOME, TOTAL
 from linearizability.runs.evident_model import NO_MODEL, evident_model, operation_names, steps_of
 from linearizability.runs.folders import LOG, REPLAY
 from linearizability.runs.maelstrom import WORKLOADS
@@ -28,6 +28,21 @@ UNKNOWN_AVAILABILITY = (
     f"some operations did not succeed, and without {LOG} it is unknown whether the test allowed that. "
     "If it ran with --availability, give that option here too"
 )
+
+LEVEL_SYNONYMS = {
+    "PL-1": "read-uncommitted",
+    "PL-2": "read-committed",
+    "PL-2.99": "repeatable-read",
+    "PL-SI": "snapshot-isolation",
+    "PL-3": "serializable",
+    "conflict-serializable": "serializable",
+    "PL-SS": "strict-serializable",
+    "strong-session-PL-1": "strong-session-read-uncommitted",
+    "strong-session-PL-2": "strong-session-read-committed",
+    "strong-PL-1": "strong-read-uncommitted",
+    "strong-PL-2": "strong-read-committed",
+}
+"""Other names that Jepsen and Maelstrom accept for our levels."""
 
 
 @dataclass(slots=True)
@@ -110,13 +125,14 @@ def _choose_level(choices: Choices, names: Sequence[str], operations: Sequence[O
         choices.choose({"level": DEFAULT_LEVEL}, reason)
         return
 
-    if all(name in LEVELS for name in names):
-        for name in names:
-            if all(LEVELS[name].implies(LEVELS[other]) for other in names):
-                choices.choose({"level": name}, f"{LOG} names it as the consistency model")
+    levels = [LEVEL_SYNONYMS.get(name, name) for name in names]
+    if all(level in LEVELS for level in levels):
+        for level in levels:
+            if all(LEVELS[level].implies(LEVELS[other]) for other in levels):
+                choices.choose({"level": level}, f"{LOG} names it as the consistency model")
                 return
     raise CheckError(
-        f"{LOG} names the consistency models {', '.join(names)}, and no single level checks that. "
+        f"according to {LOG}, the test required {' and '.join(names)}, and no single level checks exactly that. "
         f"Select one with --level: {KNOWN_LEVELS}"
     )
 
@@ -128,6 +144,9 @@ def _repeats_write(operations: Sequence[Operation]) -> bool:
 
 
 def _choose_availability(choices: Choices, run: SavedRun, operations: Sequence[Operation]) -> None:
+    if run.workload and WORKLOADS[run.workload].needs_every_reply:
+        choices.choose({"availability": TOTAL}, f"the workload {run.workload} requires a reply to every request")
+
     is_open = not choices.value("availability")
     choices.choose({"availability": run.settings.availability}, f"{LOG} shows that the test required it")
     choices.choose({"availability": SOME}, "Maelstrom requires each type of operation to succeed at least once")

@@ -7,17 +7,20 @@ error lists them, because the weaker one could pass a system that promised more.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from linearizability import models
-from linearizability.history import OK, CheckError, Operation
+from linearizability.history import OK, CheckError, HistoryError, Operation
 from linearizability.models import kafka_operations, kv
 from linearizability.models.final_reads import FINAL_READ
 from linearizability.models.keyed import Keyed
-from linearizability.models.register import Register
-from linearizability.values import field_name, shorten
+from linearizability.models.register import CasRegister, Register
+from linearizability.values import field_name, literal, shorten, value_key
 
 NO_MODEL = "no model was given"
+
+COLLECTIONS = (list, tuple, set, frozenset)
 
 SETS = {"set": "every read is up to date", "eventual-set": "only the final reads are"}
 COUNTERS = {
@@ -60,7 +63,10 @@ def evident_model(operations: Sequence[Operation], partition: str) -> str:
     """Return the name of the model, given the ``partition`` that applies. Raise ``CheckError`` if none is evident."""
     candidates = _candidates(operations, partition)
     if len(candidates) == 1:
-        return next(iter(candidates))
+        (model,) = candidates
+        if model in (Register.name, CasRegister.name):
+            _require_register(model, _without_keys(operations, partition))
+        return model
 
     if any(op.input[0] == "transfer" for op in operations):
         raise CheckError(f"{NO_MODEL}. For transfers, give --model bank, and the starting balances with --initial")
@@ -89,6 +95,36 @@ def _candidates(operations: Sequence[Operation], partition: str) -> Mapping[str,
     return {}
 
 
+def _require_register(model: str, operations: Sequence[Operation]) -> None:
+    """Raise ``CheckError`` if reads return collections, but never one that was written.
+
+    Jepsen's tests for long forks, causal order and versioned values also name their operations read and write.
+    """
+    reads = [op for op in operations if op.input[0] == "read" and isinstance(op.output, (*COLLECTIONS, dict))]
+    written = {value_key(value) for f, value in (op.input for op in operations) if f == "write"}
+    swaps = [value for f, value in (op.input for op in operations) if f == "cas" and isinstance(value, list | tuple)]
+    written.update(value_key(value) for swap in swaps for value in swap[1:])
+
+    if reads and written.isdisjoint(value_key(op.output) for op in reads):
+        raise CheckError(
+            f"{NO_MODEL}, and the reads return collections that nobody wrote, such as "
+            f"{shorten(literal(reads[0].output))}. If the object is a register, give --model {model}; "
+            "otherwise select another with --model"
+        )
+
+
+def _without_keys(operations: Sequence[Operation], partition: str) -> Sequence[Operation]:
+    """Remove the keys of a ``partition``, if any. Malformed operations are left out, for the model to reject."""
+    if not partition:
+        return operations
+    keyed = Keyed(Register(), partition)
+    stripped = []
+    for op in operations:
+        with suppress(HistoryError):
+            stripped.append(keyed.without_key(op)[1])
+    return stripped
+
+
 def steps_of(op: Operation) -> list[Sequence[Any]]:
     """Return the steps of a transaction. Malformed ones are left for the model to reject."""
     f, steps = op.input
@@ -99,13 +135,10 @@ def steps_of(op: Operation) -> list[Sequence[Any]]:
 
 def _sets_or_counters(operations: Sequence[Operation], partition: str) -> Mapping[str, str]:
     reads = [op for op in operations if op.input[0] != "add"]
-    answered = [op for op in reads if op.outcome is OK]
-    if partition:
-        keyed = Keyed(Register(), partition)
-        answered = [keyed.without_key(op)[1] for op in answered]
+    answered = _without_keys([op for op in reads if op.outcome is OK], partition)
 
     has_final_reads = any(op.is_final or op.input[0] == FINAL_READ for op in reads)
-    if any(isinstance(op.output, list | tuple | set | frozenset) for op in answered):
+    if any(isinstance(op.output, COLLECTIONS) for op in answered):
         return {"eventual-set": ""} if has_final_reads else SETS
     if any(isinstance(op.output, int | float) for op in answered):
         return {"eventual-counter": ""} if has_final_reads else COUNTERS

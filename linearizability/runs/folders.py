@@ -80,8 +80,13 @@ def history_files(folder: Path) -> list[Path]:
     return [path for name in HISTORIES if (path := saved_file(folder, name))]
 
 
+def run_files(folder: Path) -> list[Path]:
+    """Return the files by which a folder is recognized as a run."""
+    return [path for name in (*HISTORIES, *OTHER_RUN_FILES) if (path := saved_file(folder, name))]
+
+
 def _is_run(folder: Path) -> bool:
-    return any(saved_file(folder, name) for name in (*HISTORIES, *OTHER_RUN_FILES))
+    return bool(run_files(folder))
 
 
 def _in_store(store: Path) -> Location:

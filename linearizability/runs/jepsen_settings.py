@@ -28,7 +28,7 @@ ANALYZING = "Analyzing"
 CRASHED = "Test crashed"
 
 EXCEPTION_CLASS = re.compile(r"^(?:[\w$]+\.)+[\w$]+: ")
-MAELSTROM = re.compile(r"\bmaelstrom\.\w|--bin\b|:bin\s")
+MAELSTROM = re.compile(r"\bmaelstrom\.\w|--bin[ =]|:bin\s")
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,10 +20,11 @@ class Workload(NamedTuple):
     model: str
     partition: str = ""
     has_final_reads: bool = False
+    needs_every_reply: bool = False
 
 
 WORKLOADS = {
-    "echo": Workload({"echo"}, "echo"),
+    "echo": Workload({"echo"}, "echo", needs_every_reply=True),
     "unique-ids": Workload({"generate"}, "unique-ids"),
     "broadcast": Workload({"broadcast", "read"}, "eventual-set", has_final_reads=True),
     "g-set": Workload({"add", "read"}, "eventual-set", has_final_reads=True),

@@ -12,7 +12,7 @@ from pathlib import Path
 from linearizability import formats
 from linearizability.formats.reader import END_OF_RUN, HEAD_BYTES, open_history, read_stream
 from linearizability.history import PENDING, History, HistoryError, Outcome
-from linearizability.runs.folders import LOG, REPLAY, Location, history_files, saved_file
+from linearizability.runs.folders import LOG, REPLAY, RESULTS, Location, history_files, saved_file
 from linearizability.runs.jepsen_settings import Settings, read_settings
 from linearizability.runs.maelstrom import WORKLOADS, with_final_reads
 
@@ -20,6 +20,8 @@ CHECK_COMMAND = "telegraft check "
 """Precedes the options for a Telegraft run's history in its ``replay.txt``."""
 
 ONLY_HISTORY = "only the history was checked; the run's own verdict also covers its faults and nodes"
+
+HAS_ENDED = "the run has ended, so there was nothing to follow"
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +34,7 @@ class SavedRun:
     workload: str = ""  # a key of ``WORKLOADS``, if it is a Maelstrom run
     options: Mapping[str, str] = field(default_factory=dict)  # of a Telegraft run, without dashes
     is_truncated: bool = False  # whether operations are missing from the end of the history
+    is_growing: bool = False  # whether it is to be followed; the history then names its file but has no operations
     notes: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
 
@@ -45,10 +48,10 @@ class SavedRun:
         return ""
 
 
-def read_run(location: Location, format: str | None, file: Path | None = None, *, is_growing: bool = False) -> SavedRun:
+def read_run(location: Location, format: str | None, file: Path | None = None, *, follow: bool = False) -> SavedRun:
     """Read a run from ``file``, or else from the best of its files. Raise ``HistoryError`` or ``OSError``.
 
-    If the run ``is_growing``, the history names its file but has no operations.
+    With ``follow``, the operations of a run that may still be going on are left unread.
     """
     folder = location.folder
     files = [file] if file else history_files(folder)
@@ -61,7 +64,13 @@ def read_run(location: Location, format: str | None, file: Path | None = None, *
         run = replace(run, options=_check_options(replay), notes=(*run.notes, ONLY_HISTORY))
     if log := saved_file(folder, LOG):
         run = replace(run, settings=read_settings(log))
-    if not is_growing:
+
+    # Jepsen's files have no end-of-run mark, so following them would never end.
+    if follow and (run.settings.is_complete or run.settings.crash or saved_file(folder, RESULTS)):
+        run = replace(run, notes=(*run.notes, HAS_ENDED))
+    elif follow:
+        run = replace(run, is_growing=True)
+    if not run.is_growing:
         run = _with_history(run, files, format)
 
     workload = _maelstrom_workload(run)

@@ -4,6 +4,7 @@ import shlex
 
 import pytest
 
+from linearizability.runs.choices import LEVEL_SYNONYMS
 from linearizability.runs.maelstrom import WORKLOADS
 from linearizability.runs.tests.stores import (
     ECHOES,
@@ -17,6 +18,7 @@ from linearizability.runs.tests.stores import (
     read,
     save,
 )
+from linearizability.transactions.levels import LEVELS
 
 
 def keyed_register(value):
@@ -103,6 +105,33 @@ def test_unknown_operations_show_no_model(tmp_path):
     assert "Select one with --model" in checked(bare(tmp_path, [call("launch")]))["error"]
 
 
+@pytest.mark.parametrize(
+    "calls",
+    [
+        [call("write", "[[:w 1 1]]"), call("read", "[[:r 1 nil] [:r 2 nil]]", "[[:r 1 1] [:r 2 nil]]")],
+        [call("write", "[:k 1]"), call("write", "[:k 2]"), call("read", "[:k nil]", "[:k #{1 2}]")],
+        [call("write", "[:k [nil 3]]", "[:k [1 3]]"), call("read", "[:k nil]", "[:k [1 3]]")],
+        [call("write", '"a"'), read('{:id 0, :name "a"}')],
+    ],
+)
+def test_reads_of_collections_that_nobody_wrote_show_no_register(tmp_path, calls):
+    result = checked(bare(tmp_path, calls))
+    assert result["code"] == 2
+    assert "If the object is a register, give --model register" in result["error"]
+
+
+@pytest.mark.parametrize(
+    ("calls", "code"),
+    [
+        ([call("write", "[1 2 3]"), read("[1 2 3]"), read("[4]")], 1),
+        ([call("write", "#{1}"), call("cas", "[#{1} #{2}]"), read("#{2}")], 0),
+        ([call("write", 1), read(2)], 1),
+    ],
+)
+def test_a_register_may_hold_collections_or_return_wrong_values(tmp_path, calls, code):
+    assert checked(bare(tmp_path, calls))["code"] == code
+
+
 def test_a_bank_needs_its_starting_balances(tmp_path):
     transfer = call("transfer", "{:from 0, :to 1, :amount 2}")
     assert "--model bank, and the starting balances with --initial" in checked(bare(tmp_path, [transfer]))["error"]
@@ -129,6 +158,7 @@ def test_a_given_model_wins_and_still_gets_its_partition(tmp_path):
         {"options": "--consistency-models=read-uncommitted,read-committed"},
         {"test_map": ":consistency-models (:read-committed)"},
         {"test_map": ":consistency-models\n [:read-committed\n  :read-uncommitted]"},
+        {"test_map": ":consistency-models (:PL-2 :PL-1)"},
         {"test_map": ":expected-consistency-model :read-committed"},
     ],
 )
@@ -138,6 +168,10 @@ def test_the_level_comes_from_the_log(tmp_path, settings):
     assert result["code"] == 0
     assert result["level"] == "read-committed"
     assert checked(folder, "--level", "strict-serializable")["code"] == 1
+
+
+def test_every_synonym_is_a_level():
+    assert set(LEVEL_SYNONYMS.values()) <= LEVELS.keys()
 
 
 @pytest.mark.parametrize("levels", [":serializable :strong-read-committed", ":cursor-stability"])
@@ -157,7 +191,7 @@ def test_register_transactions_with_repeated_values_get_no_level(tmp_path):
     assert result["chosen"] == {"model": "multi-register"}
 
 
-SOME_TIMEOUTS = [*ECHOES * 3, call("echo", 1, outcome="info")]
+SOME_TIMEOUTS = [*(call("generate", "nil", n) for n in range(3)), call("generate", outcome="info")]
 
 
 @pytest.mark.parametrize(
@@ -171,14 +205,27 @@ SOME_TIMEOUTS = [*ECHOES * 3, call("echo", 1, outcome="info")]
     ],
 )
 def test_availability_comes_from_the_log(tmp_path, settings, code):
-    folder = save(tmp_path, "echo", SOME_TIMEOUTS, **settings)
+    folder = save(tmp_path, "unique-ids", SOME_TIMEOUTS, **settings)
     assert checked(folder)["code"] == code
     assert checked(folder, "--availability", "none")["code"] == 0
 
 
 def test_without_a_log_the_required_availability_is_not_known(tmp_path):
-    folder = keep_only(save(tmp_path, "echo", SOME_TIMEOUTS), "history.edn")
+    folder = keep_only(save(tmp_path, "unique-ids", SOME_TIMEOUTS), "history.edn")
     assert "--availability" in checked(folder)["warnings"][0]
+
+
+@pytest.mark.parametrize("outcome", ["fail", "info"])
+@pytest.mark.parametrize("options", ["", "--availability 0.5"])
+def test_maelstrom_requires_every_echo(tmp_path, outcome, options):
+    folder = save(tmp_path, "echo", [*ECHOES * 3, call("echo", 1, outcome=outcome)], options=options)
+    assert checked(folder)["class"] == "unsuccessful-operation"
+    assert checked(folder, "--availability", "some")["code"] == 0
+
+
+def test_a_similar_option_does_not_make_a_run_maelstroms(tmp_path):
+    folder = save(tmp_path, "ids", SOME_TIMEOUTS, options="--bin-dir /opt", is_maelstrom=False)
+    assert checked(folder)["chosen"] == {"model": "unique-ids"}
 
 
 @pytest.mark.parametrize("outcome", ["fail", "info"])

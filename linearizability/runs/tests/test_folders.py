@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import shlex
 
 import pytest
 
@@ -11,6 +12,7 @@ from harness.run.run_folder import create
 from linearizability.runs.tests.stores import (
     CRASHED,
     ECHOES,
+    FINISHED,
     RECOVERY,
     STAMP,
     WRONG_ECHOES,
@@ -116,8 +118,8 @@ def test_the_saved_verdict_has_no_influence(tmp_path, calls, saved, code):
 def test_a_finished_log_may_lack_the_end_of_a_call(tmp_path):
     log = keep_only(save(tmp_path, "echo", [*ECHOES, call("echo", 1, outcome="info")]), "jepsen.log") / "jepsen.log"
     log.write_text(log.read_text().replace("0\t:info\t:echo\t1", "Process 0 crashed"))
-    assert checked(log.parent)["code"] == 0
-    assert checked(log.parent, "--availability", "total")["code"] == 1
+    assert checked(log.parent, "--availability", "some")["code"] == 0
+    assert checked(log.parent)["code"] == 1
 
 
 def cut(file, lines, characters=0):
@@ -188,9 +190,36 @@ def test_every_unmarked_final_read_is_checked(tmp_path, name, workload, stale, f
     assert code("diverged", stale) == 1
 
 
-def test_a_report_does_not_overwrite_a_file_of_the_run(tmp_path):
+@pytest.mark.parametrize("name", ["history.edn", "jepsen.log", "results.edn", "test.jepsen"])
+def test_a_report_does_not_overwrite_a_file_of_the_run(tmp_path, name):
     folder = save(tmp_path, "echo", ECHOES)
-    assert "is the run's history.edn" in checked(tmp_path, "--html", folder / "history.edn")["error"]
+    (folder / name).touch()
+    for path in (tmp_path, folder / "history.txt"):
+        assert f"is the run's {name}" in checked(path, "--html", folder / name)["error"]
+
+
+def test_the_printed_command_checks_the_same_file(tmp_path):
+    folder = save(tmp_path, "echo", ECHOES + WRONG_ECHOES)
+    cut(folder / "history.txt", 2)
+    result = checked(folder / "history.txt")
+    repeated = checked(*shlex.split(result["command"].removeprefix("python -m linearizability")))
+    assert result["code"] == 3
+    assert repeated["reason"] == result["reason"]
+
+
+@pytest.mark.parametrize(("end", "code"), [(FINISHED, 0), (CRASHED, 3)])
+def test_a_run_that_has_ended_is_not_followed(tmp_path, end, code):
+    result = checked(save(tmp_path, "echo", ECHOES, end=end), "--follow")
+    assert result["code"] == code
+    assert "the run has ended" in result["text"]
+
+
+def test_a_running_test_is_followed_to_its_first_violation(tmp_path):
+    calls = [call("write", "[1 2]"), call("read", "[1 nil]", "[1 3]"), call("write", "[1 4]")]
+    assert checked(keep_only(save(tmp_path, "lin-kv", calls, end=""), "jepsen.log"), "--follow")["code"] == 1
+
+    folder = keep_only(save(tmp_path, "etcd", calls, end="", is_maelstrom=False), "jepsen.log")
+    assert "--follow needs one" in checked(folder, "--follow")["error"]
 
 
 def test_a_file_of_a_run_is_checked_as_the_run_unless_a_model_is_given(tmp_path):
