@@ -51,12 +51,16 @@ class BoundedQueue(Collection[BoundedState]):
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
-            return super().beginning(initial, operations)
+            # With an unknown reply, an enqueue could have been refused.
+            return [(request, None) for request, _ in super().beginning(initial, operations)]
         capacity = as_integer(initial.get("capacity"))
         values = initial.get("values", [])
         is_valid = set(initial) <= {"capacity", "values"} and type(capacity) is int and capacity >= 1
         require_initial(is_valid, f"a {self.name}", initial, 'Give {"capacity": 3, "values": []}')
-        return [(("capacity", None), capacity), *super().beginning(values, operations)]
+        require_initial(isinstance(values, list | tuple), f"a {self.name}", initial, 'Give "values" as a list')
+        fits = type(capacity) is int and len(values) <= capacity
+        require_initial(fits, f"a {self.name}", initial, "Give at most as many values as the capacity")
+        return [(("capacity", None), capacity), *self.beginning(values, operations)]
 
     def _normalize(self, op: Operation) -> Operation:
         if isinstance(op.input, tuple) and len(op.input) == 2 and op.input[0] == "capacity":
