@@ -45,6 +45,7 @@ class Row:
     outcome: DisplayOutcome
     timeout_at: int | None = None  # if the client timed out and the time was recorded
     note: str = ""  # a detail such as its transaction
+    has_call: bool = True  # if not, only its end was recorded, which orders nothing in real time
 
 
 class Precedence(NamedTuple):
@@ -60,7 +61,7 @@ def precedences(rows: Sequence[Row]) -> list[Precedence]:
     gaps: dict[tuple[int, int], int] = {}
     for i, earlier in enumerate(rows):
         for j, later in enumerate(rows):
-            if earlier.end is not None and earlier.end < later.call:
+            if later.has_call and earlier.end is not None and earlier.end < later.call:
                 gaps[i, j] = later.call - earlier.end
 
     def is_implied(i: int, j: int) -> bool:
@@ -106,7 +107,8 @@ class Contradiction:
         self.decimals = clock.decimals_for(self.until - self.start)
         self.order = precedences(self.rows)
         self.overlap_note = ""
-        if not self.order and len(rows) > 1 and not self.omitted:  # with rows omitted, the order is not fully known
+        is_order_known = not self.omitted and all(row.has_call for row in rows)
+        if not self.order and len(rows) > 1 and is_order_known:
             self.overlap_note = "concurrent, but no order is valid"
 
     def instant(self, at: int) -> str:
@@ -115,6 +117,9 @@ class Contradiction:
     def format_end(self, row: Row) -> str:
         """Format the time at which an operation ended, with its duration."""
         return "no end" if row.end is None else f"{self.instant(row.end)} ({self.clock.duration(row.end - row.call)})"
+
+    def _until(self, row: Row) -> str:
+        return f" to {self.format_end(row)}" if row.has_call else ""
 
     def svg(self, strips: Sequence[Strip] = (), id_prefix: str = "") -> str:
         """Render one bar per operation, with arrows for real-time order and ``strips`` for faults and leaders.
@@ -132,7 +137,7 @@ class Contradiction:
                 for step in self.order
                 if step.after == position
             ]
-            until = f"; {OPEN_ENDED}" if row.end is None else f" to {self.format_end(row)}"
+            until = f"; {OPEN_ENDED}" if row.end is None else self._until(row)
             items.append(
                 f'<li class="{row.outcome.value}">'
                 + _paragraphs("label", row.heading)
@@ -183,7 +188,7 @@ class Contradiction:
             if left != right:
                 bar += "=" * (right - left - 1) + (">" if row.end is None else "|")
             bars.append(name.ljust(margin) + " " * left + bar)
-            details += [f"{name}, {self.instant(row.call)} to {self.format_end(row)}"]
+            details += [f"{name}, {self.instant(row.call)}{self._until(row)}"]
             texts = (row.request, row.response and f"→ {row.response}", row.note)
             details += [f"    {visible(_abridged(text))}" for text in texts if text]
 
@@ -355,7 +360,8 @@ class _Drawing:
         self.parts.append(f'{rect} class="bar"/>')
         if row.outcome is DisplayOutcome.FAIL:
             self.parts.append(f'{rect} fill="url(#{self.id_prefix}hatch)"/>')
-        self.text(x0 + width + 7, middle + 4, self.source.format_end(row), "time")
+        if row.has_call:
+            self.text(x0 + width + 7, middle + 4, self.source.format_end(row), "time")
 
     def arrows(self, middles: list[float]) -> None:
         order = self.source.order

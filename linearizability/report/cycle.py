@@ -15,8 +15,8 @@ MAX_EDGES = 40
 """Of a longer cycle, the middle is left out."""
 
 LEGEND = (
-    "Each transaction must come before the next, so no order fits them all. ww: the next one appended after it. "
-    "wr: the next one saw its append. rw: it did not see the next one’s append. T12 is operation #12."
+    "Each transaction must come before the next, so no order fits them all. ww: the next one wrote after it. "
+    "wr: the next one saw its write. rw: it did not see the next one’s write. T12 is operation #12."
 )
 
 

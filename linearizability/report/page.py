@@ -11,7 +11,8 @@ from typing import Any
 
 from linearizability.explanation import format_state
 from linearizability.failed_writes import MAX_NAMED_WRITES, describe_request
-from linearizability.history import CheckError, History, Operation, Outcome, validated
+from linearizability.history import CheckError, History, Operation, Order, Outcome, validated
+from linearizability.limits import Exhausted
 from linearizability.log.claims import Claims
 from linearizability.model import Model
 from linearizability.model_wrappers import CopyingModel
@@ -130,6 +131,7 @@ def _row(op: Operation, request: str, origin: int) -> Row:
         call=op.call - origin,
         end=None if op.ret is None else op.ret - origin,
         outcome=DISPLAY_OUTCOMES[op.outcome],
+        has_call=op.known_order is Order.REAL_TIME,
     )
 
 
@@ -275,9 +277,14 @@ def valid_prefix(model: Model[Any], result: Result) -> str:
         return [f"#{op.index} · process {op.process}", display_text(model.describe_operation(op)), state]
 
     copying = CopyingModel(model)
+    try:
+        steps = list(_replay(model, copying, order))
+    except Exhausted:  # the order has an operation that is no single step, such as a drain
+        return ""
+
     rows = [
         row(op, "; ".join(format_state(copying, state) for state in states[:MAX_STATES]))
-        for op, states in list(_replay(model, copying, order))[-MAX_STEPS:]
+        for op, states in steps[-MAX_STEPS:]
     ]
     columns = [Column("operation", "nowrap"), Column("request and reply", "words"), Column("resulting state", "words")]
 

@@ -10,11 +10,12 @@ from functools import cache
 
 import pytest
 
-from linearizability import UNKNOWN, HistoryError, Operation, Outcome, check
+from linearizability import UNKNOWN, History, HistoryError, ModelError, Operation, Outcome, check
 from linearizability.__main__ import main
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.models.queue import Queue
+from linearizability.report import page
 
 MODELS = ("queue", "unordered-queue", "priority-queue", "bounded-queue", "stack")
 
@@ -208,3 +209,21 @@ def test_the_command_checks_a_drain(name, options, drained, code, tmp_path):
     file = tmp_path / "history.jsonl"
     file.write_text("".join(json.dumps(record) + "\n" for record in records))
     assert main([str(file), "--model", name, "--html", str(tmp_path / "report.html"), *options]) == code
+
+
+@pytest.mark.parametrize("initial", [[7, 8], {"capacity": 2, "values": [7, 8]}])
+@pytest.mark.parametrize("last", ["drain", "dequeue"])
+def test_a_bounded_queue_must_not_lose_an_initial_value(initial, last):
+    history = [call(0, 0, 1, "dequeue", output=7), call(1, 2, 3, last)]
+    assert check(find("bounded-queue"), history, initial=initial).verdict == "invalid"
+
+
+def test_more_initial_values_than_the_capacity_are_refused():
+    with pytest.raises(ModelError, match="at most as many values"):
+        check(find("bounded-queue"), filled(1), initial={"capacity": 1, "values": [7, 8]})
+
+
+def test_the_report_of_a_violation_after_a_drain():
+    history = (*filled(1), call(1, 2, 3, "drain", output=[0]), call(2, 4, 5, "dequeue", output=9))
+    result = check(find("queue"), history)
+    assert "never enqueued" in page.render(find("queue"), History("h", history), result)

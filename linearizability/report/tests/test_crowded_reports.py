@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from linearizability import UNKNOWN, History, Operation, Outcome, Record, check
+from linearizability.history import Order
 from linearizability.models import find
 from linearizability.report import contradiction_text, page
 from linearizability.report.contradiction import Row, contradiction_lines
@@ -150,3 +151,29 @@ def test_notes_are_shown_in_the_banner():
     history = History("h", STALE_READ)
     html = page.render(find("register"), history, check(find("register"), STALE_READ), notes=["chose <this>"])
     assert "Chose &lt;this&gt;." in section(html, "verdict")
+
+
+@pytest.mark.parametrize(
+    ("name", "level", "write", "read"),
+    [
+        ("multi-register", "read-committed", ("txn", [["w", 0, 1]]), (("txn", [["r", 0, None]]), [["r", 0, 1]])),
+        ("eventual-set", "", ("add", 1), (("read", None), [1])),
+    ],
+)
+def test_a_failed_write_is_not_described_as_unknown(name, level, write, read):
+    failed = Operation(0, 0, 0, 1, write, UNKNOWN, Outcome.FAIL)
+    reader = Operation(1, 1, 2, 3, *read)
+    model = find(name, level=level)
+    text = "\n".join(contradiction_text(model, History("h", (reader,), (failed,)), check(model, [failed, reader])))
+    assert "1, failed" in text
+    assert "unknown" not in text
+
+
+def test_a_history_without_invocations_gets_no_claim_about_real_time():
+    skew = [[["r", "x", None], ["w", "y", 1]], [["r", "y", None], ["w", "x", 1]]]
+    operations = tuple(Operation(n, n, n, n, ("txn", t), t, known_order=Order.PROCESS) for n, t in enumerate(skew))
+    model = find("multi-register", level="serializable")
+    shown = section(page.render(model, History("h", operations), check(model, operations)), "contradiction")
+    assert "G2-item" in check(model, operations).reason
+    assert "#1" in shown
+    assert not re.search("returned|later|concurrent|append", shown)
