@@ -1,4 +1,4 @@
-"""Finds the writes recorded as failed that would explain a violation of linearizability.
+"""Finds the writes recorded as failed that would explain a violation.
 
 Clients often record a timeout as a failure. The checker drops such a write, and then blames the reply that shows it. A
 write is named only after a trial: the history up to the conflict is invalid without it and valid with it. This needs
@@ -18,10 +18,11 @@ from functools import partial
 from itertools import islice, takewhile
 from typing import Any, NamedTuple
 
-from linearizability.history import FAIL, OK, UNKNOWN, CheckError, Operation, Outcome, by_call, validated
+from linearizability.history import FAIL, OK, UNKNOWN, Operation, Outcome, by_call, validated
+from linearizability.ineffective_updates import is_update
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import INITIAL, Model
-from linearizability.trials import Trials, conflict_of, up_to_conflict, without_reply
+from linearizability.trials import Trial, Trials, conflict_of, up_to_conflict, without_reply
 from linearizability.values import ByContent, Keyword, Tagged, literal, name_operation
 from linearizability.verdict import Result, Verdict
 
@@ -39,11 +40,11 @@ class _Explanation(NamedTuple):
 
 
 def name_failed_writes(
-    model: Model[Any], operations: Sequence[Operation], result: Result, limits: Limits, decide: Callable[..., Verdict]
+    model: Model[Any], operations: Sequence[Operation], result: Result, limits: Limits, decide: Callable[..., Trial]
 ) -> Result:
     """Return the invalid ``result``, naming the failed ones among ``operations`` that would explain it, if any.
 
-    ``decide`` is ``checker.verdict_of``. An error or a limit leaves the result as it is.
+    ``decide`` is ``checker.run_trial``. An error or a limit leaves the result as it is.
     """
     failed = [op for op in operations if op.outcome is FAIL]
     if not failed:
@@ -76,7 +77,7 @@ class _Search:
         self.trials = trials
         self.conflict = conflict
         operations = _with_initial_value_before(operations, min(op.call for op in failed))
-        writes = [op for op in up_to_conflict(failed, conflict) if _is_write(model, op, trials.limits)]
+        writes = [op for op in trials.limits.interruptible(up_to_conflict(failed, conflict)) if is_update(model, op)]
 
         # A failed write may connect partitions, so the history is split as if all of them might have happened.
         blamed = {op.index for op in conflict}
@@ -144,14 +145,24 @@ class _Search:
                 sources = self._minimize(scope, sources, is_late, is_optional=False)
             return _Explanation(sources, is_late)
 
-        with_any = self._verdict(scope, ranked, is_late, is_optional=True)
+        optional = [_revived(op, is_late=is_late, is_optional=True) for op in ranked]
+        with_any, applied = self.trials.run([*scope, *optional])
         if with_any is Verdict.INVALID:
             return None
+
+        # An order mostly has only the optional writes that it needs, which spares a trial for each of the others.
+        used = [op for op in ranked if op.index in applied]
+        if 0 < len(used) <= MAX_NAMED_WRITES:
+            with suppress(Exhausted):  # they explain it, even if fewer would
+                used = self._minimize(scope, used, is_late, is_optional=True)
+            return _Explanation(used, is_late)
+        ranked.sort(key=lambda op: op.index not in applied)
+
         for op in ranked[:MAX_TRIED_SINGLY]:
             if self._verdict(scope, [op], is_late) is Verdict.VALID:
                 return _Explanation([op], is_late)
         if with_any is Verdict.VALID:
-            return _Explanation(self._minimize(scope, ranked, is_late, is_optional=True), is_late)
+            return _Explanation(self._minimize(scope, used or ranked, is_late, is_optional=True), is_late)
         return None
 
     def _explain_element(self) -> _Explanation | None:
@@ -207,16 +218,6 @@ def _with_initial_value_before(operations: Sequence[Operation], instant: int) ->
     shift = max((initial[-1].ret or 0) + 1 - instant, 0)
     moved = [replace(op, call=op.call - shift, ret=(op.ret or 0) - shift) for op in initial]
     return [*moved, *operations[len(initial) :]]
-
-
-def _is_write(model: Model[Any], op: Operation, limits: Limits) -> bool:
-    """Return whether a failed operation is a request that the model understands and that can change the state."""
-    limits.tick()
-    try:
-        parts = model.partition([without_reply(op)])
-    except CheckError:
-        return False
-    return any(not model.is_read_only(projected.input) for part in parts.values() for projected in part)
 
 
 def _scalars(value: Any) -> Iterator[Any]:

@@ -11,6 +11,7 @@ from typing import Any
 
 from linearizability.history import OK, Operation
 from linearizability.model import INITIAL, Model
+from linearizability.trials import without_reply
 
 MIN_UPDATES = 10
 """Fewer updates may all be lost by chance, or belong to an example of what a failed update means."""
@@ -27,13 +28,22 @@ def ineffective_reason(model: Model[Any], recorded: Sequence[Operation], orders:
         return ""
 
     reads = {_name(op) for op in recorded if op.outcome is OK and op.process is not INITIAL}.difference(CONDITIONAL)
-    updates = sum(op.outcome is not OK and _name(op) not in reads for op in recorded)
+    updates = sum(op.outcome is not OK and _name(op) not in reads and is_update(model, op) for op in recorded)
     if updates < MIN_UPDATES:
         return ""
     return (
         f"nothing to check: none of {updates:,} updates was acknowledged or seen by a read. "
         "Find out why the system accepts none"
     )
+
+
+def is_update(model: Model[Any], op: Operation) -> bool:
+    """Return whether a recorded request is one that the model understands and that can change the state."""
+    try:
+        parts = model.partition([without_reply(op)])
+        return any(not model.is_read_only(projected.input) for part in parts.values() for projected in part)
+    except Exception:  # the check itself never shows the model a failed request, so it need not expect this one
+        return False
 
 
 def _has_effect(model: Model[Any], order: Sequence[Operation]) -> bool:

@@ -19,6 +19,7 @@ from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.bank import Bank
 from linearizability.models.bounded_queue import BoundedQueue
 from linearizability.models.counter import Counter as CounterModel
+from linearizability.models.drains import DRAIN
 from linearizability.models.group_log import GroupLog
 from linearizability.models.joined_logs import JoinedLogs
 from linearizability.models.keyed import Keyed
@@ -283,12 +284,15 @@ def _collection(model: Collection[Any], operations: Operations) -> Iterator[Any]
         if op.input[0] == model.puts:
             put_from.setdefault(op.input[1], op.call)
 
-    def unsourced(name: str) -> list[Hashable]:
-        replies = _answered(operations, name)
-        return [op.output for op in replies if op.output not in put_from or (op.ret or 0) < put_from[op.output]]
+    def unsourced(*names: str) -> list[Hashable]:
+        found = []
+        for op in _answered(operations, *names):
+            shown = op.output if op.input[0] == DRAIN else (op.output,)
+            found += [value for value in shown if value not in put_from or (op.ret or 0) < put_from[value]]
+        return found
 
     # Concurrent removals may have returned in another order, but then either order is valid.
-    values = unsourced(model.takes)
+    values = unsourced(model.takes, DRAIN)
     taken = set(values)
     values += [value for value in dict.fromkeys(unsourced("peek")) if value not in taken]
     yield values[::-1] if isinstance(model, Stack) else values

@@ -15,8 +15,8 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
-from linearizability.checker import verdict_of
-from linearizability.history import OK, CheckError, History, Operation, validated
+from linearizability.checker import run_trial
+from linearizability.history import FAIL, OK, CheckError, History, Operation, validated
 from linearizability.initial_guesses import initial_guesses
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model, initial_operations
@@ -34,6 +34,8 @@ def suggest_initial(model: Model[Any], history: History, result: Result, deadlin
     """
     if result.verdict is not Verdict.INVALID or result.evidence:
         return result
+    if any(op.outcome is FAIL for op in result.core):  # the value that was read has a likelier source
+        return result
     limits = Limits(time.monotonic, None if deadline_s is None else deadline_s - result.seconds)
     try:
         return _search(model, history, result, limits)
@@ -45,7 +47,7 @@ def _search(model: Model[Any], history: History, result: Result, limits: Limits)
     """Suggest a value with which the history is valid, or else one with which it is valid up to the conflict."""
     operations = [*history.operations, *history.failed] if model.guarantee else history.operations
     conflict = conflict_of(result)
-    trials = Trials(partial(verdict_of, model), result, limits)
+    trials = Trials(partial(run_trial, model), result, limits)
     beginning: Sequence[Operation] = ()
     partial_answer = result
 

@@ -35,6 +35,7 @@ class ModelWrapper(Model[Any]):
         self.name = name_of(model)
         self.guarantee = model.guarantee
         self.needs_order = model.needs_order
+        self.names_failed_writes = model.names_failed_writes
         self._no_lookahead = not is_valid_for_step(model, type(model).leads_to)
 
     def init(self) -> Any:

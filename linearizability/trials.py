@@ -10,17 +10,20 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from linearizability.history import FAIL, PENDING, UNKNOWN, CheckError, Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.verdict import Result, Verdict
 
-MIN_WORK = 150_000
+MIN_WORK = 60_000
 """The operations and configurations available to all trials, however fast the check was: about a second."""
 
-MAX_CHECKS = 8
-"""The further work available to all trials, in multiples of the check."""
+MAX_FAST_CHECKS = 8
+"""The work available to all trials of a longer history, in multiples of a check that needed no search."""
+
+MAX_SEARCHES = 3
+"""The same in multiples of a check that searched, which is far slower for each operation."""
 
 MIN_CONFIGURATIONS = 10_000
 """The configurations available to one trial, however fast the check was."""
@@ -31,24 +34,37 @@ MAX_CHECKS_PER_TRIAL = 2
 STEPS_PER_CONFIGURATION = 4
 """The steps of a model that count as much work as one configuration."""
 
-Decide: TypeAlias = Callable[[Sequence[Operation], Limits], Verdict]
-"""Returns the verdict on some operations. May raise ``Exhausted``."""
+
+class Trial(NamedTuple):
+    """The verdict on a variant. ``applied`` has the indices of the uncertain operations that a valid order used."""
+
+    verdict: Verdict
+    applied: frozenset[int] = frozenset()
+
+
+Decide: TypeAlias = Callable[[Sequence[Operation], Limits], Trial]
+"""Checks some operations. May raise ``Exhausted``."""
 
 
 class Trials:
     """Runs ``decide`` on variants of the history of ``result``, within ``limits`` and the budget."""
 
     def __init__(self, decide: Decide, result: Result, limits: Limits) -> None:
-        check_work = result.operations + sum(part.configurations for part in result.partitions)
+        configurations = sum(part.configurations for part in result.partitions)
+        checks = MAX_SEARCHES if configurations else MAX_FAST_CHECKS
         self.limits = limits
         self._decide = decide
-        self._work_left = MIN_WORK + MAX_CHECKS * check_work
+        self._work_left = max(MIN_WORK, checks * (result.operations + configurations))
         self._max_configurations = min(
-            MIN_CONFIGURATIONS + MAX_CHECKS_PER_TRIAL * check_work, limits.max_configurations
+            MIN_CONFIGURATIONS + MAX_CHECKS_PER_TRIAL * max(result.operations, configurations),
+            limits.max_configurations,
         )
 
     def verdict(self, operations: Sequence[Operation]) -> Verdict:
-        """Return the verdict on a variant: unknown if it is too hard. Raise ``Exhausted`` if no work is left."""
+        return self.run(operations).verdict
+
+    def run(self, operations: Sequence[Operation]) -> Trial:
+        """Check a variant. The verdict is unknown if it is too hard. Raise ``Exhausted`` if no work is left."""
         self.limits.tick()
         self._work_left -= len(operations)
         if self._work_left <= 0:
@@ -65,7 +81,7 @@ class Trials:
         try:
             return self._decide(operations, limits)
         except (Exhausted, CheckError):  # the model may reject a variant
-            return Verdict.UNKNOWN
+            return Trial(Verdict.UNKNOWN)
         finally:
             self._work_left -= max(limits.configurations, clock.readings // STEPS_PER_CONFIGURATION)
 

@@ -64,6 +64,7 @@ class EventualCounter(Counter):
     name = "eventual-counter"
     guarantee = EVENTUAL_CONSISTENCY
     allows_stale_reads = True
+    names_failed_writes = False  # a sum does not show which adds it includes
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         return {WHOLE: [_normalize(op) for op in operations]}

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from linearizability import formats
-from linearizability.checker import check, verdict_of
+from linearizability.checker import check, run_trial
 from linearizability.failed_writes import name_failed_writes
 from linearizability.formats import FORMATS, HEAD_BYTES, recognised, unknown_format
 from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, RecordReader
@@ -83,7 +83,7 @@ def follow(
 
     result = add_warnings(model, recorded.operations, watcher.verdict(recorded))
     operations = [*initial_operations(model, initial, recorded.operations), *recorded.operations, *recorded.failed]
-    return recorded, name_failed_writes(model, operations, result, Limits(clock, deadline_s), verdict_of), end
+    return recorded, name_failed_writes(model, operations, result, Limits(clock, deadline_s), run_trial), end
 
 
 class _Stop(BaseException):

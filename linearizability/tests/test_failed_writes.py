@@ -9,7 +9,7 @@ from itertools import count
 
 import pytest
 
-from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
+from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, checker, trials
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 
@@ -44,6 +44,8 @@ EXPLAINED = {
     "map": [("put", ("k", 1)), ("delete", "k", FAILED), ("delete", "j", FAILED), ("get", "k", None)],
     "set": [("add", 1), ("remove", 1, FAILED), ("add", 3, FAILED), ("read", None, [])],
     "counter": [("add", 10), ("add", 4, FAILED), ("add", 7, FAILED), ("read", None, 14)],
+    "eventual-counter": [("add", 10), ("add", 4, FAILED), ("add", 7, FAILED), ("read", None, 14)],
+    "counter-bounds": [("add", 10), ("add", 4, FAILED), ("add", 7, FAILED), ("read", None, 14)],
     "queue": [("enqueue", 1), ("dequeue", None, FAILED), ("enqueue", 3, FAILED), ("dequeue", None, None)],
     "stack": [("push", 1), ("push", 2, FAILED), ("push", 3, FAILED), ("pop", None, 2)],
     "unordered-queue": [("enqueue", 1), ("enqueue", 2, FAILED), ("enqueue", 3, FAILED), ("dequeue", None, 2)],
@@ -171,3 +173,27 @@ def test_the_command_shows_the_write_in_every_form(run, tmp_path, options):
     page = (tmp_path / "r.html").read_text()
     assert '<g class="operation fail" id="core-0">' in page
     assert "(write &#x27;&lt;b&gt;&#x27;) is recorded as failed" in page
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("moved", "is_explained"), [(7, True), (6, False)])
+def test_the_trials_on_a_searched_history_cost_a_few_checks(monkeypatch, moved, is_explained):
+    monkeypatch.setattr(trials, "MIN_WORK", 0)
+    monkeypatch.setattr(trials, "MIN_CONFIGURATIONS", 0)
+    steps = [("deposit", {"account": "a", "amount": 1_000})]
+    for n in range(1, 300):
+        steps += [
+            ("transfer", move(1)),
+            ("transfer", move(2_000 + n), FAILED),
+            ("read", None, {"a": 1_000 - n, "b": n}),
+        ]
+    steps += [("transfer", move(7), FAILED), ("read", None, {"a": 694, "b": 299 + moved})]
+    operations = calls(*steps)
+
+    checked = []
+    run_trial = checker.run_trial
+    monkeypatch.setattr(
+        checker, "run_trial", lambda *given, **options: checked.append(1) or run_trial(*given, **options)
+    )
+    assert named("bank", operations) == ([len(steps) - 2] if is_explained else [])
+    assert len(checked) <= 5

@@ -46,3 +46,16 @@ def test_an_initial_value_is_no_update_and_unanswered_reads_are_none_either():
     failed_reads = history(("read", None), Outcome.FAIL, MIN_UPDATES, ("read", None), 1)
     assert check(find("register"), failed_writes, initial=1).verdict == "unknown"
     assert check(find("register"), failed_reads, initial=1).verdict == "valid"
+
+
+@pytest.mark.parametrize("outcome", [Outcome.FAIL, Outcome.UNKNOWN])
+@pytest.mark.parametrize(
+    ("name", "unanswered", "read", "reply"),
+    [
+        ("set", ("contains", 4), ("read", None), []),
+        ("queue", ("peek", None), ("dequeue", None), None),
+        ("multi-register", ("txn", [["r", 1, None]]), ("txn", [["r", 1, None]]), [["r", 1, None]]),
+    ],
+)
+def test_reads_of_another_kind_are_no_updates(name, unanswered, read, reply, outcome):
+    assert check(find(name), history(unanswered, outcome, MIN_UPDATES, read, reply)).verdict == "valid"

@@ -180,3 +180,26 @@ def test_the_command_gives_an_option_that_can_be_pasted(run, tmp_path):
 
     option = done.stderr.partition(" add ")[2].partition(" to the command")[0]
     assert run(path, "--model", "bank", *shlex.split(option)).exit_code == 0
+
+
+@pytest.mark.parametrize(("name", "expected"), [("queue", [7, 8]), ("stack", [8, 7])])
+def test_a_drain_shows_initial_values(name, expected):
+    assert hinted(name, sequential([("drain", None, [7, 8])])).suggested_initial == expected
+
+
+@pytest.mark.parametrize(
+    ("model", "steps"),
+    [
+        (find("eventual-set"), [("add", 2, None), ("add", 1, None), ("read", None, [1, 2])]),
+        (
+            find("multi-register", level="read-committed"),
+            [("txn", [step], [step]) for step in (["w", "x", 2], ["w", "y", 1], ["r", "x", 2])],
+        ),
+    ],
+)
+def test_the_value_of_a_failed_write_in_the_conflict_is_not_suggested(model, steps):
+    first, *others = sequential(steps)
+    failed = replace(first, output=UNKNOWN, outcome=Outcome.FAIL)
+    result = check(model, [failed, *others])
+    assert result.verdict is Verdict.INVALID
+    assert suggest_initial(model, History("h", tuple(others), (failed,)), result).suggested_initial is None
