@@ -33,8 +33,9 @@ Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
 
 METHOD = "dependency graph"
 
-MAX_OPERATIONS_FOR_SEARCH = 100
-"""A violation in a partition this short is left to the search, which finds a minimal core and the states before it."""
+MAX_OPERATIONS_FOR_SEARCH = 30
+"""A violation in a partition this short is left to the search, which finds a minimal core and the states before it.
+With more transactions, it can take seconds and still blame none."""
 
 
 @built_in

@@ -59,7 +59,7 @@ class Analysis(NamedTuple):
 def analyze(infer: Infer, level: Level, *, finds_weakest: bool = True) -> Analysis:
     """Find enough anomalies to decide ``level`` and, with ``finds_weakest``, to name the weakest level violated."""
     inference = infer(rolls_back=False)
-    findings, order = _evident_anomalies(inference)
+    findings, order = _evident_anomalies(inference, level)
     if any(map(_is_read_uncommitted, findings)) and any(op.outcome is not OK for op in inference.operations):
         findings = _allowing_rollbacks(findings, infer(rolls_back=True))
 
@@ -80,8 +80,29 @@ def _is_read_uncommitted(anomaly: Anomaly) -> bool:
     return anomaly.level.strength == READ_UNCOMMITTED
 
 
-def _evident_anomalies(inference: Inference) -> tuple[dict[Anomaly, Finding], list[int] | None]:
-    """Return the anomalies that need no search, and a topological order of the graph if it has one."""
+def _evident_anomalies(
+    inference: Inference, level: Level | None = None
+) -> tuple[dict[Anomaly, Finding], list[int] | None]:
+    """Return the anomalies that need no search, and a topological order of the graph if it has one.
+
+    If single reads violate ``level``, the deadline only ends the work on cycles.
+    """
+    try:
+        findings, order = _cycles(inference)
+    except Exhausted:
+        if level is None or not _is_violated(level, map(Anomaly, inference.examples)):
+            raise
+        findings = {}
+        order = None
+
+    for name, (transactions, sentence) in inference.examples.items():
+        cycles_found = findings[Anomaly(name)].occurrences if Anomaly(name) in findings else 0
+        findings[Anomaly(name)] = Finding(inference.counts[name] + cycles_found, transactions, sentence)
+    return findings, order
+
+
+def _cycles(inference: Inference) -> tuple[dict[Anomaly, Finding], list[int] | None]:
+    """Return an example of each kind of cycle in the graph, and a topological order if there is none."""
     graph = inference.graph
     operations = inference.operations
     graph.link_order(sorted(inference.committed), inference.form, has_sessions=inference.has_sessions)
@@ -96,10 +117,6 @@ def _evident_anomalies(inference: Inference) -> tuple[dict[Anomaly, Finding], li
             findings[anomaly] = cycle_finding(inference, cycle, inference.explain_edge, len(examples), inference.tick)
         if _is_violated(level_of(SNAPSHOT_ISOLATION, PLAIN), cycles):  # as it is by every breach of read atomic
             inference.examine_atomicity(inference.committed.difference(order))
-
-    for name, (transactions, sentence) in inference.examples.items():
-        cycles_found = findings[Anomaly(name)].occurrences if Anomaly(name) in findings else 0
-        findings[Anomaly(name)] = Finding(inference.counts[name] + cycles_found, transactions, sentence)
     return findings, None if is_cyclic else order
 
 

@@ -178,6 +178,22 @@ def test_a_refutation_stands_if_the_deadline_ends_its_reduction(monkeypatch: pyt
     assert (now, result.anomaly) == ([0], "G-single-realtime")
 
 
+@pytest.mark.parametrize(("level", "verdict"), [(SER, Verdict.INVALID), (RA, Verdict.UNKNOWN)])
+def test_a_wrong_read_stands_if_the_deadline_ends_the_search_for_cycles(monkeypatch, level, verdict):
+    now = []
+    monkeypatch.setattr(findings, "find_cycles", lambda *arguments: now.append(0) or arguments[-1]())
+    operations = as_registers(history("x= x+1 | x= x+2"))
+    result = check(find("multi-register", level=level), operations, deadline_s=1, clock=now.__len__)
+    assert (now, result.verdict) == ([0], verdict)
+
+
+def test_without_a_level_a_cycle_among_dozens_of_transactions_is_named():
+    others = " | ".join(f"x+{n}" for n in range(2, 40))
+    result = check(find("multi-register"), as_registers(history(f"x= y+1 | y= x+1 | {others}")))
+    assert "strict serializability is violated by" in result.reason
+    assert len(result.core) == 2
+
+
 def compare_with_linearizability(seeds: range) -> int:
     """Assert that the general search gives the same verdicts on histories beyond brute force. Count invalid ones."""
     invalid = 0
