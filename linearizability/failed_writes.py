@@ -11,7 +11,7 @@ for a reply that the other operations cannot explain, however they are delayed o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -23,7 +23,7 @@ from linearizability.ineffective_updates import is_update
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import INITIAL, Model
 from linearizability.trials import Trial, Trials, conflict_of, up_to_conflict, without_reply
-from linearizability.values import ByContent, Keyword, Tagged, literal, name_operation
+from linearizability.values import literal, name_operation, scalars
 from linearizability.verdict import Result, Verdict
 
 MAX_TRIED_SINGLY = 8
@@ -129,17 +129,17 @@ class _Search:
     def _explain(self, scope: Sequence[Operation], *, is_late: bool) -> _Explanation | None:
         """Return a few writes that make the invalid operations ``scope`` valid, or None."""
         blamed = {op.index for op in self.conflict}
-        shown = {value for op in scope if op.index in blamed for value in _scalars((op.input, op.output))}
-        seen = {value for op in self.trials.limits.interruptible(scope) for value in _scalars(op.output)}
-        unsourced = seen - {value for op in self.trials.limits.interruptible(scope) for value in _scalars(op.input)}
+        shown = {value for op in scope if op.index in blamed for value in scalars((op.input, op.output))}
+        seen = {value for op in self.trials.limits.interruptible(scope) for value in scalars(op.output)}
+        unsourced = seen - {value for op in self.trials.limits.interruptible(scope) for value in scalars(op.input)}
 
         def likelihood(op: Operation) -> tuple[bool, int, int]:
-            shared = shown.intersection(_scalars(op.input))
+            shared = shown.intersection(scalars(op.input))
             return not shared.isdisjoint(unsourced), len(shared), op.call
 
         # Writes of values that were read but that no other operation wrote. A read of a set may show many.
         ranked = sorted(self.writes, key=likelihood, reverse=True)
-        sources = [op for op in ranked if not unsourced.isdisjoint(_scalars(op.input))]
+        sources = [op for op in ranked if not unsourced.isdisjoint(scalars(op.input))]
         if sources and self._verdict(scope, sources, is_late) is Verdict.VALID:
             with suppress(Exhausted):  # they explain it, even if fewer would
                 sources = self._minimize(scope, sources, is_late, is_optional=False)
@@ -169,10 +169,10 @@ class _Search:
         """Return a write that explains one element of a listing which is also wrong in other ways, or None."""
         blamed = {op.index for op in self.conflict}
         reads = [op for op in self.operations if op.index in blamed and op.outcome is OK]
-        written = {value for op in self.trials.limits.interruptible(self.operations) for value in _scalars(op.input)}
+        written = {value for op in self.trials.limits.interruptible(self.operations) for value in scalars(op.input)}
         for read in reads:
-            unsourced = set(_scalars(read.output)) - written
-            pairs = ((op, value) for op in self.writes for value in _scalars(op.input) if value in unsourced)
+            unsourced = set(scalars(read.output)) - written
+            pairs = ((op, value) for op in self.writes for value in scalars(op.input) if value in unsourced)
             for write, element in islice(pairs, MAX_TRIED_SINGLY):
                 alone = [replace(read, output=_only_element(read.output, element))]
                 is_impossible = alone[0].output != read.output and self.trials.verdict(alone) is Verdict.INVALID
@@ -218,21 +218,6 @@ def _with_initial_value_before(operations: Sequence[Operation], instant: int) ->
     shift = max((initial[-1].ret or 0) + 1 - instant, 0)
     moved = [replace(op, call=op.call - shift, ret=(op.ret or 0) - shift) for op in initial]
     return [*moved, *operations[len(initial) :]]
-
-
-def _scalars(value: Any) -> Iterator[Any]:
-    """Yield the strings, numbers and keywords in a nested value."""
-    todo = [value]
-    while todo:
-        value = todo.pop()
-        if isinstance(value, str | int | float | Keyword):
-            yield value
-        elif isinstance(value, ByContent | Tagged):
-            todo.append(value.value)
-        elif isinstance(value, dict):
-            todo.extend(value.values())
-        elif isinstance(value, list | tuple | set | frozenset):
-            todo.extend(value)
 
 
 def _only_element(reply: Any, element: Any) -> Any:

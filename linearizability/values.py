@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
@@ -258,3 +258,18 @@ class Value(ByContent):
 
     def __repr__(self) -> str:
         return literal(self.value)
+
+
+def scalars(value: Any) -> Iterator[Any]:
+    """Yield the strings, numbers and keywords in a nested value."""
+    todo = [value]
+    while todo:
+        value = todo.pop()
+        if isinstance(value, str | int | float | Keyword) and type(value) is not bool:
+            yield value
+        elif isinstance(value, ByContent | Tagged):
+            todo.append(value.value)
+        elif isinstance(value, dict):
+            todo.extend(value.values())
+        elif isinstance(value, list | tuple | set | frozenset):
+            todo.extend(value)

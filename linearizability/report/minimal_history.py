@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -33,6 +33,7 @@ from linearizability.formats import jsonl
 from linearizability.history import UNKNOWN, CheckError, History, Operation, Order, Outcome, Process, by_call
 from linearizability.model import INITIAL, Model
 from linearizability.report.history_view import name_of
+from linearizability.values import scalars
 from linearizability.verdict import Result, Verdict
 
 MAX_CONFIGURATIONS = 20_000
@@ -127,33 +128,20 @@ def _relevant(model: Model[Any], history: History) -> Sequence[Operation]:
 
 def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> tuple[list[Operation], list[Operation]]:
     """Return the last update that mentions each value of the operations ``core``, and a few earlier such updates."""
-    values = {value for op in core for value in _scalars((_value(op), op.output))}
+    values = {value for op in core for value in scalars((_value(op), op.output))}
     earlier: list[Operation] = []
     last: list[Operation] = []
     missing = set(values)
     for op in reversed(updates):
         if not missing and (len(earlier) == SOURCES_TRIED or not values):
             break
-        named = values.intersection(_scalars((op.input, op.output)))
+        named = values.intersection(scalars((op.input, op.output)))
         if named & missing:
             missing -= named
             last.append(op)
         elif named and len(earlier) < SOURCES_TRIED:
             earlier.append(op)
     return last, earlier
-
-
-def _scalars(value: Any) -> Iterator[str | int | float]:
-    """Yield the strings and numbers in a nested value."""
-    todo = [value]
-    while todo:
-        value = todo.pop()
-        if type(value) in (str, int, float):
-            yield value
-        elif isinstance(value, dict):
-            todo.extend(value.values())
-        elif isinstance(value, list | tuple | set | frozenset):
-            todo.extend(value)
 
 
 def _minimize(trials: _Trials, kept: Sequence[Operation]) -> Reproduction | None:
