@@ -47,6 +47,13 @@ ONLY_SEEN = "no add was acknowledged, so the verdict rests on adds that only a r
 ONLY_READS = Decision(Verdict.UNKNOWN, "nothing to check: the history has no add. Add some to the workload")
 """The decision for an object that nobody tried to change. Among other keys, such a key does not count."""
 
+NOTHING_ADDED = Decision(
+    Verdict.UNKNOWN,
+    "nothing to check: no add that changes the value was acknowledged or seen by a read. "
+    "Find out why the system accepts none",
+)
+"""The decision for an object that no add has changed. Among other keys, such a key gets only a warning."""
+
 
 class AddsAndReads(NamedTuple):
     """All ``adds`` and the answered ``reads``, in call order, and the indices of the ``final`` reads among them.
@@ -89,14 +96,7 @@ class AddsAndReads(NamedTuple):
 
     def nothing_added(self) -> Decision:
         """Return the decision for a history in which no add is known to have had an effect."""
-        if not self.adds:
-            return ONLY_READS
-        attempts = sum(op.process is not INITIAL for op in self.adds)
-        reason = (
-            f"nothing to check: no add that changes the value was acknowledged or seen by a read (adds: {attempts:,}). "
-            "Find out why the system accepts none"
-        )
-        return Decision(Verdict.UNKNOWN, reason)
+        return NOTHING_ADDED if self.adds else ONLY_READS
 
 
 def as_plain_read(op: Operation, adds: tuple[str, ...] = ("add",)) -> Operation:

@@ -61,7 +61,7 @@ def in_sequence(calls: Sequence[Call]) -> list[Operation]:
         ([add(1), read([True])], "invalid", {"lost-write": 1, "phantom": 1}, "added 1"),
         ([add([1]), read([[1], [1.0]])], "invalid", {"duplicate-element": 1}, "read [1] twice"),
         ([add(1)], "unknown", {}, "no final read"),
-        ([add(1, INFO), add(2, FAIL), final([])], "unknown", {}, "acknowledged or seen by a read (adds: 2)"),
+        ([add(1, INFO), add(2, FAIL), final([])], "unknown", {}, "acknowledged or seen by a read"),
         ([final([])], "unknown", {}, "the history has no add"),
         ([add(1, INFO), final([1])], "valid", {}, "1 stable"),
         ([add(1), read([1]), add(1)], "valid", {}, "1 stable"),
@@ -172,14 +172,16 @@ def test_each_key_is_judged_separately() -> None:
     assert result.reason.startswith("in key 'e': eventual consistency is violated")
 
 
-def test_a_key_needs_an_effective_add_unless_it_was_only_read():
+def test_some_key_needs_an_effective_add():
     model = Keyed(find("eventual-set"), "key")
     good = keyed("a", add(1), final([1]))
     assert check(model, in_sequence(good + keyed("b", final([])))).verdict is Verdict.VALID
     assert check(model, in_sequence(keyed("b", final([])))).verdict is Verdict.UNKNOWN
-    assert (
-        "in key 'b': nothing to check" in check(model, in_sequence(good + keyed("b", add(1, INFO), final([])))).reason
-    )
+
+    unchanged = keyed("b", add(1, INFO), final([]))
+    assert "in key 'b': nothing to check" in check(model, in_sequence(unchanged + keyed("c", final([])))).reason
+    result = check(model, in_sequence(good + unchanged))
+    assert (result.verdict, result.warnings) == (Verdict.VALID, ("no add took effect in 1 of 2 keys, such as key 'b'",))
 
 
 def test_each_class_has_an_example_from_some_key():
