@@ -193,7 +193,7 @@ class Analysis:
                     chain.append(through[chain[-1]])
                 too_early = f"{_name(reader)} returned before {_name(origin)} began"
                 closing_edge = Dependency(index, origin.index, "realtime", too_early)
-                sentence = f"{too_early}, but polled the message of a transaction that depends on it"
+                sentence = f"{too_early}, but polled a message whose transaction depends on that send"
                 edges = (*_read_edges(chain[::-1], polled_from), closing_edge)
                 self._report(CIRCULAR_READS, sentence, [operations[each] for each in chain], edges)
                 return
