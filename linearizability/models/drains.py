@@ -26,6 +26,7 @@ from linearizability.limits import Exhausted, Limits, ticking
 from linearizability.model import Model
 from linearizability.search import DEFAULT_ENGINE, find_engine
 from linearizability.search.witness import replay_error
+from linearizability.values import literal, shorten
 from linearizability.verdict import Verdict
 
 DRAIN = "drain"
@@ -255,8 +256,25 @@ class _Steps:
 
     def invalid(self, found: Contradiction) -> FastResult:
         operations = tuple(sorted(self._as_recorded(found.operations), key=by_call))
-        contradiction = Contradiction(operations, found.words, found.anomaly, is_minimal=found.is_minimal)
+        ends = (op for op in found.operations if isinstance(op.index, _StepIndex) and op.input[0] == "empty")
+        drains = self._as_recorded(ends)
+        words = self._loss_sentence(drains[0]) + found.words if drains else found.words
+        contradiction = Contradiction(operations, words, found.anomaly, is_minimal=found.is_minimal)
         return FastResult(Verdict.INVALID, METHOD, contradiction=contradiction)
+
+    def _loss_sentence(self, drain: Operation) -> str:
+        """Name the values that were inserted before a drain and never came out, or return "" if none is certain."""
+        recorded = self._recorded.values()
+        removals = [op for op in recorded if op.input[0] in (DRAIN, self._model.takes)]
+        if any(op.output is UNKNOWN for op in removals):
+            return ""
+
+        removed = {value for op in removals for value in (op.output if op.input[0] == DRAIN else [op.output])}
+        inserted = (op for op in recorded if op.input[0] == self._model.puts and op.outcome is OK)
+        lost = [op.input[1] for op in inserted if op.precedes(drain) and op.input[1] not in removed]
+        if not lost:
+            return ""
+        return f"the drain of operation {drain.index} ended without {shorten(literal(lost))}, which nobody removed: "
 
     def _as_recorded(self, operations: Iterable[Operation]) -> list[Operation]:
         indices = (op.index.drain if isinstance(op.index, _StepIndex) else op.index for op in operations)

@@ -66,6 +66,12 @@ def test_the_reason_names_the_drain_by_its_recorded_index():
     assert "operation 7 returned 1" in result.reason
 
 
+@pytest.mark.parametrize("name", ["queue", "unordered-queue"])
+def test_the_reason_names_the_values_that_a_drain_lacks(name):
+    result = check(find(name), [*filled(4), call(7, 20, 21, "drain", output=[0, 1])])
+    assert result.reason.startswith("the drain of operation 7 ended without [2, 3], which nobody removed")
+
+
 def test_each_key_is_drained_separately():
     history = [call(0, 0, 1, "enqueue", ["a", 5]), call(1, 2, None, "drain", ["b", None])]
     for values, verdict in (([5], "valid"), ([], "invalid")):
