@@ -249,7 +249,12 @@ def _resolve_input(arguments: Arguments) -> _Input:
     if run and not has_model and not recorded.operations and not recorded.failed:
         raise _NothingRecorded(f"{run.folder} has no operations" + (f": {run.doubt}" if run.doubt else ""))
 
-    choices = choose_options({name: getattr(arguments, name) for name in CHOOSABLE}, recorded, run)
+    try:
+        choices = choose_options({name: getattr(arguments, name) for name in CHOOSABLE}, recorded, run)
+    except CheckError as error:
+        if run is None:
+            raise
+        raise HistoryError(str(error), source=recorded.source) from None  # the user may have named only the store
     chosen: dict[str, Any] = choices.chosen
     completed = replace(arguments, history=Path(recorded.source), **chosen)
     return _Input(completed, None if arguments.follow else recorded, run, choices, is_file=file is not None)

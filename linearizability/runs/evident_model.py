@@ -7,7 +7,6 @@ error lists them, because the weaker one could pass a system that promised more.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from typing import Any
 
 from linearizability import models
@@ -72,7 +71,10 @@ def evident_model(operations: Sequence[Operation], partition: str) -> str:
         raise CheckError(f"{NO_MODEL}. For transfers, give --model bank, and the starting balances with --initial")
     if not candidates:
         known = ", ".join(models.names())
-        raise CheckError(f"{NO_MODEL}, and the history shows none. Select one with --model; known models: {known}")
+        raise CheckError(
+            f"{NO_MODEL}, and none is evident from the operations ({operation_names(operations) or 'there are none'}). "
+            f"Select one with --model, or write your own and give --model FILE.py:CLASS; known models: {known}"
+        )
     options = " or ".join(f"--model {name} ({meaning})" for name, meaning in candidates.items())
     raise CheckError(f"{NO_MODEL}, and several fit the operations ({operation_names(operations)}). Give {options}")
 
@@ -114,15 +116,18 @@ def _require_register(model: str, operations: Sequence[Operation]) -> None:
 
 
 def _without_keys(operations: Sequence[Operation], partition: str) -> Sequence[Operation]:
-    """Remove the keys of a ``partition``, if any. Malformed operations are left out, for the model to reject."""
+    """Remove the keys of a ``partition``, if any. Raise ``HistoryError`` if a reply lacks its key."""
     if not partition:
         return operations
     keyed = Keyed(Register(), partition)
-    stripped = []
-    for op in operations:
-        with suppress(HistoryError):
-            stripped.append(keyed.without_key(op)[1])
-    return stripped
+    try:
+        return [keyed.without_key(op)[1] for op in operations]
+    except HistoryError as error:
+        advice = (
+            f"With keys (--partition {partition}), each request has one and its reply repeats it. "
+            "Correct the client that recorded this operation, and run the test again"
+        )
+        raise HistoryError(error.fault, advice=advice) from None
 
 
 def steps_of(op: Operation) -> list[Sequence[Any]]:

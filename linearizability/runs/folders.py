@@ -24,11 +24,12 @@ LINKS = (LATEST, "current")
 LOG = "jepsen.log"
 RESULTS = "results.edn"
 REPLAY = "replay.txt"
+VERDICT = "verdict.json"
 
 HISTORIES = ("history.jsonl", "history.edn", "history.json", "history.txt", LOG)
 """The files that hold a run's operations, best first. The last two have neither times nor ``:final?``."""
 
-OTHER_RUN_FILES = (LOG, RESULTS, "test.jepsen", "test.fressian", REPLAY, "verdict.json")
+OTHER_RUN_FILES = (LOG, RESULTS, "test.jepsen", "test.fressian", REPLAY, VERDICT)
 
 MAX_LINKS = 8
 MAX_LINK_BYTES = 4096

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -12,9 +13,10 @@ from pathlib import Path
 from linearizability import formats
 from linearizability.formats.reader import END_OF_RUN, HEAD_BYTES, open_history, read_stream
 from linearizability.history import PENDING, History, HistoryError, Outcome
-from linearizability.runs.folders import LOG, REPLAY, RESULTS, Location, history_files, saved_file
+from linearizability.runs.folders import LOG, REPLAY, RESULTS, VERDICT, Location, history_files, saved_file
 from linearizability.runs.jepsen_settings import Settings, read_settings
 from linearizability.runs.maelstrom import WORKLOADS, with_final_reads
+from linearizability.verdict import Verdict
 
 CHECK_COMMAND = "telegraft check "
 """Precedes the options for a Telegraft run's history in its ``replay.txt``."""
@@ -33,6 +35,7 @@ class SavedRun:
     settings: Settings = field(default_factory=Settings)  # of a Jepsen or Maelstrom run
     workload: str = ""  # a key of ``WORKLOADS``, if it is a Maelstrom run
     options: Mapping[str, str] = field(default_factory=dict)  # of a Telegraft run, without dashes
+    objection: str = ""  # what a Telegraft run found wrong although its history was valid
     is_truncated: bool = False  # whether operations are missing from the end of the history
     is_growing: bool = False  # whether it is to be followed; the history then names its file but has no operations
     notes: tuple[str, ...] = ()
@@ -45,7 +48,7 @@ class SavedRun:
             return f"the run crashed ({self.settings.crash})"
         if self.is_truncated:
             return f"the run was interrupted, or {Path(self.history.source).name} was truncated"
-        return ""
+        return self.objection
 
 
 def read_run(location: Location, format: str | None, file: Path | None = None, *, follow: bool = False) -> SavedRun:
@@ -62,6 +65,7 @@ def read_run(location: Location, format: str | None, file: Path | None = None, *
     run = SavedRun(folder, History(str(files[0]), ()), notes=location.notes, warnings=location.warnings)
     if replay := saved_file(folder, REPLAY):
         run = replace(run, options=_check_options(replay), notes=(*run.notes, ONLY_HISTORY))
+        run = _with_own_verdict(run)
     if log := saved_file(folder, LOG):
         run = replace(run, settings=read_settings(log))
 
@@ -86,6 +90,22 @@ def _check_options(replay: Path) -> dict[str, str]:
     except ValueError:
         return {}
     return {flag.removeprefix("--"): value for flag, value in zip(words[::2], words[1::2], strict=False)}
+
+
+def _with_own_verdict(run: SavedRun) -> SavedRun:
+    """Add a Telegraft run's verdict unless it is valid. It rests on facts that the history does not show."""
+    try:
+        saved = json.loads((run.folder / VERDICT).read_bytes())
+        verdict = Verdict(saved["verdict"])
+    except (OSError, ValueError, KeyError, TypeError):  # an interrupted run has none
+        return run
+    if verdict is Verdict.VALID:
+        return run
+
+    sentence = f"the run's own verdict is {verdict}"
+    if saved.get("history_verdict") == Verdict.VALID:
+        return replace(run, objection=f"{sentence} ({saved.get('reason')})")
+    return replace(run, notes=(*run.notes, f"{sentence}; see {VERDICT}"))
 
 
 def _with_history(run: SavedRun, files: Sequence[Path], format: str | None) -> SavedRun:

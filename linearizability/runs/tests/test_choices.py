@@ -104,6 +104,16 @@ def test_between_guarantees_the_user_decides(tmp_path, calls, options):
 def test_unknown_operations_show_no_model(tmp_path):
     assert "Select one with --model" in checked(bare(tmp_path, [call("launch")]))["error"]
 
+    folder = save(tmp_path / "store", "rockets", [call("launch")], is_maelstrom=False)
+    error = checked(tmp_path / "store")["error"]
+    assert all(part in error for part in (str(folder), "(launch)", "FILE.py:CLASS"))
+
+
+def test_a_reply_without_its_key_is_blamed_on_the_client(tmp_path):
+    error = checked(bare(tmp_path, keyed_register(3)))["error"]
+    assert "operation 6: read has the reply 3" in error
+    assert "Correct the client" in error
+
 
 @pytest.mark.parametrize(
     "calls",

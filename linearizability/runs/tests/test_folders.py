@@ -251,6 +251,18 @@ def test_a_telegraft_run_is_checked_with_its_own_options(tmp_path):
     assert checked(telegraft_run(tmp_path, options, is_finished=False))["code"] == 3
 
 
+@pytest.mark.parametrize(
+    ("own", "history", "code"), [("valid", "valid", 0), ("unknown", "valid", 3), ("unknown", "unknown", 0)]
+)
+def test_a_telegraft_run_is_not_valid_if_it_had_other_doubts(tmp_path, own, history, code):
+    folder = telegraft_run(tmp_path, "--model register --partition name --initial 5")
+    (folder / "verdict.json").write_text(json.dumps({"verdict": own, "history_verdict": history, "reason": "a file"}))
+    result = checked(folder)
+    assert result["code"] == code
+    assert ("the run's own verdict is unknown" in result["text"]) == (own == "unknown")
+    assert checked(folder, "--initial", "4")["code"] == 1
+
+
 def test_the_options_are_found_where_the_harness_writes_them(tmp_path):
     params = CustomParams(seed=1, state_machine="program")
     folder = create(tmp_path / "my runs", params, draw_schedule(params))
