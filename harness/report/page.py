@@ -154,8 +154,8 @@ def unjudged_files(run: RecordedRun) -> str:
     """Render the written files that a power loss could not roll back, or return "" if there are none."""
     if not (files := run.verdict.unjudged_files):
         return ""
-    columns = [Column("node", "n"), Column("file", "words mono"), Column("could hide a loss"), Column("why", "words")]
-    rows = [[str(file.node), file.path, "yes" if file.could_hide_loss else "no", file.reason] for file in files]
+    columns = [Column("file", "words mono"), Column("node", "n"), Column("could hide a loss"), Column("why", "words")]
+    rows = [[file.path, str(file.node), "yes" if file.could_hide_loss else "no", file.reason] for file in files]
     return section("unjudged-files", "Files that were not rolled back", table(columns, rows))
 
 
