@@ -102,6 +102,7 @@ class PowerLoss:
         self._names_number = 0
         self._arrivals: list[Arrival] = []
         self._synced: dict[FileId, Content] = {}
+        self._newborn: list[OpenFile] = []
         self._held_bytes = 0
         self._pending: set[Sync] = set()
         self._has_synced_file = False
@@ -352,7 +353,8 @@ class PowerLoss:
                     self._check_size((len(content.blocks) - 1) * BLOCK_BYTES + len(block))
 
         # Keep the inode in use until the clock ticks, so that no later file gets the same FileId.
-        _wait_for_tick(file.id.born_ns)
+        now_ns = file_tree.file_clock_ns()
+        self._newborn = [one for one in (*self._newborn, file) if now_ns <= one.id.born_ns <= time.time_ns()]
         return content
 
     # --- after a kill ---
