@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
 from harness.report.recorded_run import RecordedRun
+from harness.report.violation_headline import FAILED_SYNCS
 from linearizability.history import Operation
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import section
@@ -47,7 +48,19 @@ def _syncs(run: RecordedRun) -> str:
     """Render the advice for a run in which power loss discarded something."""
     if not run.verdict.unsynced_writes_lost:
         return ""
-    return (
+
+    steps = ""
+    if run.verdict.faults.get(FAILED_SYNCS):
+        steps += (
+            "<li><p>Look for an ignored <code>fsync</code> error: syncs failed in this run. A node must not "
+            "acknowledge a write whose sync has failed.</p></li>"
+        )
+    if run.verdict.power_losses_during_sync:
+        steps += (
+            "<li><p>Look for a reply that is sent before its <code>fsync</code> returns: the power failed during a "
+            "sync. A node must wait for a sync that began after the write.</p></li>"
+        )
+    return steps + (
         "<li><p>Look for a missing <code>fsync</code>: at each power loss, the nodes lost writes that they had not "
         "synced. Before it acknowledges a write, a node must sync the data, and also the directory of a new or renamed "
         "file. It must sync a file before renaming it over another. If runs without <code>--lose-unsynced</code> and "

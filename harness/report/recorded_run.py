@@ -167,6 +167,7 @@ class Verdict(BaseModel):
     reason: str | None = None
     lost: str = ""  # describes lost acknowledged writes: the count, and the node that acknowledged them
     unsynced_writes_lost: int = 0  # pages and names that power loss rolled back
+    power_losses_during_sync: int = 0
     unjudged_files: list[UnjudgedFile] = Field(default_factory=list)
     violation: str | None = Field(default=None, alias="class")
     anomaly: str = ""  # more specific than the class, where the model has no classes

@@ -12,7 +12,8 @@ from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split
 DURING = ", during: "
 BEFORE = ", before: "
 
-POWER_LOSS_HINT = "Power loss discarded unsynced writes in this run, so the cause may be a missing fsync."
+FAILED_SYNCS = "disk-failing"
+"""The fault family that makes syncs fail."""
 
 
 def title(record: Mapping[str, Any]) -> str:
@@ -32,8 +33,20 @@ def statements(record: Mapping[str, Any]) -> list[str]:
         faults = f"The time of the violation is not known. Faults in this run: {fired}." if fired else NO_FAULT_YET
     if DURING in lost or BEFORE in lost:  # it names the faults itself
         faults = ""
-    power_loss = POWER_LOSS_HINT if record.get("unsynced_writes_lost") else ""
+    power_loss = _power_loss_hint(record)
     return list(filter(None, [lost or reason, counts_sentence(record.get("violations", {})), faults, power_loss]))
+
+
+def _power_loss_hint(record: Mapping[str, Any]) -> str:
+    if not record.get("unsynced_writes_lost"):
+        return ""
+
+    causes = ["a missing fsync"]
+    if record.get("power_losses_during_sync"):
+        causes.insert(0, "a reply that was sent before its fsync returned")
+    if record.get("faults", {}).get(FAILED_SYNCS):
+        causes.insert(0, "an ignored fsync error")
+    return f"Power loss discarded unsynced writes in this run, so the cause may be {', or '.join(causes)}."
 
 
 def details(record: Mapping[str, Any]) -> str:

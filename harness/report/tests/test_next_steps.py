@@ -151,6 +151,14 @@ def test_a_violation_after_power_loss_points_to_a_missing_sync(tmp_path: Path, l
     assert ("Power loss discarded unsynced writes" in page) == ("Look for a missing <code>fsync" in page) == bool(lost)
 
 
+@pytest.mark.parametrize("failed", [0, 1])
+@pytest.mark.parametrize("cut", [0, 1])
+def test_the_advice_after_power_loss_covers_failed_and_unfinished_syncs(tmp_path: Path, failed: int, cut: int) -> None:
+    page = violation(tmp_path, unsynced_writes_lost=2, power_losses_during_sync=cut, faults={"disk-failing": failed})
+    assert ("an ignored fsync error" in page) == ("Look for an ignored" in page) == bool(failed)
+    assert ("before its fsync returned" in page) == ("Look for a reply" in page) == bool(cut)
+
+
 @pytest.mark.parametrize("has_leader", [True, False])
 def test_leader_changes_are_counted_only_with_a_leader(tmp_path: Path, has_leader: bool) -> None:
     assert ("leader changes<" in violation(tmp_path, has_leader=has_leader)) == has_leader
