@@ -56,16 +56,18 @@ class FileCalls:
         match call.name:
             case "creat" | "open" | "openat" | "openat2":
                 flags = sync_calls.open_flags(call)
+                if flags & O_TRUNC and (file := sync_calls.named_file(call)):
+                    power.note_size(file)
                 if flags & (O_CREAT | O_TRUNC):
                     return Watched(on_success=partial(self._opened, power, call, flags, file_tree.file_clock_ns()))
             case "truncate":
                 if (file := sync_calls.named_file(call)) and stat.S_ISREG(file.mode):
                     power.note_write(file)
                     return Watched(on_success=lambda _: power.note_truncation(file, call.arguments[1]))
-            case "setxattr" | "lsetxattr" | "fsetxattr":
-                target = sync_calls.any_file(call, 0) if call.name == "fsetxattr" else sync_calls.named_file(call)
-                if target is not None:
-                    return Watched(on_success=lambda _: power.note_attributes(target))
+            case "setxattr" | "lsetxattr" | "removexattr" | "lremovexattr":
+                return _change_attributes(power, sync_calls.named_file(call))
+            case "fsetxattr" | "fremovexattr":
+                return _change_attributes(power, sync_calls.any_file(call, 0))
             case "getdents64":
                 if directory := sync_calls.any_file(call, 0):
                     power.note_read(directory)
@@ -191,6 +193,10 @@ class FileCalls:
                 if file.id.inode == inode:
                     files.setdefault(file, []).append(span)
         return Watched(True, self._begin_sync(files) if files else None)
+
+
+def _change_attributes(power: PowerLoss, file: OpenFile | None) -> Watched | None:
+    return None if file is None else Watched(on_success=lambda _: power.note_attributes(file))
 
 
 def _span_between(before: int, after: int, count: int) -> range:

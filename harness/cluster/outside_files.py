@@ -2,7 +2,8 @@
 
 Such files are not the harness's to roll back, so a power loss spares their unsynced changes. That cannot matter if
 there were none, or if nothing reads them afterwards, as with a log file. A change of names is different: a program can
-notice it without reading, so it counts at once, unless it only gave a name to a file with content.
+notice it without reading, so it counts at once, unless it only gave a name to a file with content. So does
+emptying a file, because a read that returns nothing cannot be seen.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ UNREAD = "outside the node's directory; it kept unsynced changes, but was not re
 READ = "outside the node's directory; it kept unsynced changes, and was read afterwards"
 IN_MEMORY = "outside the node's directory, on a file system in memory; it was read after a power loss"
 ONLY_COPY = "outside the node's directory; it kept unsynced changes, and the node synced no file"
+EMPTIED = "outside the node's directory; it was emptied without a sync, and stayed empty"
 NAME_KEPT = "outside the node's directory; it kept an unsynced change of its name or attributes"
 
 
@@ -44,7 +46,12 @@ class NameChange(NamedTuple):
     """An unsynced change of a name, or of the extended attributes of its file."""
 
     number: int  # its place among the node's writes and syncs
+    file_system: int
     directory: OpenFile | None  # None for attributes
+
+    def is_saved_by(self, sync_number: int, file_systems: Collection[int] | None) -> bool:
+        is_covered = file_systems is None or self.file_system in file_systems
+        return is_covered and self.number < sync_number and self.file_system not in MEMORY_FILE_SYSTEMS
 
 
 class Suspect(NamedTuple):
@@ -62,6 +69,7 @@ class OutsideFiles:
     def __init__(self, scratch_patterns: Sequence[str]) -> None:
         self._scratch_patterns = (*CACHES, *scratch_patterns)
         self._written: dict[FileId, OpenFile] = {}
+        self._had_content: set[FileId] = set()  # at some time since the last power loss
         self._prune_at = FIRST_PRUNING
         self._names: dict[str, NameChange] = {}
         self._created: set[str] = set()
@@ -74,10 +82,16 @@ class OutsideFiles:
 
     def note_write(self, file: OpenFile) -> None:
         self._written[file.id] = file
+        self.note_size(file)
         if len(self._written) >= self._prune_at:
             self._written = {one.id: one for one in self._written.values() if one.status().st_nlink}
+            self._had_content &= self._written.keys()
             self._prune_at = max(FIRST_PRUNING, 2 * len(self._written))
         self._check_size()
+
+    def note_size(self, file: OpenFile) -> None:
+        if file.status().st_size:
+            self._had_content.add(file.id)
 
     def note_read(self, file: FileId) -> None:
         """Note that the node maps a file or lists a directory. Inotify reports every other way to read."""
@@ -91,12 +105,12 @@ class OutsideFiles:
             self._suspects.pop(file, None)
 
     def note_name(self, name: Name, number: int) -> None:
-        self._names[name.path] = NameChange(number, name.directory)
+        self._names[name.path] = NameChange(number, name.directory.file_system, name.directory)
         self._created.add(name.path)
         self._check_size()
 
     def note_attributes(self, file: OpenFile, number: int) -> None:
-        self._names[file.name] = NameChange(number, None)
+        self._names[file.name] = NameChange(number, file.file_system, None)
         self._check_size()
 
     def forget_name(self, name: Name) -> None:
@@ -106,14 +120,15 @@ class OutsideFiles:
     def note_removal(self, name: Name, number: int) -> None:
         is_temporary = name.path in self._created and not self._has_synced
         self.forget_name(name)
-        if not is_temporary:
-            self._names[name.path] = NameChange(number, name.directory)
+        file_system = name.directory.file_system
+        if not is_temporary and file_system not in MEMORY_FILE_SYSTEMS:  # there, a power loss removes it too
+            self._names[name.path] = NameChange(number, file_system, name.directory)
         self._check_size()
 
-    def note_sync(self, number: int, *, is_outside: bool) -> None:
-        """Take the changes of names before ``number`` as durable, as in the node's directory."""
+    def note_sync(self, number: int, file_systems: Collection[int] | None, *, is_outside: bool) -> None:
+        """Take earlier changes of names on these types of file system, or on all, as durable."""
         self._has_synced |= is_outside
-        self._names = {path: change for path, change in self._names.items() if change.number > number}
+        self._names = {path: one for path, one in self._names.items() if not one.is_saved_by(number, file_systems)}
 
     def files_of(self, file_system: int | None) -> list[FileId]:
         """Return the written files on one type of file system, or on all."""
@@ -134,25 +149,29 @@ class OutsideFiles:
             is_in_memory = file.file_system in MEMORY_FILE_SYSTEMS
             if not is_in_memory and not is_unsynced(file.id):
                 self._judge(file.name, SYNCED)
+            elif not is_in_memory and file.id in self._had_content and not file.status().st_size:
+                self._judge(file.name, EMPTIED, could_hide_loss=True)
             elif has_synced_file:
-                self._suspect(file, IN_MEMORY if is_in_memory else READ)
+                self._suspect(file)
             else:
                 self._judge(file.name, ONLY_COPY, could_hide_loss=True)
         self._written = {file.id: file for file in self._remaining(inside)}
+        self._had_content.clear()
 
         for path, change in self._names.items():
             named = _file_with_content(path)
             if named is None or change.directory is None:
                 self._judge(path, NAME_KEPT, could_hide_loss=True)
             elif named.id not in inside and not self._is_scratch(path):
-                self._suspect(named, READ)
+                self._suspect(named)
                 self._suspects[change.directory.id] = Suspect(change.directory, path, NAME_KEPT)
         self._names.clear()
 
     def _remaining(self, inside: Collection[FileId]) -> list[OpenFile]:
         return [file for file in self._written.values() if file.id not in inside and file.status().st_nlink]
 
-    def _suspect(self, file: OpenFile, reason: str) -> None:
+    def _suspect(self, file: OpenFile) -> None:
+        reason = IN_MEMORY if file.file_system in MEMORY_FILE_SYSTEMS else READ
         self._judge(file.name, UNREAD)
         try:
             watch = self._reads.watch(file.link, READ_ONCE)

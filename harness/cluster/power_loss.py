@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 import stat
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
@@ -75,6 +75,7 @@ class Sync:
     """A sync that has begun, and what it will make durable."""
 
     number: int
+    file_systems: Collection[int] | None  # the types that it covers; None for all
     covers_names: bool = False
     names: Tree | None = None  # None if they could not be listed
     updates: dict[FileId, Update] = field(default_factory=dict)
@@ -143,6 +144,11 @@ class PowerLoss:
         elif self._is_moved_in(file.id):
             self._adopt(file.id, file.link)
 
+    def note_size(self, file: OpenFile) -> None:
+        """Call this before an ``open`` that empties the file."""
+        if not file.is_below(self._directory):
+            self._outside.note_size(file)
+
     def note_truncation(self, file: OpenFile, size: int) -> None:
         if size == 0:
             self._outside.note_emptied(file.id)
@@ -180,7 +186,9 @@ class PowerLoss:
         below = top.rglob("*") if top.is_dir() and not top.is_symlink() else ()
         for path in (top, *below):
             with suppress(FileNotFoundError):
-                if self._is_unsynced(file_tree.identify(path)):
+                status = path.lstat()
+                is_linked = stat.S_ISREG(status.st_mode) and status.st_nlink > 1  # it can be written by a name inside
+                if is_linked or self._is_unsynced(file_tree.identify(path)):
                     self._outside.note_write(OpenFile(path))
 
     def _note_arrival(self, source: Name, destination: Name) -> None:
@@ -200,8 +208,9 @@ class PowerLoss:
 
     def begin_sync(self, files: Mapping[OpenFile, Sequence[range] | None]) -> Sync:
         """Copy all names, and these byte ranges of these files; None stands for the whole file."""
-        sync = Sync(next(self._numbers))
-        if any(file.file_system == self._file_system or self._is_inside(file) for file in files):
+        file_systems = {file.file_system for file in files}
+        sync = Sync(next(self._numbers), file_systems)
+        if self._file_system in file_systems or any(self._is_inside(file) for file in files):
             self._copy_names(sync)
 
         for file, spans in files.items():
@@ -220,7 +229,7 @@ class PowerLoss:
 
         Device numbers would be more precise, but one btrfs or overlay file system has several.
         """
-        sync = Sync(next(self._numbers))
+        sync = Sync(next(self._numbers), None if file_system is None else {file_system})
         names = self._current_names() or self._scan()
         for path, entry in names.items():
             with suppress(FileNotFoundError):
@@ -260,7 +269,7 @@ class PowerLoss:
             if self._last_write.get(file, sync.number) < sync.number:
                 del self._last_write[file]
         self._synced_elsewhere.update(sync.outside)
-        self._outside.note_sync(sync.number, is_outside=bool(sync.outside))
+        self._outside.note_sync(sync.number, sync.file_systems, is_outside=bool(sync.outside))
 
         if sync.covers_names and sync.number > self._names_number:
             self._names_number = sync.number
@@ -368,7 +377,6 @@ class PowerLoss:
             self._move_back(current)
             current = self._scan()
         regular_files = {entry.file: path for path, entry in wanted.items() if stat.S_ISREG(entry.mode)}
-        self._outside.note_loss(self._listed, self._is_unsynced, has_synced_file=self._has_synced_file)
 
         renamed = {path for path in current | wanted if current.get(path) != wanted.get(path)}
         relinked = {wanted[path].file for path in renamed if path in wanted}
@@ -397,6 +405,9 @@ class PowerLoss:
 
         file_tree.restore(current, wanted, rewrites)
         self._status.writes_lost += lost
+
+        # Only now: a file that has just lost its name in the directory may live on under another, unchanged.
+        self._outside.note_loss(self.files_inside(), self._is_unsynced, has_synced_file=self._has_synced_file)
 
     def _move_back(self, current: Tree) -> None:
         """Undo the unsynced moves into the directory. A rename is atomic, so a file must not lose both of its names."""

@@ -80,6 +80,8 @@ NAME_CALLS = {
     "symlinkat": NameCall(PathArgument(2, 1)),
     "mkdir": NameCall(PathArgument(0)),
     "mkdirat": NameCall(PathArgument(1, 0)),
+    "mknod": NameCall(PathArgument(0)),
+    "mknodat": NameCall(PathArgument(1, 0)),
     "unlink": NameCall(removed=PathArgument(0)),
     "unlinkat": NameCall(removed=PathArgument(1, 0)),
     "rmdir": NameCall(removed=PathArgument(0)),
@@ -181,9 +183,18 @@ def _path(call: Call, argument: PathArgument) -> str:
     return f"{base}/{path}"
 
 
+def _look_up(path: str) -> OpenFile | None:
+    """Return the file at a result of ``_path``, which has shown that the caller may be inspected."""
+    try:
+        return file_at(path)
+    except PermissionError:  # the caller may not search the directory either
+        return None
+
+
 def named_file(call: Call) -> OpenFile | None:
-    """Return the file whose path is the first argument, or None if there is none."""
-    return file_at(_path(call, PathArgument(0)))
+    """Return the file that the only path among the arguments names, or None if there is none."""
+    argument = PathArgument(1, 0) if call.name in ("openat", "openat2") else PathArgument(0)
+    return _look_up(_path(call, argument))
 
 
 def name_of(call: Call, argument: PathArgument | None) -> Name | None:
@@ -191,7 +202,7 @@ def name_of(call: Call, argument: PathArgument | None) -> Name | None:
     if argument is None:
         return None
     parent, name = os.path.split(_path(call, argument).rstrip("/"))
-    directory = file_at(parent)
+    directory = _look_up(parent)
     return None if directory is None else Name(directory, name)
 
 

@@ -57,15 +57,23 @@ class SyncFamily(DiskFamily):
 
     effect: SyncFault
 
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        await self._take_affected(hit, target)  # an earlier fault goes on affecting syncs while it heals
+        await super().start(plan, hit, target)
+
     async def confirm(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        if await self._take_affected(hit, target) == 0:
+            raise FaultMissed("there was no sync while it lasted")
+
+    async def _take_affected(self, hit: tuple[int, ...], target: Target) -> int | None:
+        """Return the number of syncs affected since the last call, or None if the nodes simulate the fault."""
         affected = 0
         for node in hit:
             disk = target.cluster.nodes[node].traced_disk
-            if disk is None or not disk.applies(self.effect):  # the node simulates the fault
-                return
+            if disk is None or not disk.applies(self.effect):
+                return None
             affected += await trio.to_thread.run_sync(disk.take_affected, self.effect)
-        if not affected:
-            raise FaultMissed("there was no sync while it lasted")
+        return affected
 
 
 class DiskSlow(SyncFamily):

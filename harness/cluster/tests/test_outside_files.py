@@ -24,6 +24,7 @@ READS = "open('../f').read()"
         "os.fsync(put('../f', b'new')); put('../f', b'newer')",
         "put('../f', b'new', os.O_DSYNC); put('../f', b'newer')",
         "put('f', b'new'); os.rename('f', '../f'); sync_directory()",
+        "put('../f', b'new'); os.link('../f', 'f')",
         "os.spawnve(os.P_WAIT, '/bin/sh', ['sh', '-c', 'echo new >> ../f'], {})",
     ],
 )
@@ -48,6 +49,12 @@ def test_only_a_read_of_the_spared_content_counts(afterwards, could_hide_loss, m
     machine.lose(f"put('../f', b'new'); {SYNCS}")
     machine.run(afterwards)
     assert machine.unjudged() == {"../f": could_hide_loss}
+
+
+def test_a_file_that_loses_its_name_in_the_directory_after_a_write_is_named(machine):
+    machine.lose(f"f = put('f', b''); os.link('f', '../f'); os.write(f, b'new'); os.unlink('f'); {SYNCS}")
+    machine.run(READS)
+    assert machine.unjudged() == {"../f": True}
 
 
 def test_a_read_by_another_process_counts(machine, home):
@@ -75,6 +82,32 @@ def test_a_sync_does_not_save_a_file_in_memory(machine):
         assert list(machine.unjudged().values()) == [True]
 
 
+@pytest.mark.parametrize("change", ["put(path, b'')", "os.symlink('a value', path)", "os.mkdir(path)"])
+def test_a_sync_does_not_save_a_name_in_memory(change, machine):
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+        machine.lose(f"path = '{directory}/f'; {change}; os.fsync(os.open('{directory}', 0)); {SYNCS}")
+        assert list(machine.unjudged().values()) == [True]
+
+
+def test_a_name_in_memory_that_is_removed_hides_nothing(machine):
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+        machine.lose(f"os.fsync(put('{directory}/f', b'data')); {SYNCS} os.unlink('{directory}/f')")
+        assert machine.unjudged() == {}
+
+
+def test_a_sync_on_another_type_of_file_system_saves_no_name(machine):
+    machine.lose(SYNCS + "os.mkdir('../f'); os.fsync(os.open('/dev/shm', 0))")
+    assert machine.unjudged() == {"../f": True}
+
+
+@pytest.mark.parametrize("empty", ["put('../f', b'', os.O_TRUNC)", "os.truncate('../f', 0)"])
+@pytest.mark.parametrize(("before", "could_hide_loss"), [(b"old", True), (b"", False)])
+def test_an_emptied_file_could_hide_a_loss_without_a_read(empty, before, could_hide_loss, machine, home):
+    (home.parent / "f").write_bytes(before)
+    machine.lose(SYNCS + empty)
+    assert machine.unjudged() == {"../f": could_hide_loss}
+
+
 @pytest.mark.parametrize(
     "change",
     [
@@ -83,6 +116,9 @@ def test_a_sync_does_not_save_a_file_in_memory(machine):
         "os.symlink('a value', '../f')",
         "os.fsync(put('../f', b'data')); os.unlink('../f')",
         "os.fsync(put('../f', b'data')); os.setxattr('../f', 'user.value', b'new')",
+        "f = put('../f', b'data'); os.setxattr(f, 'user.a', b''); os.fsync(f); os.removexattr(f, 'user.a')",
+        "f = put('../f', b'data'); os.setxattr(f, 'user.a', b''); os.fsync(f); os.removexattr('../f', 'user.a')",
+        "os.mknod('../f')",
     ],
 )
 def test_an_unsynced_name_could_hide_a_loss_without_a_read(change, machine):

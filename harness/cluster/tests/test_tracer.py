@@ -1,11 +1,13 @@
 """The tracer holds and fails syncs on request, and otherwise changes nothing that a program can notice."""
 
+import ctypes
 import errno
 import os
 import signal
 import struct
 import sys
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,7 +15,11 @@ from harness.cluster import seccomp, sync_calls
 from harness.cluster.disk_control import DiskState
 from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.node import SupervisedCluster, SupervisedNode
+from harness.cluster.ptrace import Call
 from harness.cluster.tests.traced_programs import PRELUDE, proceed, wait_until
+from harness.faults.disk import DiskSlow
+from harness.faults.family import FaultMissed
+from harness.faults.tests.support import plan
 
 SYNCS = [
     "os.fsync(put('f', b'new'))",
@@ -142,6 +148,44 @@ assert raw("unlinkat", -100, b"/proc/self/comm/below", 0) == -1
 assert raw("msync", 0, -1, 4) <= 0
 """)
     assert machine.disk.query().problem == ""
+
+
+@pytest.mark.long
+def test_exec_from_a_thread_and_exit_statuses_work_as_usual(machine):
+    machine.run("""
+import subprocess, sys
+replaced = "import os, threading; threading.Thread(target=os.execv, args=['/bin/sh', ['sh', '-c', 'exit 7']]).start()"
+assert subprocess.call([sys.executable, "-I", "-S", "-c", replaced]) == 7
+assert subprocess.call(["/bin/sh", "-c", "kill -TRAP $$"], cwd="/proc") == -5
+""")
+    machine.disk.power_off()
+    assert machine.disk.status.problem == ""
+
+
+def test_a_path_that_may_not_be_searched_is_the_programs_own_error(monkeypatch):
+    def refuse(path):
+        raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), path)
+
+    monkeypatch.setattr(sync_calls, "OpenFile", refuse)  # root may search every directory
+    path = ctypes.create_string_buffer(b"/closed/directory/name")
+    call = Call("unlink", os.getpid(), (ctypes.addressof(path),))
+
+    assert sync_calls.name_of(call, sync_calls.PathArgument(0)) is None
+    assert sync_calls.named_file(call) is None
+    with pytest.raises(PermissionError):
+        sync_calls.any_file(call, 0)
+
+
+@pytest.mark.long
+async def test_syncs_that_an_earlier_fault_affected_do_not_confirm_the_next(machine):
+    node = node_of(machine, "")
+    target = SimpleNamespace(cluster=SupervisedCluster({1: node}))
+    machine.control.hold("earlier", DiskState(slow_ms=1))
+    machine.run(SYNCS[0])
+
+    await DiskSlow().start(plan("disk-slow", "one"), (1,), target)
+    with pytest.raises(FaultMissed):
+        await DiskSlow().confirm(plan("disk-slow", "one"), (1,), target)
 
 
 @pytest.mark.long
