@@ -140,7 +140,7 @@ def params_for(
 ) -> SystemParams:
     """Validate and return the parameters for a run with this system. Raises ``SystemUnusable``.
 
-    Each option is ``name`` or ``name=value``. Unless ``chose_faults``, unsupported fault families are dropped.
+    Each option is ``name`` or ``name=value``. Unless ``chose_faults``, only named fault families must be supported.
     ``adapter_faults`` are the names in ``--faults`` that are not built in.
     """
     if sys.platform != "linux":
@@ -218,17 +218,15 @@ def _supported_faults(adapter: type[System], params: RunParams, *, chose_faults:
     possible = [
         name for name, family in FAMILIES.items() if family.requires != "disk" or adapter.capabilities.disk_faults
     ]
-    if not chose_faults:
-        named = set(params.named_faults)
-        if named.issuperset(DEFAULT_FAULTS) and not adapter.capabilities.disk_faults:
-            named.clear()  # the commands of earlier releases spell out `all`
-        wanted = (*SYSTEM_FAULTS, *OPTIONAL_FAULTS, *named)
-        return tuple(name for name in params.faults if name in possible and name in wanted)
+    named = params.faults if chose_faults else params.named_faults
+    if not chose_faults and set(named).issuperset(DEFAULT_FAULTS) and not adapter.capabilities.disk_faults:
+        named = ()  # the commands of earlier releases spell out `all`
 
-    if unsupported := [name for name in params.faults if name not in possible]:
+    if unsupported := [name for name in named if name not in possible]:
         message = f"this system does not support {', '.join(unsupported)}; expected any of {', '.join(possible)}"
         raise SystemUnusable(message, "--faults")
-    return params.faults
+    wanted = (*SYSTEM_FAULTS, *OPTIONAL_FAULTS, *named)
+    return tuple(name for name in params.faults if name in possible and name in wanted)
 
 
 def with_seed(params: P, seed: int) -> P:

@@ -122,6 +122,7 @@ def test_an_option_that_would_have_no_effect_is_refused(chosen, option, output, 
             "ran with kill, pause, partition, client-link",
         ),  # was the default once
         (["--faults", "disk-full,disk-slow"], "this system does not support disk-full"),
+        (["--faults", "all,disk-full"], "this system does not support disk-full"),
     ],
 )
 def test_faults_that_were_asked_for_are_injected_or_rejected(chosen, ends, monkeypatch):
