@@ -9,7 +9,7 @@ a read has returned it. It is
 * otherwise **never read**, such as after an add of unknown outcome that had no effect.
 
 A read must not return an element twice, nor an **unexpected** one: one without an add that was called in time and did
-not fail. Stale elements are allowed.
+not fail. Stale elements are allowed. So are duplicates in a history of broadcasts, which may be delivered repeatedly.
 """
 
 from __future__ import annotations
@@ -67,7 +67,12 @@ class EventualSet(Set):
         history = adds_and_reads(operations, _normalize, tick)
         missed = _absences(history, history.reads, tick)
         lost = _absences(history, history.final_reads(), tick)
-        violations = [*_impossible_elements(history, tick), *lost.values()]
+        anomalies = [*_impossible_elements(history, tick), *lost.values()]
+
+        # Maelstrom requires only that each message reaches every node.
+        is_broadcast = any(op.input[0] == BROADCAST for op in operations)
+        repeated = [each for each in anomalies if is_broadcast and each.anomaly == DUPLICATE]
+        violations = [each for each in anomalies if not is_broadcast or each.anomaly != DUPLICATE]
 
         added = {op.input[1] for op in history.adds if op.outcome is not FAIL}
         stable = added.intersection(set().union(*(op.output for op in history.reads))) - lost.keys()
@@ -91,11 +96,12 @@ class EventualSet(Set):
             reason = f"{self.guarantee} holds: the final reads have every acknowledged element. {summary}"
             decision = Decision(Verdict.VALID, reason, warnings=history.coverage_warnings())
 
+        allowed = tuple(_example(min(group, key=_by_read), is_allowed=True) for group in (stale, repeated) if group)
         return replace(
             decision,
             warnings=decision.warnings + ((ASSUMED_FINAL,) if missed and not history.marked else ()),
-            allowed_anomalies=(STALE,) if stale else (),
-            examples=decision.examples + ((_example(min(stale, key=_by_read)),) if stale else ()),
+            allowed_anomalies=tuple(example.anomaly for example in allowed),
+            examples=decision.examples + allowed,
         )
 
     def _violation(self, violations: Sequence[_Violation], summary: str) -> Decision:
@@ -122,9 +128,9 @@ def _by_read(violation: _Violation) -> tuple[Any, ...]:
     return by_call(violation.read), by_call(violation.evidence or violation.read), repr(violation[:2])
 
 
-def _example(violation: _Violation) -> AnomalyExample:
+def _example(violation: _Violation, *, is_allowed: bool = False) -> AnomalyExample:
     core = tuple(sorted(filter(None, (violation.evidence, violation.read)), key=by_call))
-    return AnomalyExample(violation.anomaly, _sentence(violation), core, is_allowed=violation.anomaly == STALE)
+    return AnomalyExample(violation.anomaly, _sentence(violation), core, is_allowed=is_allowed)
 
 
 def _has_effective_add(history: AddsAndReads, stable: set[Hashable]) -> bool:

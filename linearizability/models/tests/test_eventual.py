@@ -80,6 +80,15 @@ def test_set_examples_have_their_known_verdicts(
     assert words in result.reason
 
 
+def test_a_broadcast_may_be_delivered_twice_but_not_lost() -> None:
+    broadcasts: list[Call] = [("broadcast", 1, 1, OK), ("broadcast", 2, 2, OK)]
+    repeated = check(find("eventual-set"), in_sequence([*broadcasts, final([1, 2, 1])]))
+    assert repeated.verdict is Verdict.VALID
+    assert repeated.allowed_anomalies == ("duplicate-element",)
+    assert "read 1 twice" in repeated.examples[0].sentence
+    assert check(find("eventual-set"), in_sequence([*broadcasts, final([1, 1])])).anomalies == {"lost-write": 1}
+
+
 @pytest.mark.parametrize(
     ("calls", "eventual", "bounded"),
     [
