@@ -283,10 +283,11 @@ def test_history_outside_its_run_folder_is_searched_with_a_warning(folder, capsy
     assert "only this history was checked" in printed["warnings"][0]
 
 
-def test_run_folder_in_place_of_its_history_is_a_usage_error_that_names_the_file(folder, capsys):
+def test_run_folder_gets_the_same_check_as_its_history(folder, capsys):
+    _, of_file = command_result(folder / "history.jsonl", capsys)
     code, printed = command_result(folder, capsys)
-    assert code == 2
-    assert "history.jsonl" in printed["error"]
+    assert code == 0
+    assert (printed["history"], printed["coverage"]) == (of_file["history"], of_file["coverage"])
 
 
 GUEST_REQUEST = b"POST /v1/users HTTP/1.1\r\nUser-Agent: a browser\r\n\r\n"
