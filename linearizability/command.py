@@ -33,12 +33,12 @@ from linearizability.models.reply_modes import MEANINGS
 from linearizability.online.follow import StopReason, follow
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import write_report
-from linearizability.runs.availability import required_share
-from linearizability.runs.choices import CHOOSABLE, Choices, choose_options
-from linearizability.runs.conclusion import conclude
-from linearizability.runs.evident_model import NO_MODEL
-from linearizability.runs.folders import history_files, locate, run_files, run_of
-from linearizability.runs.saved_run import SavedRun, read_run
+from linearizability.saved_runs.availability import required_share
+from linearizability.saved_runs.choices import CHOOSABLE, Choices, choose_options
+from linearizability.saved_runs.conclusion import conclude
+from linearizability.saved_runs.evident_model import NO_MODEL
+from linearizability.saved_runs.folders import history_files, locate, run_files, run_of
+from linearizability.saved_runs.saved_run import SavedRun, read_run
 from linearizability.summary import json_summary, text_summary
 from linearizability.transactions.isolation import IsolationModel
 from linearizability.transactions.levels import KNOWN_LEVELS

@@ -19,7 +19,7 @@ from io import StringIO
 from pathlib import Path
 
 from linearizability.command import Arguments, run
-from linearizability.runs.folders import LINKS, RESULTS, history_files
+from linearizability.saved_runs.folders import LINKS, RESULTS, history_files
 from linearizability.values import shorten
 from linearizability.verdict import ExitCode, Verdict
 

@@ -1,7 +1,7 @@
 """Tests the tool that compares verdicts with saved ones."""
 
 from linearizability.compare_runs import main
-from linearizability.runs.tests.stores import ECHOES, WRONG_ECHOES, save
+from linearizability.saved_runs.tests.stores import ECHOES, WRONG_ECHOES, save
 
 
 def saved(store, calls, verdict):

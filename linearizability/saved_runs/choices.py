@@ -11,11 +11,11 @@ from linearizability.misread_warnings import KEYED_MODELS, missing_partition
 from linearizability.models import BUILT_IN, OTHER_GUARANTEES, WITH_LEVELS
 from linearizability.models.multi_register import MultiRegister
 from linearizability.models.register import Register
-from linearizability.runs.availability import SOME, TOTAL
-from linearizability.runs.evident_model import NO_MODEL, evident_model, operation_names, steps_of
-from linearizability.runs.folders import LOG, REPLAY
-from linearizability.runs.maelstrom import WORKLOADS
-from linearizability.runs.saved_run import SavedRun
+from linearizability.saved_runs.availability import SOME, TOTAL
+from linearizability.saved_runs.evident_model import NO_MODEL, evident_model, operation_names, steps_of
+from linearizability.saved_runs.folders import LOG, REPLAY
+from linearizability.saved_runs.maelstrom import WORKLOADS
+from linearizability.saved_runs.saved_run import SavedRun
 from linearizability.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS
 from linearizability.values import field_name, value_key
 

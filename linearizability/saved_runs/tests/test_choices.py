@@ -4,9 +4,9 @@ import shlex
 
 import pytest
 
-from linearizability.runs.choices import LEVEL_SYNONYMS
-from linearizability.runs.maelstrom import WORKLOADS
-from linearizability.runs.tests.stores import (
+from linearizability.saved_runs.choices import LEVEL_SYNONYMS
+from linearizability.saved_runs.maelstrom import WORKLOADS
+from linearizability.saved_runs.tests.stores import (
     ECHOES,
     RECOVERY,
     WRONG_ECHOES,

@@ -15,8 +15,8 @@ from linearizability.models.eventual_set import EventualSet
 from linearizability.models.final_reads import FINAL_READ
 from linearizability.models.kafka import Kafka
 from linearizability.models.kafka_anomalies import LOST, UNSEEN
-from linearizability.runs.availability import AVAILABILITY, UNSUCCESSFUL, shortfall
-from linearizability.runs.saved_run import SavedRun
+from linearizability.saved_runs.availability import AVAILABILITY, UNSUCCESSFUL, shortfall
+from linearizability.saved_runs.saved_run import SavedRun
 from linearizability.verdict import NO_VERDICT, Result, Verdict
 
 

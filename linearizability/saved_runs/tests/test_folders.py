@@ -9,7 +9,7 @@ import pytest
 from harness.faults.schedule import draw_schedule
 from harness.run.params import CustomParams
 from harness.run.run_folder import create
-from linearizability.runs.tests.stores import (
+from linearizability.saved_runs.tests.stores import (
     CRASHED,
     ECHOES,
     FINISHED,

@@ -13,9 +13,9 @@ from pathlib import Path
 from linearizability import formats
 from linearizability.formats.reader import END_OF_RUN, HEAD_BYTES, open_history, read_stream
 from linearizability.history import PENDING, History, HistoryError, Outcome
-from linearizability.runs.folders import LOG, REPLAY, RESULTS, VERDICT, Location, history_files, saved_file
-from linearizability.runs.jepsen_settings import Settings, read_settings
-from linearizability.runs.maelstrom import WORKLOADS, with_final_reads
+from linearizability.saved_runs.folders import LOG, REPLAY, RESULTS, VERDICT, Location, history_files, saved_file
+from linearizability.saved_runs.jepsen_settings import Settings, read_settings
+from linearizability.saved_runs.maelstrom import WORKLOADS, with_final_reads
 from linearizability.verdict import Verdict
 
 CHECK_COMMAND = "telegraft check "
