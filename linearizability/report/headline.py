@@ -41,7 +41,6 @@ TERMS: Mapping[str, tuple[str, str]] = {
     "read-from-the-future": ("read from the future", "reads from the future"),
     "refused-yet-done": ("rejected write that took effect", "rejected writes that took effect"),
     "time-travel": ("non-monotonic read", "non-monotonic reads"),
-    "unavailability": ("unavailability", "cases of unavailability"),
     "unexplained": ("unexplained reply", "unexplained replies"),
     "write-response": ("wrong response to a write", "wrong responses to writes"),
     "wrong-delivery": ("wrong delivery to a subscriber", "wrong deliveries to subscribers"),
