@@ -15,8 +15,8 @@ import trio
 
 from harness.chat.cluster import Cluster, Node
 from impl.client.connections import open_http, status_of
-from impl.node.comparison import DISPUTED, DIVERGED
-from impl.node.log_guard import LOG_DIVERGED
+from impl.node.integrity.comparison import DISPUTED, DIVERGED
+from impl.node.integrity.log_guard import LOG_DIVERGED
 from impl.runtime.supervisor import TimeLimit
 
 REPAIR_TIMEOUT_S = 30.0

@@ -36,8 +36,8 @@ from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import header_formats
 from impl.node.backup_file import backup_draft, publish_backup
 from impl.node.data_directory import check_owner
-from impl.node.log_repair import LogRepair, is_log_damage
-from impl.node.stored_log import StoredLog
+from impl.node.integrity.log_repair import LogRepair, is_log_damage
+from impl.node.integrity.stored_log import StoredLog
 from impl.plugin.process import ProcessFailed, running_plugin
 from impl.raft.messages import Entry
 from impl.runtime.config import ConfigError, NodeConfig, load_config

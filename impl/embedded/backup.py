@@ -20,9 +20,9 @@ from impl.embedded.replica import Replica
 from impl.node import reasons
 from impl.node.backup_file import backup_draft
 from impl.node.environment import Environment
+from impl.node.integrity.stored_log import StoredLog
 from impl.node.restore import CannotRestore, restore_directory
 from impl.node.service import BackupView, NotDone
-from impl.node.stored_log import StoredLog
 from impl.raft.messages import Base
 from impl.runtime.config import ConfigError
 from impl.storage.disk import Disk, RealDisk, find_file

@@ -10,7 +10,8 @@ A response, or the answer to a query, is released once its node has applied a re
 outcome of every acknowledged command, and whoever applies that command later is checked against it:
 
 - A node that replays its own log and gets another outcome has other code than before. It stops.
-- A running voter goes out of service and is rebuilt (``impl.node.rebuild``). It stops if no quorum could do that.
+- A running voter goes out of service and is rebuilt (``impl.node.integrity.rebuild``). It stops if no quorum could do
+  that.
 - If no quorum agrees, there is no receipt. The leader raises an alarm and refuses commands until one does.
 
 A receipt may be stuck, as when the disks are full. Reads must go on, so the nodes then report to each other, and each
@@ -34,8 +35,8 @@ from impl.embedded.replica import MISMATCH_ADVICE, Replica, name_of
 from impl.embedded.state_hashes import StateHashes
 from impl.node import reasons
 from impl.node.alarms import AlarmKind
-from impl.node.comparison import DIVERGED
 from impl.node.futures import LeaderChanged
+from impl.node.integrity.comparison import DIVERGED
 from impl.node.node import Node
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.configuration import all_voters

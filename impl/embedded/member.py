@@ -19,10 +19,10 @@ from impl.embedded.replica import Answer, CapturedState, Replica
 from impl.embedded.state_hashes import REPLAY_DIFFERS, StateHashes
 from impl.embedded.values import fingerprint
 from impl.node import reasons
-from impl.node.comparison import DIVERGED
 from impl.node.data_directory import OpenDirectory
 from impl.node.environment import Environment
 from impl.node.futures import LeaderChanged
+from impl.node.integrity.comparison import DIVERGED
 from impl.node.member_versions import ASSUMED
 from impl.node.node import Node
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown

@@ -16,7 +16,7 @@ import msgspec
 from impl.embedded.records import Receipt, StateHash, decode_entry
 from impl.embedded.replica import MISMATCH_ADVICE, Replica
 from impl.node.alarms import AlarmKind
-from impl.node.comparison import DISPUTED, DIVERGED, PAUSE_RATIO, SNAPSHOTS_DIFFER
+from impl.node.integrity.comparison import DISPUTED, DIVERGED, PAUSE_RATIO, SNAPSHOTS_DIFFER
 from impl.node.node import Node
 from impl.raft.messages import NORMAL, Entry
 

@@ -21,7 +21,7 @@ from typing import Generic, TypeAlias, TypeVar
 import msgspec
 import structlog
 
-from impl.node.log_repair import LogRepair, OpenState, is_log_damage, no_stored_state
+from impl.node.integrity.log_repair import LogRepair, OpenState, is_log_damage, no_stored_state
 from impl.node.state_machine import StateMachine
 from impl.raft.messages import NOBODY, Base, Entry, HardState
 from impl.runtime import log_events

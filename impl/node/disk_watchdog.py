@@ -9,7 +9,7 @@ what is written to it. So a log write counts as durable only if its segment stil
 runs on the event loop: the disk has just responded, and the log's thread would have to wait for the GIL once more. The
 other files are looked up at each check.
 
-The node keeps running, because its open files may be the only copy of the data (``impl.node.rescue``).
+The node keeps running, because its open files may be the only copy of the data (``impl.node.integrity.rescue``).
 """
 
 from __future__ import annotations

@@ -6,10 +6,10 @@ it, which keeps the cost per message constant, or when a member, a backup or era
 log is compacted, except for the last ``keep_entries`` and the entries that a slightly lagging member needs; otherwise
 that member could need one snapshot after another.
 
-A snapshot is written during a comparison (``impl.node.comparison``), and stays a draft until a majority has confirmed
-its bytes. So a damaged state replaces neither this node's log nor a peer's state, and a snapshot can be sent whoever is
-up. It needs no confirmation only if there is nobody to compare with. An unconfirmed backup is kept apart, and only
-while it is read.
+A snapshot is written during a comparison (``impl.node.integrity.comparison``), and stays a draft until a majority has
+confirmed its bytes. So a damaged state replaces neither this node's log nor a peer's state, and a snapshot can be sent
+whoever is up. It needs no confirmation only if there is nobody to compare with. An unconfirmed backup is kept apart,
+and only while it is read.
 
 No snapshot is taken during a transfer, because only the newest can be sent. Stalled transfers do not count, so a
 member's full disk cannot make the leader's log grow. If the newest snapshot is found damaged or missing, another is
@@ -35,14 +35,14 @@ import trio
 from impl.node import reasons
 from impl.node.alarms import AlarmKind
 from impl.node.applier import Applier
-from impl.node.comparison import ASK_S, DISPUTED, DIVERGED, Comparisons, Participation
 from impl.node.disk_io import RunBlocking, run_once_space_allows
 from impl.node.driver import Driver
+from impl.node.integrity.comparison import ASK_S, DISPUTED, DIVERGED, Comparisons, Participation
+from impl.node.integrity.tally import TRUSTED
 from impl.node.log_reader import LogReader
 from impl.node.service import BackupReader, BackupView, NotDone
 from impl.node.snapshot_transfer import SnapshotTransfers
 from impl.node.state_machine import SnapshotAbandoned, SnapshotSource
-from impl.node.tally import TRUSTED
 from impl.raft.events import Compact
 from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import Base, Entry

@@ -1,7 +1,7 @@
 """Storage errors, with messages that advise the operator what to do next.
 
 ``StorageFailed`` is fatal: after a failed write or fsync, the disk's content is unknown until the log is reopened.
-``DiskFull`` is temporary. Errors at startup keep the node from starting, unless ``impl.node.log_repair`` mends them.
+``DiskFull`` is temporary. Errors at startup keep the node from starting, unless ``impl.node.integrity`` repairs them.
 """
 
 from __future__ import annotations

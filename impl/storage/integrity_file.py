@@ -1,4 +1,4 @@
-"""Stores what a node knows about the integrity of its own log and of its peers' logs (see ``impl.node.log_guard``)."""
+"""Stores what a node knows about the integrity of its own log and of its peers' logs (see ``impl.node.integrity``)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads what is intact in a damaged log. Read-only; ``impl.node.log_repair`` acts on the result.
+"""Reads what is intact in a damaged log. Read-only; ``impl.node.integrity.log_repair`` acts on the result.
 
 Every valid header and frame is used, also after the damage. A lost frame may have replaced earlier entries, so each
 gap starts a new *run* of entries. Takes memory for all entries of the log.

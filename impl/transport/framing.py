@@ -65,7 +65,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
     format: int = 0  # the newest format that the sender can read; 0: format 5 or earlier
     versions: tuple[PeerVersion, ...] = ()  # of the other nodes, as far as the sender knows them
     lineage: Lineage | None = None  # None before format 6
-    history: bytes = b""  # see ``impl.node.log_guard``
+    history: bytes = b""  # see ``impl.node.integrity.log_guard``
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=11):

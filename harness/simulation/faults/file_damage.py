@@ -20,7 +20,7 @@ from harness.simulation.disk import SimulatedDisk
 from harness.simulation.faults.damaged_node import aim_at_damaged_node
 from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import wait_out
-from impl.node.log_guard import FENCED, LOG_DIVERGED, LOG_END_LOST
+from impl.node.integrity.log_guard import FENCED, LOG_DIVERGED, LOG_END_LOST
 from impl.node.snapshots import SNAPSHOT_LOST
 from impl.runtime import log_events
 from impl.storage.codec import FRAME_MAGIC, first_sequence_of

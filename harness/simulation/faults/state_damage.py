@@ -21,7 +21,7 @@ from harness.simulation.faults.damaged_node import aim_at_damaged_node, damaged_
 from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import POLL_S, wait_out
 from impl.chat.node.data_directory import DATABASE
-from impl.node.state_marker import UNVERIFIED, read_marker
+from impl.node.integrity.state_marker import UNVERIFIED, read_marker
 from impl.storage.errors import SnapshotDamaged
 from impl.storage.snapshot_file import verify_snapshot
 

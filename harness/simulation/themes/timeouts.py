@@ -12,7 +12,8 @@ from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.small_limits import limits_of
 from impl.cli.node_process import HAND_OVER_ELECTION_TIMEOUTS
 from impl.http import limits as http_limits
-from impl.node import cluster_clock, comparison, disk_io, disk_watchdog, foreign_peers, log_guard, request_routing
+from impl.node import cluster_clock, disk_io, disk_watchdog, foreign_peers, request_routing
+from impl.node.integrity import comparison, log_guard
 from impl.node.node import LOG_CLOSE_TIMEOUT_S
 from impl.raft import leader
 from impl.runtime.config import NodeConfig

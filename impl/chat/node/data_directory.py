@@ -25,8 +25,8 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Connect, Origin, StateDamaged
 from impl.chat.store.snapshots import set_aside
 from impl.node.data_directory import OpenDirectory, last_index, open_directory, term_at
-from impl.node.log_repair import StoredState
-from impl.node.state_marker import UNVERIFIED, create_marker
+from impl.node.integrity.log_repair import StoredState
+from impl.node.integrity.state_marker import UNVERIFIED, create_marker
 from impl.raft.messages import Base, Entry
 from impl.runtime import log_events
 from impl.runtime.config import ConfigError, NodeConfig

@@ -12,10 +12,10 @@ from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from harness.simulation.runtime.scheduler import wait_out
 from impl.chat.search_index import SearchQuery
 from impl.chat.state_machine import ChatStateMachine
-from impl.node.comparison import COMPARISON_KIND, PAUSE_RATIO
+from impl.node.integrity.comparison import COMPARISON_KIND, PAUSE_RATIO
+from impl.node.integrity.state_marker import MARKER_FILE
 from impl.node.member_versions import MemberVersions
 from impl.node.service import NotDone
-from impl.node.state_marker import MARKER_FILE
 from impl.node.tests.chatting import chatting
 
 TEXT = "pay 1000"

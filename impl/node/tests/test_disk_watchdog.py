@@ -9,7 +9,7 @@ import trio
 from harness.simulation.cluster.environment import SimulatedThreads
 from harness.simulation.cluster.machines import DATA_DIR
 from impl.chat.state_machine import ChatStateMachine
-from impl.node.rescue import RESCUE_FOLDER
+from impl.node.integrity.rescue import RESCUE_FOLDER
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
 from impl.storage.snapshots import SnapshotStore

@@ -9,7 +9,7 @@ import trio
 
 from harness.simulation.cluster.machines import DATA_DIR
 from harness.simulation.faults.file_damage import DirectoryCopy, segments_of
-from impl.node.log_guard import MARK_PERIOD_S
+from impl.node.integrity.log_guard import MARK_PERIOD_S
 from impl.node.tests.chatting import chatting
 from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
 from impl.raft.messages import AppendEntries, Entry

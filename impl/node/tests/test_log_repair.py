@@ -23,7 +23,7 @@ from harness.simulation.faults.file_damage import (
     snapshots_of,
 )
 from impl.node.data_directory import open_directory
-from impl.node.log_guard import LogGuard
+from impl.node.integrity.log_guard import LogGuard
 from impl.node.tests.chatting import chatting
 from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
 from impl.storage.errors import LogDamaged

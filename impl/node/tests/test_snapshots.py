@@ -345,7 +345,7 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
 ):
     """The request that waited for the older snapshot gets the newer one. An isolated node takes a snapshot only
     while a member runs an earlier release."""
-    monkeypatch.setattr("impl.node.comparison.Comparisons.is_possible", False)
+    monkeypatch.setattr("impl.node.integrity.comparison.Comparisons.is_possible", False)
     async with chatting(tmp_path, **SELDOM) as chat:
         cluster = chat.cluster
         away, _ = await stop_one_behind_a_snapshot(chat)

@@ -4,8 +4,8 @@ from itertools import product
 
 import pytest
 
+from impl.node.integrity.tally import TRUSTED, Reading, Tally
 from impl.node.state_machine import StateDigest
-from impl.node.tally import TRUSTED, Reading, Tally
 from impl.raft.messages import Configuration
 from spec import state_comparison as spec
 

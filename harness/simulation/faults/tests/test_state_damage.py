@@ -39,5 +39,5 @@ def test_flipped_bits_of_a_stopped_node_are_never_served():
 
 
 def test_without_comparisons_the_damage_spreads(monkeypatch):
-    monkeypatch.setattr("impl.node.comparison.Comparisons.is_possible", False)
+    monkeypatch.setattr("impl.node.integrity.comparison.Comparisons.is_possible", False)
     assert run_plan(LEADER_DAMAGED).failure.property == "damage-spread"

@@ -34,7 +34,7 @@ from impl.cli.backup import save
 from impl.cli.restore import restore_chat
 from impl.node.data_directory import check_owner, open_directory
 from impl.node.environment import Environment
-from impl.node.rescue import RESCUE_FOLDER
+from impl.node.integrity.rescue import RESCUE_FOLDER
 from impl.node.restore import CannotRestore
 from impl.storage.errors import StorageError
 from impl.storage.identity import IDENTITY_FILE

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from harness.simulation.workloads.state.bare_nodes import BareNode
 from harness.simulation.workloads.state.verdict import require, require_equal
-from impl.node.comparison import DISPUTED, DIVERGED, ComparisonStatistics, Participation
 from impl.node.data_directory import open_directory
 from impl.node.environment import Environment
+from impl.node.integrity.comparison import DISPUTED, DIVERGED, ComparisonStatistics, Participation
+from impl.node.integrity.state_marker import MARKER_FILE
 from impl.node.node import Node
 from impl.node.state_machine import Application, SnapshotAbandoned, StateDigest
-from impl.node.state_marker import MARKER_FILE
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import NodeConfig
 from impl.runtime.formats import FORMAT

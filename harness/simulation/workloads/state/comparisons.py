@@ -35,10 +35,17 @@ from harness.simulation.workloads.state.verdict import Steps, Violation, require
 from harness.simulation.workloads.workload import Workload
 from impl.node import reasons
 from impl.node.alarms import AlarmKind
-from impl.node.comparison import ASK_S, COMPARISON_KIND, DISPUTED, DIVERGED, OPERATOR_ATTEMPTS, SNAPSHOTS_DIFFER
-from impl.node.rebuild import CHUNK_KIND, FETCH_KIND
+from impl.node.integrity.comparison import (
+    ASK_S,
+    COMPARISON_KIND,
+    DISPUTED,
+    DIVERGED,
+    OPERATOR_ATTEMPTS,
+    SNAPSHOTS_DIFFER,
+)
+from impl.node.integrity.rebuild import CHUNK_KIND, FETCH_KIND
+from impl.node.integrity.state_marker import UNVERIFIED, create_marker
 from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.state_marker import UNVERIFIED, create_marker
 from impl.runtime.formats import FORMAT_6
 from impl.transport.framing import Forward, WireMessage
 

@@ -19,9 +19,9 @@ from msgspec.structs import replace
 from harness.simulation.checks.stored_log import LogState, Record
 from harness.simulation.workloads.storage.promises import require, require_equal
 from harness.simulation.workloads.storage.rig import DIRECTORY, POWER_LOSS, Rig
-from impl.node import log_guard
 from impl.node.alarms import Alarms
-from impl.node.log_guard import FENCED_PERIOD_S, MARK_PERIOD_S, LogGuard
+from impl.node.integrity import log_guard
+from impl.node.integrity.log_guard import FENCED_PERIOD_S, MARK_PERIOD_S, LogGuard
 from impl.raft import Core, Settings
 from impl.raft.configuration import initial_configuration
 from impl.raft.divergence import Landmark, landmark_of

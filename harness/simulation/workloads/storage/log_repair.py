@@ -23,7 +23,7 @@ from harness.simulation.workloads.storage.promises import require, require_equal
 from harness.simulation.workloads.storage.records import APPEND_ONLY_KINDS, KINDS, base_at, draw_record
 from harness.simulation.workloads.storage.rig import DIRECTORY, SECTORS, Rig, snapshot_as_machine, substituted
 from impl.node.data_directory import OpenDirectory, open_directory
-from impl.node.log_repair import LogRepair, StoredState
+from impl.node.integrity.log_repair import LogRepair, StoredState
 from impl.raft.configuration import initial_configuration
 from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import Base, Entry, HardState

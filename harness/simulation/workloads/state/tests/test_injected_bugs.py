@@ -90,9 +90,13 @@ BUGS = {
     "chat.store.scrubber.stale_ranges": (lambda _: [], upkeep("erase", disturbance="a restart"), "erasure"),
     "chat.store.database.Checkpoints.truncate": (lambda *_: True, incident(machines._Replicas.scrub), "erasure"),
     "chat.node.maintenance.MAX_IDLE_MS": (0, upkeep("keep_time"), "log-time"),
-    "node.comparison.PAUSE_RATIO": (1, comparison("keep_pace", export_s=0.09, writes=[True]), "comparison-pace"),
-    "node.comparison.OPERATOR_ATTEMPTS": (1, comparison("compare_with_busy_member"), "comparison-result"),
-    "node.rebuild.create_marker": (nothing, comparison("diverge", unreadable_at=""), "state-rebuild"),
+    "node.integrity.comparison.PAUSE_RATIO": (
+        1,
+        comparison("keep_pace", export_s=0.09, writes=[True]),
+        "comparison-pace",
+    ),
+    "node.integrity.comparison.OPERATOR_ATTEMPTS": (1, comparison("compare_with_busy_member"), "comparison-result"),
+    "node.integrity.rebuild.create_marker": (nothing, comparison("diverge", unreadable_at=""), "state-rebuild"),
 }
 """By the name that is replaced: its replacement, the only step of a workload, and the property that must fail."""
 

@@ -10,7 +10,7 @@ from harness.simulation.workloads.storage.kinds import KINDS
 from harness.simulation.workloads.storage.promises import BrokenPromise, require_equal
 from impl.node import data_directory
 from impl.node.disk_watchdog import WatchedWorker
-from impl.node.log_guard import LogGuard
+from impl.node.integrity.log_guard import LogGuard
 from impl.node.log_reader import LogReader
 from impl.raft.messages import Entry
 from impl.storage.disk import RealFile

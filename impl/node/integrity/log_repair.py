@@ -3,8 +3,8 @@
 A damaged snapshot is set aside. If the log depends on it, the log counts as damaged too.
 
 A damaged log is replaced with the entries that still follow the newest snapshot. The node is fenced first
-(``impl.node.log_guard``), and the leader sends it the rest. A sole voter has no such source. It bridges the damage with
-its stored state, and does not start if entries that it certainly had are still missing.
+(``impl.node.integrity.log_guard``), and the leader sends it the rest. A sole voter has no such source. It bridges the
+damage with its stored state, and does not start if entries that it certainly had are still missing.
 """
 
 from __future__ import annotations

@@ -25,15 +25,15 @@ import trio
 
 from impl.node.alarms import Alarms
 from impl.node.applier import Applier
-from impl.node.comparison import DIVERGED, Comparisons, Participation
 from impl.node.disk_io import RunBlocking, run_once_space_allows
 from impl.node.driver import Driver
 from impl.node.environment import Environment
+from impl.node.integrity.comparison import DIVERGED, Comparisons, Participation
+from impl.node.integrity.state_marker import DIFFERED, UNVERIFIED, create_marker, read_marker, remove_marker
+from impl.node.integrity.tally import TRUSTED
 from impl.node.service import NotDone
 from impl.node.snapshot_transfer import SnapshotTransfers
 from impl.node.snapshots import Snapshotter
-from impl.node.state_marker import DIFFERED, UNVERIFIED, create_marker, read_marker, remove_marker
-from impl.node.tally import TRUSTED
 from impl.raft.messages import Base, NodeId
 from impl.runtime import log_events
 from impl.runtime.event_loop import Wakeup

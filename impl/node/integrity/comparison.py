@@ -2,8 +2,8 @@
 
 *A round.* The leader announces its commit index. The announcement precedes any later commit on the same stream, so each
 member can stop there and open a view of its state. It exports the view on a thread, hashes the bytes, and sends the
-digest to the leader, which passes the digests on. Each member then draws its own conclusion (``impl.node.tally``).
-Nothing is logged or resent: a member that misses a round asks for another.
+digest to the leader, which passes the digests on. Each member then draws its own conclusion
+(``impl.node.integrity.tally``). Nothing is logged or resent: a member that misses a round asks for another.
 
 *Snapshots.* A member that needs a snapshot writes the bytes that it hashes, so comparing it costs no second export.
 Other rounds are *full*: they also verify what snapshots omit, such as indexes.
@@ -33,10 +33,10 @@ from impl.node.applier import Applier
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
 from impl.node.environment import Environment
+from impl.node.integrity.tally import TRUSTED, Reading, Round, Tally
 from impl.node.member_versions import MemberVersions
 from impl.node.service import ComparisonResult, ComparisonView, LastComparison, NotDone
 from impl.node.state_machine import Application, SnapshotAbandoned, SnapshotSource, StateMachine
-from impl.node.tally import TRUSTED, Reading, Round, Tally
 from impl.raft.messages import NOBODY, Configuration, NodeId
 from impl.raft.progress import Progress
 from impl.runtime.event_loop import current_time

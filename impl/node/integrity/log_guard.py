@@ -2,7 +2,8 @@
 
 *Noticing.* Nodes send each other a ``Mark`` of their progress and store the marks of their peers. A handshake returns
 the stored mark, so a node learns that its directory was rolled back before it gets any other message of that peer. A
-leader also tells a member that rejects entries which it had acknowledged. ``impl.node.log_repair`` notices damage.
+leader also tells a member that rejects entries which it had acknowledged. ``impl.node.integrity.log_repair`` notices
+damage.
 
 *Fencing.* Such a node is out of service, and collects the reports with which its core rejoins (``impl.raft.fence``).
 The fence is stored before the first report is requested, and stays until the core lifts it.

@@ -1,0 +1,1 @@
+"""Detects damage to a node, and repairs it."""
