@@ -18,7 +18,7 @@ IMPORT = re.compile(rf"\bfrom (?={PACKAGE}[\w.]* import )")
 RUN_AS_MODULE = re.compile(rf"""(?:-m |"-m",\s+f?")(?={PACKAGE})""")
 QUOTED_NAME = re.compile(rf"""(?<=")(?={PACKAGE}\.)([\w.]+)(?=["{{]|:[\w{{])""")
 
-LABELS = {"spec.atomic_log", "spec.chat.plugin", "spec.chat.subscriptions", "spec.raft.fencing"}
+LABELS = {"spec.atomic_log", "spec.chat.plugin", "spec.chat.subscriptions", "spec.raft.incarnations"}
 """Strings that name a module but are only labels. They must be the same in both layouts."""
 
 INSTALL_ALIASES = (

@@ -178,6 +178,13 @@ def verify(
     full: Annotated[
         bool, typer.Option("--full", help="Check every model profile, clusters of 4 and 5 nodes, and more seeds.")
     ] = False,
+    only: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAMES", help="Run only the checks whose names begin with these words, such as proof,edge-cover."
+        ),
+    ] = None,
+    fail_fast: Annotated[bool, typer.Option("--fail-fast", help="Stop at the first check that is not valid.")] = False,
     seed: Annotated[int, typer.Option(min=0, help="The seed of the fault run and of the random campaigns.")] = 1,
     jobs: Annotated[int, typer.Option(min=1, help="Checks to run in parallel.", show_default="all cores")] = (
         os.cpu_count() or 1
@@ -193,9 +200,10 @@ def verify(
 
     Examples:
         telegraft verify
+        telegraft verify --only lockstep,contracts --fail-fast
         telegraft verify --full --junit junit.xml --markdown summary.md
     """
-    from harness.verify.checks import stages
+    from harness.verify.checks import select, stages
     from harness.verify.runner import Results
 
     try:
@@ -204,11 +212,21 @@ def verify(
         raise typer.BadParameter(f"{out} cannot be written: {error.strerror}", param_hint="--out") from None
 
     plan = stages(full=full, seed=seed, folder=results.folder)
+    all_names = [check.name for stage in plan for check in stage]
+    if only:
+        try:
+            plan = select(plan, [name for names in only for name in names.split(",")])
+        except ValueError as error:
+            raise typer.BadParameter(str(error), param_hint="--only") from None
+
     for stage in plan:
         for check in stage:
             results.expect(check)
+    if omitted := [name for name in all_names if name not in results.checks]:
+        results.notes.append(f"--only omitted {len(omitted)} of {len(all_names)} checks ({', '.join(omitted)}).")
+
     results.progress(f"running {len(results.checks)} checks on the code in {Path(__file__).parents[1]}")
-    results.collect(lambda: results.run_stages(plan, jobs))
+    results.collect(lambda: results.run_stages(plan, jobs, fail_fast=fail_fast))
     raise typer.Exit(results.report(as_json=json))
 
 
@@ -414,6 +432,7 @@ def simulate_command(
             show_default="with --minutes",
         ),
     ] = None,
+    theme: Annotated[str, typer.Option("--theme", help="Give every seed this theme, such as repair.")] = "",
 ) -> None:
     """Simulate clusters under faults, deterministically.
 
@@ -429,15 +448,20 @@ def simulate_command(
 
     if service is not None and (state_machine or guided or bug):
         raise typer.BadParameter("it excludes --state-machine, --guided and --bug", param_hint="--service")
+    if theme and (service is not None or state_machine):
+        raise typer.BadParameter("it excludes --service and --state-machine", param_hint="--theme")
     service = "" if service is None else _absolute_service(service)
     if scheduler is None:
         (SERVICE_FORK_SERVER if service else FORK_SERVER).start()  # it warms up during the imports below
     from harness.campaign.cli import choose_seeds
     from harness.campaign.simulated.campaign import Campaign
     from harness.campaign.simulated.cli import DEFAULT_BUDGET_S, DEFAULT_SEEDS, DEFAULT_SERVICE_SEEDS, simulate
+    from harness.simulation.cluster.draw import THEMES
     from harness.simulation.cluster.plugin_clients import program_problem
     from model_checks.mutants.node import BUGS
 
+    if theme and theme not in THEMES:
+        raise typer.BadParameter(f"unknown theme {theme!r}; expected one of {', '.join(THEMES)}", param_hint="--theme")
     validate_bug(bug, {name: each.effect for name, each in BUGS.items()})
     program = str(state_machine.resolve()) if state_machine else ""
     with redirect_stdout(sys.stderr):  # a failing program is logged
@@ -446,12 +470,14 @@ def simulate_command(
 
     is_default = seeds is None and minutes is None
     default_seeds = DEFAULT_SERVICE_SEEDS if service else DEFAULT_SEEDS
-    until_covered = is_default and not bug and not service
+    until_covered = is_default and not bug and not service and not theme
     chosen = (default_seeds, DEFAULT_BUDGET_S) if is_default else choose_seeds(seeds, minutes)
     if guided is None:
         guided = minutes is not None and not service
     status = simulate(
-        Campaign(*chosen, bug, program, keep_going, until_covered=until_covered, guided=guided, service=service),
+        Campaign(
+            *chosen, bug, program, keep_going, until_covered=until_covered, guided=guided, service=service, theme=theme
+        ),
         jobs=jobs,
         scheduler=scheduler,
         out=out,

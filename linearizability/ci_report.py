@@ -44,8 +44,8 @@ def overall_verdict(results: Sequence[CheckResult]) -> Verdict:
     return Verdict.VALID if verdicts == {Verdict.VALID} else Verdict.UNKNOWN
 
 
-def junit_report(title: str, results: Sequence[CheckResult]) -> str:
-    """Return JUnit XML with one test case for each check."""
+def junit_report(title: str, results: Sequence[CheckResult], notes: Sequence[str] = ()) -> str:
+    """Return JUnit XML with one test case for each check, and the notes as the output of the suite."""
     totals = {
         "name": _printable(title),
         "tests": str(len(results)),
@@ -66,6 +66,8 @@ def junit_report(title: str, results: Sequence[CheckResult]) -> str:
             body = ElementTree.SubElement(case, tag, type=str(result.verdict), message=_printable(result.reason))
         parts = (result.reason, result.details, f"Repeat with: {result.command}")
         body.text = _printable("\n\n".join(part for part in parts if part))
+    if notes:
+        ElementTree.SubElement(suite, "system-out").text = _printable("\n".join(notes))
     ElementTree.indent(root)
     return f'<?xml version="1.0" encoding="UTF-8"?>\n{ElementTree.tostring(root, encoding="unicode")}\n'
 
@@ -94,7 +96,7 @@ def write_ci_reports(
     """Write the requested reports, creating their folders. Returns an error message for each that failed."""
     errors = []
     for option, path, text in (
-        ("--junit", junit, junit_report(title, results)),
+        ("--junit", junit, junit_report(title, results, notes)),
         ("--markdown", markdown, markdown_report(title, results, notes)),
     ):
         if path is None:

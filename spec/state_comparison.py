@@ -52,7 +52,10 @@ def result(voter_sets: VoterSets, reports: Reports, member: int) -> Result:
 
 
 def may_replace_log(voter_sets: VoterSets, reports: Reports, member: int) -> bool:
-    """Return whether a snapshot of the compared state may replace the member's log and its earlier snapshot."""
+    """Return whether a snapshot of the compared state may replace the member's log and its earlier snapshot.
+
+    A member that is alone must first verify it against those two.
+    """
     return result(voter_sets, reports, member) in ("confirmed", "alone")
 
 

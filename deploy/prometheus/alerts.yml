@@ -89,7 +89,7 @@ groups:
         annotations:
           summary: Node {{ $labels.peer }} of {{ $labels.job }} has lost acknowledged entries
           description: >-
-            Its data directory was rolled back, or its disk ignores syncs. Replace the node (docs/operations/operating.md).
+            Its data directory was rolled back, or its disk ignores syncs. If that recurs after its repair, replace the node.
 
       - alert: TelegraftNodeSuperseded
         expr: telegraft_server_is_superseded == 1

@@ -209,7 +209,7 @@ tests:
             exp_annotations:
               summary: Node 2 of telegraft has lost acknowledged entries
               description: >-
-                Its data directory was rolled back, or its disk ignores syncs. Replace the node (docs/operations/operating.md).
+                Its data directory was rolled back, or its disk ignores syncs. If that recurs after its repair, replace the node.
 
   - name: TelegraftNodeSuperseded
     interval: 10s

@@ -18,7 +18,7 @@ from harness.chat.cluster import Cluster
 from harness.chat.demo.guest_chat import open_chat
 from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.oracle.commands import COMMANDS
-from harness.chat.replay.coverage import required_names
+from harness.chat.replay.coverage import ADMINISTRATIVE, accepted_counts, required_names
 from harness.chat.replay.recording import Recording
 from harness.chat.replicas import unexplained_divergence, wait_until_equal
 from harness.chat.system import prepare
@@ -124,14 +124,18 @@ def chat_sanity_rows(markers_moved: int, delivered: Mapping[str, int]) -> list[S
 
 
 def coverage_rows(coverage: Mapping[str, Mapping[str, int]], *, is_secured: bool) -> list[SanityRow]:
-    """Require a check of every command and query that the cluster can execute, and a success of the workload's own."""
+    """Require a checked success of every command and query that the cluster can accept."""
+    accepted = accepted_counts(coverage)
     required = required_names(is_secured=is_secured)
-    missing = [name for name in required if not coverage[name]["checked"]]
-    advice = f"not checked: {', '.join(missing)}"
+    missing = [name for name in required if not accepted[name]]
+    advice = f"never accepted: {', '.join(sorted(missing))}"
     rows = [SanityRow("commands and queries checked", len(required), len(required) - len(missing), advice)]
     for info in COMMANDS:
-        counts = coverage[info.command.__name__]
-        rows.append(success_row(info.name, counts["checked"] - counts["rejected"]))
+        rows.append(success_row(info.name, accepted[info.command.__name__]))
+
+    if not is_secured:
+        rejected = [kind for kind in ADMINISTRATIVE if coverage[kind.__name__]["rejected"]]
+        rows.append(SanityRow("administrative commands rejected", len(ADMINISTRATIVE), len(rejected)))
     return rows
 
 

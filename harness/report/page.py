@@ -165,8 +165,8 @@ def checked_commands(run: RecordedRun) -> str:
         return ""
     columns = [Column("command or query"), *(Column(name, "n") for name in ("checked", "rejected", "in a fault"))]
     rows = [[name, count(row.checked), count(row.rejected), count(row.under_faults)] for name, row in counts.items()]
-    covered = sum(row.checked > 0 for row in counts.values())
-    summary = note(f"Responses to {covered} of {len(counts)} were checked against the specification, retries included.")
+    covered = sum(row.checked > row.rejected for row in counts.values())
+    summary = note(f"{covered} of {len(counts)} were accepted and match the specification. Counts include retries.")
     return section("commands", "Commands and queries", summary + table(columns, rows))
 
 

@@ -39,6 +39,9 @@ from impl.storage.disk import AlreadyLocked
 #: How finely a write may tear, in bytes: within a word, at sectors, at pages.
 TEAR_BYTES = (1, 8, 512, 4096)
 
+#: Likewise on a disk that writes each sector atomically.
+SECTOR_TEAR_BYTES = (512, 512, 512, 4096)
+
 #: No write is cut into more pieces than this, which bounds the time of a crash.
 MAX_PIECES = 256
 
@@ -125,7 +128,7 @@ def _pieces(write: _Write, random: Random, tear_bytes: Sequence[int]) -> Iterato
         start = stop
 
 
-def _surviving_content(file: _File, random: Random, tear_bytes: Sequence[int] = TEAR_BYTES) -> bytearray:
+def _surviving_content(file: _File, random: Random, tear_bytes: Sequence[int]) -> bytearray:
     """Return the durable content with a random subset of the pending operations applied."""
     survival_rate = random.choice(SURVIVAL_RATES)
     fill: Callable[[int], bytes] = random.choice((bytes, random.randbytes))  # zeros or garbage
@@ -148,7 +151,7 @@ def _surviving_content(file: _File, random: Random, tear_bytes: Sequence[int] = 
 def _tear_pending_writes(file: _File, random: Random) -> None:
     """Make a random part of the pending writes durable and forget the rest, as a failed sync does on Linux."""
     writes_only = replace(file, pending=[operation for operation in file.pending if isinstance(operation, _Write)])
-    file.durable = _surviving_content(writes_only, random)
+    file.durable = _surviving_content(writes_only, random, SECTOR_TEAR_BYTES)
 
     # Changes of the size are journaled, and stay pending.
     file.pending = [operation for operation in file.pending if not isinstance(operation, _Write)]

@@ -222,7 +222,7 @@ def test_terminal_chat_registers_a_user_who_can_send(shell):
 
 
 @pytest.mark.smoke(
-    "validate", "init", "node", "statemachine", "transfer", "backup", "restore", "doctor", "cluster health"
+    "validate", "init", "node", "statemachine", "transfer", "backup", "restore", "recover", "doctor", "cluster health"
 )
 @pytest.mark.smoke("member list", "member add", "member promote", "member replace", "member remove", "cluster compare")
 def test_cluster_can_be_changed_backed_up_and_restored(shell):
@@ -250,6 +250,7 @@ def test_cluster_can_be_changed_backed_up_and_restored(shell):
     shell.configure("restored", 1, cluster="restored")
     shell.run("restore chat.backup --config restored.toml")
     assert "restored" in shell.run("doctor restored")
+    assert "No acknowledged write is lost" in shell.run("recover best.backup --config restored.toml")
 
 
 @pytest.mark.smoke("auth register", "auth log-in", "auth claim", "auth require", "auth demote", "auth password")

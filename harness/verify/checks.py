@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Sequence
 from pathlib import Path
 
 from harness.run.summary import headline_text
@@ -23,9 +24,9 @@ def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:
 
 def traced_run(name: str, seed: int, folder: Path) -> tuple[Check, Check]:
     """Return two checks to run in order: a fault-injection run that records traces, and the traces' validation."""
-    run = fault_run(name, "--duration 15 --rate 10 --faults kill,pause,partition --trace", seed, folder)
+    run = fault_run(name, "--secured --duration 15 --rate 10 --faults kill,pause,partition --trace", seed, folder)
     command = f"telegraft model trace {shlex.quote(str(folder / name / 'latest'))}"
-    return run, Check(f"trace validation {name}", command, lambda record: Summary(record["why"]))
+    return run, Check(f"trace validation {name}", command, lambda record: Summary(record["why"]), needs=(run.name,))
 
 
 def contracts() -> Check:
@@ -73,24 +74,48 @@ def simulation(first: int, last: int, folder: Path) -> Check:
 
 
 def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
-    """Return all checks as sequential stages of parallel checks. The timing-sensitive fault injection runs alone."""
+    """Return sequential stages of parallel checks, cheap ones first. The timing-sensitive fault run is alone."""
     run, traces = traced_run("chat", seed, folder)
     sizes = (3, 4, 5) if full else (3,)
-    return [
-        [run],
-        [
-            contracts(),  # the longest checks start first
-            simulation(1, 30, folder),  # not from ``seed``: another range this short might miss a required event
-            *([simulation(31, 300, folder), chat_rules("deep")] if full else []),
-            chat_rules("ci"),
-            proof(),
-            traces,
-            *(lockstep(nodes, seed) for nodes in sizes),
-            *(invariants(nodes, seed) for nodes in sizes),
-            edge_cover("ci"),
-            *(model(profile, "ci") for profile in (ALL_PROFILES if full else DEFAULT_PROFILES)),
-        ],
+    cheap = [
+        *(invariants(nodes, seed) for nodes in sizes),
+        *(lockstep(nodes, seed) for nodes in sizes),
+        edge_cover("ci"),
+        chat_rules("ci"),
+        *(model(profile, "ci") for profile in DEFAULT_PROFILES),
     ]
+    expensive = [
+        traces,
+        proof(),
+        contracts(),
+        simulation(1, 30, folder),  # not from ``seed``: another range this short might miss a required event
+    ]
+    if full:
+        expensive += [simulation(31, 300, folder), chat_rules("deep")]
+        expensive += [model(profile, "ci") for profile in ALL_PROFILES if profile not in DEFAULT_PROFILES]
+    return [cheap, [run], expensive]
+
+
+def select(plan: list[list[Check]], names: Sequence[str]) -> list[list[Check]]:
+    """Keep the checks whose names begin with the words of one of ``names``, and the checks that they need.
+
+    Raises ``ValueError`` if a name matches no check.
+    """
+    available = [check for stage in plan for check in stage]
+    selected: set[str] = set()
+    for name in names:
+        words = _words(name)
+        matching = [check for check in available if _words(check.name)[: len(words)] == words]
+        if not words or not matching:
+            expected = ", ".join(check.name for check in available)
+            raise ValueError(f"no check matches {name!r}; expected the first words of one of: {expected}")
+        for check in matching:
+            selected.update([check.name, *check.needs])
+    return [[check for check in stage if check.name in selected] for stage in plan]
+
+
+def _words(name: str) -> list[str]:
+    return name.replace("-", " ").split()
 
 
 def _summarize_with_details(record: Record) -> Summary:

@@ -62,13 +62,15 @@ class Summary(NamedTuple):
 class Check:
     """A named command line whose result is a verdict.
 
-    With ``summarize``, the command is run with ``--json``. Without, the exit code alone is the verdict.
+    With ``summarize``, the command is run with ``--json``. Without, the exit code alone is the verdict. ``needs``
+    names the earlier checks whose files it reads.
     """
 
     name: str
     command: str
     summarize: Callable[[Record], Summary] | None = None
     timeout_s: float = TIMEOUT_S
+    needs: tuple[str, ...] = ()
 
 
 async def run_check(check: Check, folder: Path) -> CheckResult:
@@ -153,25 +155,38 @@ class Results:
         """Record a placeholder ``unknown`` result for the check, which its real result replaces when it finishes."""
         self.checks[check.name] = CheckResult(check.name, Verdict.UNKNOWN, 0.0, check.command, reason)
 
-    async def run(self, check: Check) -> None:
+    async def run(self, check: Check) -> Verdict:
         self.expect(check, "did not finish")
         self.save()  # if this process is killed, the reports say unknown
         self.progress(f"{check.name}: started")
         result = self.checks[check.name] = await run_check(check, self.folder)
         self.progress(f"{check.name}: {result.verdict} ({result.seconds:.0f} s)")
+        if result.verdict is not Verdict.VALID:
+            ERROR.write_line(_explanation(result))
+        self.save()
+        return result.verdict
 
-    async def run_stages(self, stages: list[list[Check]], jobs: int) -> None:
-        """Run the stages in order, and up to ``jobs`` checks of a stage in parallel."""
+    async def run_stages(self, stages: list[list[Check]], jobs: int, *, fail_fast: bool = False) -> None:
+        """Run the stages in order, and up to ``jobs`` checks of a stage in parallel.
+
+        With ``fail_fast``, the first check that is not valid stops all others, which remain ``unknown``.
+        """
+        running = trio.CancelScope()
 
         async def run_queue(checks: Iterator[Check]) -> None:
             for check in checks:
-                await self.run(check)
+                await trio.lowlevel.checkpoint_if_cancelled()  # before the check is reported as started
+                verdict = await self.run(check)
+                if fail_fast and verdict is not Verdict.VALID and not running.cancel_called:
+                    self.notes.append(f"Stopped by --fail-fast, because {check.name} is {verdict}.")
+                    running.cancel()
 
-        for stage in stages:
-            queue = iter(stage)
-            async with trio.open_nursery() as nursery:
-                for _ in range(min(jobs, len(stage))):
-                    nursery.start_soon(run_queue, queue)
+        with running:
+            for stage in stages:
+                queue = iter(stage)
+                async with trio.open_nursery() as nursery:
+                    for _ in range(min(jobs, len(stage))):
+                        nursery.start_soon(run_queue, queue)
 
     def save(self) -> list[str]:
         """Write the requested CI reports with the results so far. Returns an error message for each that failed."""
@@ -204,7 +219,13 @@ class Results:
         if as_json:
             ERROR.write_line(text)
             checks = [asdict(result) | {"seconds": round(result.seconds, 3)} for result in results]
-            record = {"verdict": verdict, "seconds": round(seconds, 3), "folder": str(self.folder), "checks": checks}
+            record = {
+                "verdict": verdict,
+                "seconds": round(seconds, 3),
+                "folder": str(self.folder),
+                "checks": checks,
+                "notes": self.notes,
+            }
             text = json.dumps(record)
         exit_code = print_result(text, EXIT_INTERRUPTED if self._interrupted else EXIT_CODES[verdict])
         for error in errors:
@@ -220,6 +241,10 @@ def _table(results: list[CheckResult]) -> list[str]:
     lines = [f"{name:{width}}  {verdict:7}  {seconds:>6}  {command}" for name, verdict, seconds, command in rows]
     for result in results:
         if result.verdict is not Verdict.VALID and result.seconds:  # an interrupt needs no explanation
-            reason = textwrap.shorten(result.reason, MAX_REASON_CHARS, placeholder=" ...")
-            lines += ["", f"{result.name} is {result.verdict}: {reason}", f"  repeat: {result.command}"]
+            lines += ["", _explanation(result)]
     return lines
+
+
+def _explanation(result: CheckResult) -> str:
+    reason = textwrap.shorten(result.reason, MAX_REASON_CHARS, placeholder=" ...")
+    return f"{result.name} is {result.verdict}: {reason}\n  repeat: {result.command}"

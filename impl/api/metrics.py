@@ -213,7 +213,7 @@ def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]
             {peer: node.raft.last_index - progress.match + progress.backlog for peer, progress in members},
         ),
         "telegraft_server_member_has_lost_entries": (
-            "1 if a member has lost acknowledged entries and must be replaced; reported only by the leader.",
+            "1 if a member has lost acknowledged entries and awaits its repair; reported only by the leader.",
             {peer: int(progress.has_lost) for peer, progress in members},
         ),
     }

@@ -53,9 +53,17 @@ from impl.chat.store.logical_state import (
     progress_of,
     rows_of,
 )
-from impl.chat.store.snapshots import SCRATCH_SUFFIX, place_database, prepare_state, remove_leftovers, set_aside
+from impl.chat.store.snapshots import (
+    SCRATCH_SUFFIX,
+    SET_ASIDE_SUFFIX,
+    place_database,
+    prepare_state,
+    remove_leftovers,
+    set_aside,
+)
 from impl.raft.messages import Entry
 from impl.storage.disk import Disk, RealDisk
+from impl.storage.spans import Position
 
 if TYPE_CHECKING:
     from impl.plugin.process import PluginProcess  # few nodes have one
@@ -77,24 +85,28 @@ class LogExtent(NamedTuple):
 
 
 def applied_in(path: str | Path, origin: Origin) -> int:
-    """Return the applied index of the database at ``path``; 0 if it is missing, corrupt or another node's.
+    return position_of(path, origin).log_index
+
+
+def position_of(path: str | Path, origin: Origin) -> Position:
+    """Return the last applied entry of the database at ``path``; 0 if it is missing, corrupt or another node's.
 
     Raises ``StateUnusable`` if the file is temporarily unreadable, for example because another program has locked it.
     """
     if str(path) == IN_MEMORY or not Path(path).exists():
-        return 0
+        return Position()
     try:
         with open_read_only(Path(path)) as reader:
             stored_origin = reader.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone()
-            progress = reader.execute("SELECT applied_index FROM progress").fetchone()
+            progress = reader.execute("SELECT applied_term, applied_index FROM progress").fetchone()
     except sqlite3.Error as error:
         if is_corruption(error):
-            return 0
+            return Position()
         raise to_state_error(path, error) from error
 
     if stored_origin != origin or progress is None:
-        return 0
-    return int(progress[0])
+        return Position()
+    return Position(*progress) if all(type(number) is int for number in progress) else Position()
 
 
 def rebuild(
@@ -128,11 +140,17 @@ def rebuild(
             )
 
         if is_damaged:
-            set_aside(disk, file)
+            retire(disk, file, origin, log.last_index)
         assert prepared.path is not None
         place_database(disk, prepared.path, file)
     finally:
         lock.release()
+
+
+def retire(disk: Disk, file: Path, origin: Origin, last_index: int) -> None:
+    """Set a database aside. Drop it if the one set aside before has entries that it and the log lack."""
+    aside_index = applied_in(file.with_name(file.name + SET_ASIDE_SUFFIX), origin)
+    set_aside(disk, file, keeps_earlier=aside_index > max(applied_in(file, origin), last_index))
 
 
 def open_or_rebuild(
@@ -216,6 +234,7 @@ def replayed(
     index: int,
     path: Path | None = None,
     plugin: PluginProcess | None = None,
+    connect: Connect = sqlite3.connect,
 ) -> Iterator[ChatStateMachine]:
     """Yield a temporary state machine that has applied the log up to ``index``.
 
@@ -227,7 +246,7 @@ def replayed(
     the copy cannot be written.
     """
     scratch = IN_MEMORY if path is None else path.with_name(path.name + SCRATCH_SUFFIX)
-    prepared = prepare_state(scratch, blocks, origin)
+    prepared = prepare_state(scratch, blocks, origin, connect=connect)
     with ExitStack() as cleanup:
         cleanup.callback(prepared.discard)
         if prepared.applied_index > index:
@@ -239,7 +258,12 @@ def replayed(
             assert prepared.database is not None
             copy = ChatStateMachine(Database(prepared.database, execute_plugins=False), None, origin)
         else:
-            copy = ChatStateMachine(open_database(prepared.path, origin), prepared.path, origin)
+            database = open_database(prepared.path, origin, check=False, connect=connect)
+            cleanup.callback(database.conn.close)
+            # The copy need not survive a crash, and its syncs would delay those of a running node's log.
+            database.conn.execute("PRAGMA synchronous = OFF")
+            database.conn.execute("PRAGMA journal_mode = MEMORY")
+            copy = ChatStateMachine(database, prepared.path, origin)
         cleanup.callback(copy.close)
         copy.plugin = plugin
 

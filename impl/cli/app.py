@@ -29,7 +29,7 @@ class _Commands(PlainGroup):
         "Check conformance": "verify model",
         "Use the chat": "cluster chat send auth",
         "Run a node": "validate init node statemachine certs",
-        "Operate a cluster": "member transfer backup restore doctor bench",
+        "Operate a cluster": "member transfer backup restore recover doctor bench",
     }
 
 
@@ -124,7 +124,7 @@ app.add_typer(commands.app)
 
 OWN_COMMANDS = frozenset(
     {"node", "statemachine", "cluster", "chat", "send"}
-    | {"init", "member", "transfer", "backup", "restore", "doctor", "auth", "certs", "validate"}
+    | {"init", "member", "transfer", "backup", "restore", "recover", "doctor", "auth", "certs", "validate"}
 )
 """The commands that need no other package: those that run a program, and those that administer a cluster."""
 

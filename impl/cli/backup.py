@@ -3,19 +3,17 @@
 A backup may take any time, and fails only if it stalls. While the node writes and verifies its snapshot, the sign of
 progress is ``snapshot_progress_bytes`` in its status; after that, the bytes that arrive.
 
-The backup of a stopped node holds its whole log, because it is also the way to recover from a lost majority: a node
-learns that an entry is committed only after the leader may have acknowledged it. Entries that turn out not to be
-committed must never reach the node's own database, so the state is rebuilt next to the backup file.
+The backup of a stopped node holds entries that may turn out not to be committed. They must never reach the node's own
+database, so the state is rebuilt next to the backup file.
 """
 
 from __future__ import annotations
 
 import math
-import shutil
 import sqlite3
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -24,9 +22,10 @@ from typing import NamedTuple
 
 import httpx2
 
-from impl.chat.node.data_directory import DATABASE, open_stored_state, origin_of
-from impl.chat.recovery import applied_in, replayed
-from impl.chat.store.database import StateUnusable, check_sqlite_version
+from impl.chat.node.data_directory import DATABASE, origin_of, stored_databases
+from impl.chat.recovery import replayed
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_read_only
 from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import SnapshotUnusable
 from impl.cli.options import operate
@@ -36,16 +35,25 @@ from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import header_formats
 from impl.node.backup_file import backup_draft, publish_backup
 from impl.node.data_directory import check_owner
-from impl.node.integrity.log_repair import LogRepair, is_log_damage
-from impl.node.integrity.stored_log import StoredLog
+from impl.node.integrity.copies import Copy, FindDatabases, Inventory, StateUnreadable
+from impl.node.integrity.offline_backup import Recovered, all_copies, inventories_of, save_best_copy
 from impl.plugin.process import ProcessFailed, running_plugin
-from impl.raft.messages import Entry
+from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import ERROR, print_confirmation, print_error, report_errors
 from impl.runtime.stall import run_until_stalled
-from impl.storage.disk import DiskFile, RealDisk
-from impl.storage.errors import DiskFull, EntriesLost, FormatTooNew, SnapshotDamaged, StorageError, StorageFailed
-from impl.storage.identity import lock_directory, read_identity_file
+from impl.storage.disk import Disk, DiskFile, RealDisk
+from impl.storage.errors import (
+    DiskFull,
+    FormatTooNew,
+    LogDamaged,
+    OrphanedNodeFiles,
+    SnapshotDamaged,
+    StorageError,
+    StorageFailed,
+)
+from impl.storage.identity import Identity
+from impl.storage.quarantine import read_owner
 from impl.storage.snapshots import Snapshot, SnapshotStore
 
 STALL_TIMEOUT_S = 90.0
@@ -56,10 +64,10 @@ LOG_PERIOD_S = 10.0
 """The time between reports of progress on a terminal, and elsewhere."""
 
 WHAT_MAY_BE_LOST = """\
-The backup holds this node's whole log. If you restore it:
+If you restore this backup:
 - Acknowledged writes that had not reached this node are lost.
 - Its last writes take effect, even if their clients got no acknowledgment or an error.
-If several nodes survive, back up each, and restore the file with the highest term, and then the highest entry."""
+If several nodes survive, `telegraft recover` uses the best copies of all of them."""
 
 CONFIRMED = "confirmed: a majority of the voters had the same state"
 UNCONFIRMED = "unconfirmed: no majority of several replicas is known to have had the same state"
@@ -178,80 +186,109 @@ def save(config: NodeConfig, file: Path, report: Report = lambda _: None) -> Sna
     Unlike an online backup, which needs a quorum to verify the operator's token, this works without one. It only reads
     the data directory. Raises ``CannotSave``, ``ConfigError``, ``StorageError``, ``StateUnusable`` and ``OSError``.
     """
+    check_sqlite_version()
+    check_path_length(config.data_dir)
+    check_owner(RealDisk(), config)
+    with chat_inventories([config.data_dir], file) as ((inventory,), folder):
+        if not inventory.reached.log_index and not inventory.damage:
+            raise CannotSave(f"{config.data_dir} holds no entries: back up another node")
+        saved, recovered = save_inventories([inventory], folder, config, file, report, accepts_partial=False)
+    if inventory.damage:
+        warning = f"warning: {config.data_dir} is damaged: {inventory.damage}. The backup holds its intact parts."
+        print(warning, *recovered.losses, sep="\n", file=sys.stderr)
+    return saved
+
+
+def owner_of(disk: Disk, directory: Path) -> Identity:
+    """Return a directory's owner. If only the database still names it, the node id is unknown, and given as 1."""
     try:
-        return _save(config, file, report)
-    except StorageError as damage:
-        if not is_log_damage(damage):
-            raise
-        with _repaired_copy(config, file, damage) as repaired:
-            return _save(repaired, file, report)
+        return read_owner(disk, directory)
+    except (LogDamaged, OrphanedNodeFiles):
+        with suppress(sqlite3.Error, TypeError, ValueError), open_read_only(directory / DATABASE) as database:
+            origin = Origin(*database.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone())
+            return Identity(origin.cluster, 1, origin.group, origin.incarnation)
+        raise
 
 
 @contextmanager
-def _repaired_copy(config: NodeConfig, file: Path, damage: StorageError) -> Iterator[NodeConfig]:
-    """Copy a damaged data directory next to ``file`` and repair the copy. Raises ``damage`` if entries are missing."""
-    disk = RealDisk()
-    with TemporaryDirectory(prefix=f"{file.name}.", dir=file.parent) as folder:
-        copy = config.model_copy(update={"data_dir": Path(folder)})
-        skipped = shutil.ignore_patterns("damaged-*", "*.sock*", f"{DATABASE}-search*", Path(folder).name)
-        with ExitStack() as stack:
-            stack.callback(lock_directory(disk, config.data_dir).release)
-            shutil.copytree(config.data_dir, folder, ignore=skipped, dirs_exist_ok=True)
-        open_state = partial(open_stored_state, copy.data_dir / DATABASE)
-        LogRepair(disk, copy, check_owner(disk, copy), open_state, for_backup=True).run(damage)
-        print(
-            f"warning: {config.data_dir} is damaged, so the backup is made from its intact parts. If the end of the "
-            "log is among the damage (telegraft doctor), the last writes may be missing",
-            file=sys.stderr,
-        )
-        yield copy
-
-
-def _save(config: NodeConfig, file: Path, report: Report) -> Snapshot:
-    check_sqlite_version()
-    disk = RealDisk()
-    directory = config.data_dir
-    check_path_length(directory)
-    identity = check_owner(disk, config)
+def chat_inventories(directories: Sequence[Path], file: Path) -> Iterator[tuple[list[Inventory], Path]]:
+    """Lock and read stopped nodes' directories. Yield what they hold, and a temporary folder next to ``file``."""
+    if not file.parent.is_dir():
+        raise CannotSave(f"{file} cannot be written: {file.parent} is not a directory")
     with ExitStack() as stack:
-        stack.enter_context(keeping_owner(directory))  # it may create the lock files
-        stack.callback(lock_directory(disk, directory).release)
-        log = StoredLog(disk, directory, identity)
-        end = log.end()
-        origin = origin_of(identity)
-        if (applied_index := applied_in(directory / DATABASE, origin)) > end.index:
-            raise EntriesLost(directory, end.index, applied_index)
-        if not end.index:
-            raise CannotSave(f"{directory} holds no entries: back up another node")
+        for directory in directories:
+            check_path_length(directory)
+            stack.enter_context(keeping_owner(directory))  # it may create the lock files
         folder = Path(stack.enter_context(TemporaryDirectory(prefix=f"{file.name}.", dir=file.parent)))
-        owner = read_identity_file(disk, directory)
-        store = SnapshotStore(disk, folder, identity, has_accounts=owner is not None and owner.has_accounts)
 
-        def reported(entries: Iterable[Entry]) -> Iterator[Entry]:
-            for entry in entries:
-                report(f"replayed {entry.index:,} of {end.index:,} entries")
+        def databases_in(directory: Path) -> FindDatabases:
+            return partial(stored_databases, directory / DATABASE, folder / "source.db")
+
+        yield stack.enter_context(inventories_of(RealDisk(), directories, databases_in, owner_of)), folder
+
+
+def save_inventories(
+    inventories: Sequence[Inventory],
+    folder: Path,
+    config: NodeConfig,
+    file: Path,
+    report: Report,
+    *,
+    accepts_partial: bool,
+) -> tuple[Snapshot, Recovered]:
+    """Replay the best copy in ``folder``, and write the result to ``file``. Raises like ``save``."""
+    disk = RealDisk()
+    identity = inventories[0].identity
+    has_accounts = any(inventory.has_accounts for inventory in inventories)
+    store = SnapshotStore(disk, folder, identity, has_accounts=has_accounts)
+
+    @contextmanager
+    def replay(copy: Copy) -> Iterator[ChatStateMachine]:
+        index = copy.end.log_index
+
+        def entries() -> Iterator[Entry]:
+            for entry in copy.entries():
+                report(f"replayed {entry.index:,} of {index:,} entries")
                 yield entry
 
+        with (
+            running_plugin(config.state_machine) as plugin,
+            replayed(origin_of(identity), copy.state.read(), entries(), index, folder / DATABASE, plugin) as machine,
+        ):
+            yield machine
+
+    def proven_id(copy: Copy) -> int:
+        """Return an id that a copy must have reached. It exposes a database with a damaged applied index."""
+        checksummed = next(other for other in all_copies(inventories) if other.state.database is None)
+        if copy.state.database is None or checksummed.end.term != copy.end.term:
+            return 0
+        with replay(checksummed) as machine:
+            return machine.last_id
+
+    def save_copy(copy: Copy, end: Base) -> None:
         def export(write: Callable[[bytes], None]) -> None:
             with closing(machine.open_snapshot()) as state:
                 for block in state.blocks():
                     write(block)
                     report(f"wrote {store.progress_bytes / 1e6:,.0f} MB")
 
-        blocks, entries = log.up_to(end.index)
-        try:
-            with (
-                running_plugin(config.state_machine) as plugin,
-                replayed(origin, blocks, reported(entries), end.index, folder / DATABASE, plugin) as machine,
-            ):
-                saved = store.save(end, export)
-        except (UnusableEntry, SnapshotUnusable, ProcessFailed, sqlite3.Error) as error:
-            raise CannotSave(
-                f"the state of {directory} cannot be rebuilt in {file.parent}: {error}. Check the free space there, "
-                "the option state_machine, and `telegraft doctor`"
-            ) from error
-        publish_backup(disk, saved.path, file)
-    return saved
+        min_id = proven_id(copy)
+        with replay(copy) as machine:
+            if machine.last_id < min_id:
+                raise StateUnreadable(f"{copy.state.database} holds less than it claims")
+            store.save(end, export)
+
+    try:
+        recovered = save_best_copy(inventories, save_copy, accepts_partial=accepts_partial)
+    except (UnusableEntry, SnapshotUnusable, ProcessFailed, sqlite3.Error) as error:
+        raise CannotSave(
+            f"the state of {config.data_dir} cannot be rebuilt in {file.parent}: {error}. Check the free space there, "
+            "the option state_machine, and `telegraft doctor`"
+        ) from error
+    saved = store.newest()
+    assert saved is not None
+    publish_backup(disk, saved.path, file)
+    return saved, recovered
 
 
 def main(file: Path, cluster: str, config: Path | None, *, fresh: bool, offline: bool = False) -> int:

@@ -400,6 +400,35 @@ def restore(
 
 
 @app.command()
+def recover(
+    file: Annotated[Path, typer.Argument(help="The backup to write. If it exists, the nodes are restored from it.")],
+    config: Annotated[
+        list[Path] | None,
+        typer.Option(
+            "--config",
+            metavar="FILE",
+            help="A stopped node to read and restore; may be repeated. Default: TELEGRAFT_*.",
+        ),
+    ] = None,
+    copy: Annotated[
+        list[Path] | None,
+        typer.Option("--copy", metavar="DIR", help="A copy of another node's data directory; may be repeated."),
+    ] = None,
+) -> None:
+    """Rebuild a cluster that has no intact majority from the best copies, and say what may be lost.
+
+    Stop all nodes first. Their old files are kept. Repeat the command with the same file on each other machine.
+
+    Examples:
+        telegraft recover chat.backup --config node.toml --copy data-of-node-2
+        telegraft recover chat.backup --config node-1.toml --config node-2.toml
+    """
+    from impl.cli import recover as command
+
+    raise typer.Exit(command.main(file, config or (), copy or ()))
+
+
+@app.command()
 def doctor(
     data_dir: Annotated[
         Path | None,

@@ -41,12 +41,16 @@ def restore(config: NodeConfig, backup: Path, *, same_name: bool = False, disk: 
     return restore_chat(Environment(disk=disk or RealDisk()), config, backup, same_name=same_name)
 
 
-def restore_chat(environment: Environment, config: NodeConfig, backup: Path, *, same_name: bool) -> Header:
-    """Do what ``restore`` does, in any environment."""
+def restore_chat(
+    environment: Environment, config: NodeConfig, backup: Path, *, same_name: bool, replaces: bool = False
+) -> Header:
+    """Do what ``restore`` does, in any environment. For ``replaces``, see ``restore_directory``."""
     import_chat = partial(import_state, database_dir=environment.database_dir)
     variant = partial(_import_variant, environment.disk, backup)
     try:
-        return restore_directory(environment, config, backup, import_chat, same_name=same_name, import_variant=variant)
+        return restore_directory(
+            environment, config, backup, import_chat, same_name=same_name, replaces=replaces, import_variant=variant
+        )
     except SnapshotUnusable as error:
         raise CannotRestore(f"{backup} is not a backup that this release can use: {error}. {USE_ANOTHER}") from error
     except sqlite3.Error as error:

@@ -18,6 +18,8 @@ from impl.client.scheduling import seconds_until
 
 T = TypeVar("T")
 
+_Results = queue.SimpleQueue[outcome.Outcome[Any]]
+
 
 class TransportThread:
     """An ``Http`` whose coroutines block. Only the transport runs on the thread; retries and callbacks do not."""
@@ -25,15 +27,27 @@ class TransportThread:
     def __init__(self, transport: httpx2.AsyncBaseTransport) -> None:
         self._http = AsyncHttp(transport, None)
         self._closing = trio.Event()
-        started = queue.SimpleQueue[trio.lowlevel.TrioToken]()
-        self._thread = threading.Thread(
-            target=trio.run, args=(self._run, started), name="telegraft client", daemon=True
-        )
+        self._failure: BaseException | None = None  # what ended the thread's event loop
+        started = _Results()
+        self._waiting = {started}
+        self._thread = threading.Thread(target=self._run, args=(started,), name="telegraft client", daemon=True)
         self._thread.start()
-        self._token = started.get()
+        self._token: trio.lowlevel.TrioToken = started.get().unwrap()
+        self._waiting.remove(started)
 
-    async def _run(self, started: queue.SimpleQueue[trio.lowlevel.TrioToken]) -> None:
-        started.put(trio.lowlevel.current_trio_token())
+    def _run(self, started: _Results) -> None:
+        try:
+            trio.run(self._serve, started)
+        except BaseException as error:  # re-raised in the callers
+            self._failure = error
+            waiting = self._waiting.copy()
+            if not waiting:
+                raise
+            for results in waiting:
+                results.put(outcome.Error(error))
+
+    async def _serve(self, started: _Results) -> None:
+        started.put(outcome.Value(trio.lowlevel.current_trio_token()))
         await self._closing.wait()
         await self._http.aclose()
 
@@ -53,7 +67,7 @@ class TransportThread:
 
     def call(self, function: Callable[[], Awaitable[T]]) -> T:
         """Run a function on the thread and wait for it. An interrupt cancels it."""
-        results = queue.SimpleQueue[outcome.Outcome[Any]]()
+        results = _Results()
         scope = trio.CancelScope()
 
         def refuse() -> None:
@@ -68,12 +82,17 @@ class TransportThread:
                 results.put(result)
 
         try:
+            self._waiting.add(results)  # before the check, so that no failure is missed
+            if self._failure is not None:
+                raise self._failure
             self.start_soon(run, refuse)
             result = results.get()
         except BaseException:
             with suppress(trio.RunFinishedError):
                 self._token.run_sync_soon(scope.cancel)
             raise
+        finally:
+            self._waiting.discard(results)
         value: T = result.unwrap()
         return value
 

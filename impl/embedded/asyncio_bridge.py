@@ -11,14 +11,15 @@ import asyncio
 import contextvars
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import outcome
 import structlog
 import trio
 
-from impl.embedded.node import Node, has_stopped, timed_out
+from impl.embedded.node import Node, has_stopped, stopped_during_call, timed_out
 from impl.node.service import NodeStatus
 
 T = TypeVar("T")
@@ -56,11 +57,21 @@ class _BridgedNode(Node):
         self._inner = inner
         self._nursery = calls
         self._token = trio.lowlevel.current_trio_token()
+        self._thread = threading.current_thread()
+        self._last_status = inner.status()  # a loop that fails leaves no final status
+        self._loop_ended: Future[Any] = Future()
+        self._pending: dict[asyncio.Future[Any], bool] = {}  # whether each call has an effect
 
     def status(self) -> NodeStatus:
-        with suppress(trio.RunFinishedError):
-            return trio.from_thread.run_sync(self._inner.status, trio_token=self._token)
-        return self._inner.status()
+        if threading.current_thread() is self._thread:  # as in a condition, which would wait for itself
+            return self._inner.status()
+
+        status: Future[outcome.Outcome[NodeStatus]] = Future()
+        if self._run_soon(lambda: status.set_result(outcome.capture(self._inner.status))):
+            wait([status, self._loop_ended], return_when=FIRST_COMPLETED)
+        if status.done():
+            self._last_status = status.result().unwrap()
+        return self._inner._final_status or self._last_status
 
     def _time_limit(self, timeout_s: float | None) -> AbstractAsyncContextManager[object]:
         return _raising_timeout(timeout_s)
@@ -82,16 +93,27 @@ class _BridgedNode(Node):
             else:
                 _resolve(done, outcome.Error(has_stopped()))
 
-        if not self._run_soon(start):
-            raise has_stopped()
+        self._pending[done] = has_effect
         try:
+            if not self._run_soon(start):
+                raise has_stopped()
             return (await done).unwrap()
         except asyncio.CancelledError:
             self._run_soon(scope.cancel)
             raise
+        finally:
+            del self._pending[done]
+
+    def _end_calls(self) -> None:
+        """Fail the calls that the node's loop has left unanswered, as it does if its own code fails."""
+        self._loop_ended.set_result(None)
+        for done, has_effect in self._pending.copy().items():
+            _resolve(done, outcome.Error(stopped_during_call(has_effect=has_effect)))
 
     def _run_soon(self, function: Callable[[], None]) -> bool:
         """Schedule a function in the node's loop. Return False if that has ended."""
+        if self._loop_ended.done():  # the token of a failed loop may still accept functions
+            return False
         try:
             self._token.run_sync_soon(function)
         except trio.RunFinishedError:
@@ -108,6 +130,7 @@ class _NodeThread:
         self.ended: asyncio.Future[None] = loop.create_future()
         self.failure: BaseException | None = None
         self._opening = opening
+        self._node: _BridgedNode | None = None
         self._must_stop = trio.Event()
         context = contextvars.copy_context()
         threading.Thread(target=context.run, args=(self._run,), name="telegraft node", daemon=True).start()
@@ -117,6 +140,8 @@ class _NodeThread:
             trio.run(self._serve)
         except BaseException as error:  # raised by the block
             self.failure = error
+        if self._node is not None:
+            self._node._end_calls()
         _resolve(self.started, None)
         _resolve(self.ended, None)
 
@@ -124,7 +149,8 @@ class _NodeThread:
         async with trio.open_nursery() as calls:  # outlives the node, so that each call reports how it has ended
             try:
                 async with self._opening as node:
-                    _resolve(self.started, _BridgedNode(node, calls))
+                    self._node = _BridgedNode(node, calls)
+                    _resolve(self.started, self._node)
                     await self._must_stop.wait()
             except BaseException as error:  # nothing cancels this task
                 self.failure = error

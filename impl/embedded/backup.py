@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Unpack
@@ -20,13 +20,14 @@ from impl.embedded.replica import Replica
 from impl.node import reasons
 from impl.node.backup_file import backup_draft
 from impl.node.environment import Environment
-from impl.node.integrity.stored_log import StoredLog
+from impl.node.integrity.copies import Copy, Inventory
+from impl.node.integrity.offline_backup import PartialCopy, Recovered, inventories_of, save_best_copy
 from impl.node.restore import CannotRestore, restore_directory
 from impl.node.service import BackupView, NotDone
 from impl.raft.messages import Base
 from impl.runtime.config import ConfigError
 from impl.storage.disk import Disk, RealDisk, find_file
-from impl.storage.identity import Identity, lock_directory, read_identity
+from impl.storage.identity import Identity, read_identity
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.snapshot_file import BLOCK_BYTES, SNAPSHOT_FORMAT, Encoder, Header, payload
 from impl.storage.snapshots import SnapshotStore
@@ -77,34 +78,56 @@ def backup_directory(
     """Back up a stopped node, which needs no majority. Blocks while it replays the whole log into a new ``machine``.
 
     Returns the term and the index of the last entry; of several nodes' backups, restore the one with the greatest pair.
-    Raises ``ConfigError``, ``StorageError``, ``StateMachineError`` or ``OSError``.
+    Raises ``ConfigError``, ``StateMachineError`` or ``OSError``, and ``StorageError`` if entries are or may be lost.
     """
     check_machine(machine)
-    disk = RealDisk()
-    identity = read_identity(disk, Path(data_dir))
-    if identity is None:
+    if read_identity(RealDisk(), Path(data_dir)) is None:
         raise ConfigError(f"{data_dir} holds no node")
-    config = configure(identity.node_id, {identity.node_id: "unused:1"}, data_dir, options)
-
-    lock = lock_directory(disk, config.data_dir)
-    try:
-        log = StoredLog(disk, config.data_dir, identity)
-        end = log.end()
-        if not end.index:
+    with inventories_of(RealDisk(), [Path(data_dir)]) as (inventory,):
+        if inventory.may_lack_end:
+            raise PartialCopy(f"{data_dir} may hold only a partial copy: {inventory.damage}. Use recover()")
+        if not inventory.reached.log_index:
             raise ConfigError(f"{data_dir} holds no entries; back up another node")
-        snapshot, entries = log.up_to(end.index)
-        replica = Replica(machine, config, disk, snapshot, end)
-        for entry in entries:
-            replica.apply([entry], commit=False)
-    finally:
-        lock.release()
+        recovered = _save(machine, [inventory], Path(file), options, accepts_partial=False)
+    return recovered.term, recovered.last_index
 
-    data = replica.open_snapshot().data
-    encoder = Encoder()
-    header = encoder.header(Header(SNAPSHOT_FORMAT, identity.cluster, identity.group, end))
-    blocks = [encoder.block(data[start : start + BLOCK_BYTES]) for start in range(0, len(data), BLOCK_BYTES)]
-    _write_file(disk, Path(file), [header, *blocks, encoder.footer()])
-    return end.term, end.index
+
+def recover(
+    machine: StateMachine | StateMachineWithContext,
+    data_dirs: Sequence[str | os.PathLike[str]],
+    file: str | os.PathLike[str],
+    **options: Unpack[Options],
+) -> Recovered:
+    """Write a backup from the best copies in the directories of stopped nodes, which may be damaged. Blocks.
+
+    The result's ``losses`` say what may be lost. Raises like ``backup_directory``, but accepts a partial copy.
+    """
+    check_machine(machine)
+    if isinstance(data_dirs, str | os.PathLike) or not data_dirs:
+        raise ConfigError("data_dirs must be a list with at least one directory")
+    with inventories_of(RealDisk(), [Path(data_dir) for data_dir in data_dirs]) as inventories:
+        return _save(machine, inventories, Path(file), options, accepts_partial=True)
+
+
+def _save(
+    machine: object, inventories: Sequence[Inventory], file: Path, options: Options, *, accepts_partial: bool
+) -> Recovered:
+    disk = RealDisk()
+    identity = inventories[0].identity
+    config = configure(identity.node_id, {identity.node_id: "unused:1"}, inventories[0].directory, options)
+
+    def replay(copy: Copy, end: Base) -> None:
+        replica = Replica(machine, config, disk, copy.state.read(), end)
+        for entry in copy.entries():
+            replica.apply([entry], commit=False)
+
+        data = replica.open_snapshot().data
+        encoder = Encoder()
+        header = encoder.header(Header(SNAPSHOT_FORMAT, identity.cluster, identity.group, end))
+        blocks = [encoder.block(data[start : start + BLOCK_BYTES]) for start in range(0, len(data), BLOCK_BYTES)]
+        _write_file(disk, file, [header, *blocks, encoder.footer()])
+
+    return save_best_copy(inventories, replay, accepts_partial=accepts_partial)
 
 
 def restore(

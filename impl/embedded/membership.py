@@ -24,6 +24,7 @@ from impl.node.service import ClusterView, NotDone, OutcomeUnknown
 from impl.raft.messages import NOBODY, Member, NodeId
 from impl.runtime.config import parse_address
 from impl.storage.identity import FIRST_INCARNATION
+from impl.storage.incarnation_file import is_same_directory
 from impl.transport.framing import BadFrame, FrameReader, Hello, encode
 from impl.transport.peer_tls import dial
 from impl.transport.tcp import HELLO_TIMEOUT_S
@@ -75,7 +76,7 @@ async def add_member(
 
     def next_step(layout: Layout) -> Step:
         known = layout.members.get(node_id)
-        if known is None or known.incarnation != new.incarnation:
+        if known is None or not is_same_directory(known.incarnation, new.incarnation):
             _check_newcomer(member, hello)
             return Step(_admit(layout, new, replaces), is_last=False)
 
@@ -85,7 +86,7 @@ async def add_member(
         # If the old member is gone, this is a repetition, which must not promote the successor of a learner.
         gets_vote = not learner if replaces in (NOBODY, node_id) else replaces in layout.voters
         voters = layout.voters | {node_id} if gets_vote else layout.voters
-        final = Layout(layout.members | {node_id: new}, voters)
+        final = Layout(layout.members | {node_id: replace(new, incarnation=known.incarnation)}, voters)
         return Step(final.without(replaces) if is_swap else final, is_last=True)
 
     await _converge(member, next_step, deadline)
@@ -105,7 +106,7 @@ def _admit(layout: Layout, new: Member, replaces: NodeId) -> Layout:
 def _check_newcomer(member: EmbeddedMember, hello: Hello) -> None:
     """Raise ``NotDone`` if a node that is not a member cannot become one."""
     has_log = hello.lineage is not None and hello.lineage.last_index > 0
-    if hello.incarnation == FIRST_INCARNATION or has_log:
+    if is_same_directory(hello.incarnation, FIRST_INCARNATION) or has_log:
         raise _bad_change(
             f"node {hello.source} was bootstrapped or has been a member: open it with an empty data_dir and join=True"
         )

@@ -191,9 +191,7 @@ class Node:
                 return await call()
             finally:
                 del self._calls[scope]
-        if has_effect:
-            raise OutcomeUnknown("The node stopped while the command was in progress")
-        raise NotDone(reasons.STOPPED, "The node stopped during the call")
+        raise stopped_during_call(has_effect=has_effect)
 
     def _time_limit(self, timeout_s: float | None) -> AbstractAsyncContextManager[object]:
         return _raising_timeout(math.inf if timeout_s is None else timeout_s)
@@ -202,6 +200,12 @@ class Node:
         self._final_status = self._member.raft.status()
         for scope in self._calls:
             scope.cancel()
+
+
+def stopped_during_call(*, has_effect: bool) -> OutcomeUnknown | NotDone:
+    if has_effect:
+        return OutcomeUnknown("The node stopped while the command was in progress")
+    return NotDone(reasons.STOPPED, "The node stopped during the call")
 
 
 def has_stopped() -> NotDone:

@@ -31,6 +31,9 @@ THREAD_SWITCH_S = 0.0005
 MAX_DEFERRED_PAUSE_S = 1.0
 """A pause must follow each hash. This much of it may be deferred, so that a short burst is hashed completely."""
 
+MAX_PAUSE_S = 30.0
+"""The longest pause after a hash, which also seems slow if the process was frozen."""
+
 
 def last_state_hash(entries: Sequence[Entry]) -> StateHash | None:
     """Return the last hash in recovered entries. Its receipt need not be committed, because its subject is."""
@@ -68,8 +71,11 @@ class StateHashes:
     def _timed_hash(self, replica: Replica) -> StateHash | None:
         started_s = self._timer_s()
         state_hash = replica.hash_state()
-        cost_s = self._timer_s() - started_s + THREAD_SWITCH_S
-        self._pause_end_s = max(self._pause_end_s, started_s) + PAUSE_RATIO * cost_s
+        ended_s = self._timer_s()
+
+        cost_s = ended_s - started_s + THREAD_SWITCH_S
+        pause_end_s = max(self._pause_end_s, started_s) + PAUSE_RATIO * cost_s
+        self._pause_end_s = min(pause_end_s, ended_s + MAX_PAUSE_S)
         return state_hash
 
     def update_alarm(self) -> None:

@@ -7,10 +7,14 @@ may be valid only on the node that gives it, and they are not stored. Earlier re
 
 An address that a member announced itself is stored, and dialed after a restart until a newer one is learned. If that
 member has lost its disk and formed a cluster of its own, it dials nobody, and only this tells it of the real cluster.
+
+A log that is outdated or damaged may have the address from which the leader has moved. The node then hears the leader
+but cannot answer, and would never get the entry with the new address. So it also tries the announced one.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
@@ -22,7 +26,7 @@ from impl.node.membership import Address, peer_addresses
 from impl.node.request_routing import RequestRouter
 from impl.raft.messages import Configuration, NodeId
 from impl.runtime.config import NodeConfig, parse_address
-from impl.runtime.event_loop import Wakeup
+from impl.runtime.event_loop import Wakeup, current_time
 from impl.storage.errors import DiskFull
 from impl.storage.peer_pins import Pins
 
@@ -31,6 +35,9 @@ ANSWER_KIND = 102
 """Kinds of messages between nodes. The numbers are part of the wire format."""
 
 ASK_INTERVAL_S = 0.5
+
+TRIAL_S = 1.5
+"""How long the link to the leader may be down before its other address is tried: time for several attempts."""
 
 
 def _is_valid(address: str) -> bool:
@@ -60,6 +67,8 @@ class AddressBook:
 
         self._learned: dict[NodeId, str] = {}
         self._unlisted: list[NodeId] = []  # the members without an address in the log or the configuration file
+        self._moved: set[NodeId] = set()  # the members that are dialed where they announced, whatever is listed
+        self._trial_ends_s = math.inf
         self._wake = Wakeup()
 
     def resolve(self, configurations: Sequence[Configuration]) -> dict[NodeId, Address]:
@@ -74,10 +83,31 @@ class AddressBook:
             self._wake.notify()
 
         known = self._pins.addresses | self._learned
-        for peer in self._unlisted:
+        for peer in (*self._unlisted, *sorted(self._moved & members)):
             if peer in known:
                 peers[peer] = parse_address(known[peer])
         return peers
+
+    def check(self, leader_id: NodeId, *, may_be_outdated: bool) -> None:
+        """Alternate between the listed and the announced address of a leader that cannot be reached."""
+        if not may_be_outdated:
+            self._trial_ends_s = math.inf
+            self._set_moved(set())
+            return
+
+        now_s = current_time()
+        self._trial_ends_s = min(self._trial_ends_s, now_s + TRIAL_S)
+        if now_s < self._trial_ends_s or leader_id not in self._learned or leader_id in self._config.dial:
+            return
+        self._trial_ends_s = now_s + TRIAL_S
+        is_connected = self._requests.notify(leader_id, QUESTION_KIND, msgspec.msgpack.encode([]))
+        if not is_connected:
+            self._set_moved(self._moved ^ {leader_id})
+
+    def _set_moved(self, moved: set[NodeId]) -> None:
+        if moved != self._moved:
+            self._moved = moved
+            self._on_change()
 
     def _lacking(self) -> list[NodeId]:
         return [peer for peer in self._unlisted if peer not in self._learned]
@@ -88,7 +118,7 @@ class AddressBook:
             return
         is_new = self._learned.get(peer) != address
         self._learned[peer] = address
-        if is_new and peer in self._unlisted:
+        if is_new and (peer in self._unlisted or peer in self._moved):
             self._on_change()
 
     async def store(self, peer: NodeId, address: str) -> None:

@@ -8,7 +8,8 @@ The log is authoritative; a snapshot at least as new as its base covers the earl
   snapshot and the log.
 
 States that no crash can produce go to ``log_repair``. Entries are applied only once locally durable, so a log that
-ends before the applied index has lost acknowledged entries and possibly votes.
+ends before the applied index has lost acknowledged entries and possibly votes. A lost snapshot costs nothing else: the
+node starts from its database and takes another, or starts without a state and fetches a peer's.
 """
 
 from __future__ import annotations
@@ -16,20 +17,34 @@ from __future__ import annotations
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
-from typing import Generic, TypeAlias, TypeVar
+from random import Random
+from typing import Any, Generic, TypeAlias, TypeVar
 
 import msgspec
 import structlog
+from msgspec.structs import replace
 
-from impl.node.integrity.log_repair import LogRepair, OpenState, is_log_damage, no_stored_state
+from impl.node.integrity.copies import FindDatabases, no_databases
+from impl.node.integrity.log_repair import LogRepair
 from impl.node.state_machine import StateMachine
+from impl.raft.configuration import all_voters
+from impl.raft.log import RaftLog
 from impl.raft.messages import NOBODY, Base, Entry, HardState
 from impl.runtime import log_events
 from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from impl.storage.codec import first_sequence_of
 from impl.storage.disk import Disk
-from impl.storage.errors import EntriesLost, NotFormatted, SnapshotNeeded, StorageError, WrongIdentity
-from impl.storage.identity import IDENTITY_FILE, Identity, ensure_directory_id, read_identity
+from impl.storage.errors import (
+    EntriesLost,
+    LogDamaged,
+    NotFormatted,
+    SnapshotDamaged,
+    SnapshotNeeded,
+    WrongIdentity,
+)
+from impl.storage.identity import IDENTITY_FILE, Identity, ensure_directory_id, lock_directory, read_identity
+from impl.storage.incarnation_file import INCARNATION_FILE, IncarnationFile
 from impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
 from impl.storage.integrity_file import IntegrityFile
 from impl.storage.peer_pins import PINS_FILE, Pins
@@ -41,8 +56,10 @@ M = TypeVar("M", bound=StateMachine)
 
 OpenMachine: TypeAlias = Callable[[Identity, Base, list[Entry], Callable[[], Iterable[bytes] | None]], M]
 
-MAX_REPAIRS = 2
-"""A damaged snapshot can hide that the log has lost entries."""
+FILES_WITH_COPY = (IDENTITY_FILE, INCARNATION_FILE, PINS_FILE)
+
+MAX_REPAIRS = 3
+"""One fault can hide another: a damaged snapshot, a missing state, and lost entries."""
 
 log = structlog.get_logger()
 
@@ -61,7 +78,13 @@ class OpenDirectory(msgspec.Struct, Generic[M], frozen=True):
     newest: Snapshot | None
     machine: M
     integrity: IntegrityFile
+    incarnation: IncarnationFile
     was_state_replaced: bool = False  # because it differed from the snapshot and the log
+
+    @property
+    def lacks_snapshot(self) -> bool:
+        """Whether no snapshot holds the entries before the log."""
+        return self.newest is None and self.base is not None and self.base.index > 0
 
     def close(self) -> None:
         self.machine.close()
@@ -74,23 +97,41 @@ def open_directory(
     open_machine: OpenMachine[M],
     stored_index: Callable[[Identity], int] = lambda identity: 0,
     limits: Limits = DEFAULT_LIMITS,
-    open_state: OpenState = no_stored_state,
+    find_databases: FindDatabases = no_databases,
 ) -> OpenDirectory[M]:
     """Open and recover the configured data directory. Raises ``StorageError``, and any error of the callbacks.
 
     ``open_machine`` receives the log's base and entries and a function that reads the newest snapshot, if any. It must
     return a state machine whose applied index lies within that log. ``stored_index`` returns the applied index of the
-    state that the application keeps on disk, and ``open_state`` opens that state for a repair.
+    state that the application keeps on disk, and ``find_databases`` offers that state for a repair.
     """
     identity = check_owner(disk, config)
     for _ in range(MAX_REPAIRS):
         try:
             return _open(disk, config, identity, open_machine, stored_index, limits)
-        except StorageError as error:
-            if not is_log_damage(error):
-                raise
-            LogRepair(disk, config, identity, open_state, limits).run(error)
+        except (LogDamaged, EntriesLost, SnapshotDamaged, SnapshotNeeded) as error:
+            damage = error
+        if isinstance(damage, LogDamaged) and first_sequence_of(damage.file.name) is None:
+            raise damage  # it is not in the log
+
+        lock = lock_directory(disk, config.data_dir)
+        try:
+            if isinstance(damage, SnapshotDamaged):
+                set_damaged_snapshot_aside(SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity), damage)
+            elif not LogRepair(disk, config, identity, find_databases, limits).run(damage):
+                open_machine = _in_initial_state(open_machine)
+        finally:
+            lock.release()
     return _open(disk, config, identity, open_machine, stored_index, limits)
+
+
+def _in_initial_state(open_machine: OpenMachine[M]) -> OpenMachine[M]:
+    return lambda identity, *_: open_machine(identity, Base(), [], lambda: None)
+
+
+def set_damaged_snapshot_aside(snapshots: SnapshotStore, damage: SnapshotDamaged) -> None:
+    snapshots.newest_intact()
+    log.warning("a damaged snapshot is set aside", file=damage.file.name, offset=damage.offset, do="check the disk")
 
 
 def _open(
@@ -116,6 +157,7 @@ def _open(
         snapshots = SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity, limits=limits)
         newest = snapshots.newest()
         integrity = IntegrityFile(disk, config.data_dir)
+        incarnation = IncarnationFile(disk, config.data_dir, identity)
 
         hard_state = recovered.hard_state
         base = recovered.base
@@ -125,11 +167,16 @@ def _open(
             raise EntriesLost(config.data_dir, last_index(base, entries), applied_index)
         if newest is not None and not log_contains(newest.base, base, entries):
             hard_state, base, entries = reset_log_to(wal, newest.base, hard_state)
-        snapshot_index = newest.base.index if newest is not None else 0
-        if base is not None and base.index > snapshot_index:
-            raise SnapshotNeeded(config.data_dir, base.index)
+        begin = base or Base()
+        if newest is not None and newest.base.index < begin.index:
+            newest = None  # the log does not continue it
 
-        machine = open_machine(identity, base or Base(), entries, lambda: _verified(snapshots, newest))
+        def read_snapshot() -> Iterable[bytes] | None:
+            if newest is None and begin.index:
+                raise SnapshotNeeded(config.data_dir, begin.index)
+            return _verified(snapshots, newest)
+
+        machine = open_machine(identity, begin, entries, read_snapshot)
     except BaseException:
         wal.close()
         raise
@@ -146,7 +193,36 @@ def _open(
         newest=newest,
         machine=machine,
         integrity=integrity,
+        incarnation=incarnation,
     )
+
+
+def fence_if_forgetful(opened: OpenDirectory[Any], entropy: Random) -> None:
+    """Give a starting node a new incarnation if its directory shows a loss. Raises ``StorageError``."""
+    integrity = opened.integrity.stored
+    incarnations = opened.incarnation.stored
+    reason = integrity.fenced
+    if opened.incarnation.is_lost(integrity.incarnation):
+        reason = "the record of its incarnation was lost"
+    if integrity.diverged and not incarnations.fenced:
+        reason = integrity.diverged
+
+    # A landmark is the checksum of a committed entry, so one beyond the end of the log proves a loss.
+    end_index = last_index(opened.base, opened.entries)
+    kept = tuple(landmark for landmark in integrity.landmarks if landmark.log_index <= end_index)
+    lost = [(landmark.term, landmark.log_index) for landmark in integrity.landmarks if landmark not in kept]
+    if lost:
+        reason = reason or "its log had lost committed entries"
+    if not reason:
+        return
+
+    # Version 0.5.0 also fenced a node that never had a peer, and so has promised nothing to anybody.
+    voters = all_voters(RaftLog(opened.entries, opened.base).configuration)
+    if opened.pins.all or voters != {opened.identity.node_id}:
+        opened.incarnation.save(incarnations.renewed(reason, entropy))
+    current = opened.incarnation.stored.current
+    damaged_end = max([integrity.damaged_end, *lost])
+    opened.integrity.save(replace(integrity, fenced="", incarnation=current, landmarks=kept, damaged_end=damaged_end))
 
 
 def _verified(snapshots: SnapshotStore, snapshot: Snapshot | None) -> Iterable[bytes] | None:
@@ -159,8 +235,8 @@ def _verified(snapshots: SnapshotStore, snapshot: Snapshot | None) -> Iterable[b
 
 
 def repair_small_files(disk: Disk, config: NodeConfig) -> None:
-    """Restore ``identity`` and ``pins`` from their spare copies, or the copies from them."""
-    for name in (IDENTITY_FILE, PINS_FILE):
+    """Restore the small files from their spare copies, or the copies from them."""
+    for name in FILES_WITH_COPY:
         if needs_repair(disk, config.data_dir / name):
             log.warning("a damaged or missing file is restored from its copy", file=name, do="check the disk")
         repair(disk, config.data_dir / name)

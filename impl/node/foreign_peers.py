@@ -32,7 +32,8 @@ GONE_AFTER_S = 6 * RECONNECT_MAX_S
 SEPARATE_ADVICE = (
     "the two nodes come from different bootstraps or restores, and their data cannot be merged. Decide which cluster "
     "to keep. Stop each node of the other one and move its data directory away; to use it again: telegraft member "
-    "remove (if it is listed), telegraft init --join, telegraft node, telegraft member add"
+    "remove (if it is listed), telegraft init --join, telegraft node, telegraft member add. A node that "
+    "was left out of a recovery needs only `telegraft recover` with the same file"
 )
 
 SUPERSEDED_DETAIL = (

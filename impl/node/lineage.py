@@ -18,7 +18,8 @@ from collections.abc import Collection, Iterable
 from impl.raft import Core
 from impl.raft.quorum import has_majority, has_quorum
 from impl.storage.identity import FIRST_INCARNATION
-from impl.storage.peer_pins import Pin
+from impl.storage.incarnation_file import is_same_directory
+from impl.storage.peer_pins import Pin, peer_key
 from impl.transport.framing import Hello, Lineage
 
 UNANNOUNCED = Lineage()
@@ -32,7 +33,7 @@ def lineage_of(core: Core, known: Iterable[Pin]) -> Lineage:
     """
     index, configuration = core.log.committed_configuration(core.commit_index)
     pinned = _owners(known)
-    met = {member.node_id for member in configuration.members if (member.node_id, member.incarnation) in pinned}
+    met = {member.node_id for member in configuration.members if peer_key(member.node_id, member.incarnation) in pinned}
     is_past_bootstrap = index > 0 or not configuration.members
     has_inherited_pins = is_past_bootstrap and len(pinned) > 1
 
@@ -48,18 +49,30 @@ def lineage_of(core: Core, known: Iterable[Pin]) -> Lineage:
 
 
 def _owners(pins: Iterable[Pin]) -> set[tuple[int, int]]:
-    """Return the node id and the incarnation of each pin."""
-    return {(pin.node_id, pin.incarnation) for pin in pins}
+    return {pin.key for pin in pins}
 
 
 def _lineage(hello: Hello) -> Lineage:
     return hello.lineage or UNANNOUNCED
 
 
+def _directories(hello: Hello) -> set[tuple[tuple[int, int], str]]:
+    return {(pin.key, pin.directory_id) for pin in hello.pins}
+
+
+def _lists(holder: Hello, node: Hello) -> bool:
+    """Return whether the configuration of ``holder`` names an incarnation of the directory of ``node``."""
+    return is_same_directory(holder.expects, node.incarnation)
+
+
+def _is_initial(node: Hello) -> bool:
+    return is_same_directory(node.incarnation, FIRST_INCARNATION)
+
+
 def _pin_for(node: Hello, holder: Hello) -> str:
     """Return the directory id that ``holder`` has pinned for ``node``, or an empty string."""
     for pin in holder.pins:
-        if pin.node_id == node.source and pin.incarnation == node.incarnation:
+        if pin.key == peer_key(node.source, node.incarnation):
             return pin.directory_id
     return ""
 
@@ -81,8 +94,8 @@ def why_foreign(ours: Hello, theirs: Hello) -> str:
         return "it was initialized with other members, or restored from another backup"
 
     # One disagreement among many agreements is a reformatted node that only one of the two has met.
-    shared = set(ours.pins) & set(theirs.pins)
-    disputed = _owners(ours.pins) & _owners(set(theirs.pins) - shared)
+    shared = _directories(ours) & _directories(theirs)
+    disputed = _owners(ours.pins) & {key for key, _ in _directories(theirs) - shared}
     if disputed and len(disputed) >= len(shared):
         node_id, _ = min(disputed)
         return f"it knows another data directory of node {node_id}"
@@ -107,24 +120,24 @@ def _initial_members_differ(ours: Hello, theirs: Hello) -> bool:
 
 def _omits_initial_member(holder: Hello, node: Hello) -> bool:
     """Whether ``node`` was formatted as an initial member, but the cluster of ``holder`` never had it."""
-    if node.incarnation != FIRST_INCARNATION or holder.expects == FIRST_INCARNATION:
+    if not _is_initial(node) or _lists(holder, node):
         return False
     if holder.lineage is not None and not holder.lineage.voters:
         return False  # it has no configuration until the leader sends one
     if not holder.configuration_index:
-        return holder.incarnation == FIRST_INCARNATION
+        return _is_initial(holder)
     return not _pin_for(node, holder)  # otherwise it was removed
 
 
 def is_related(ours: Hello, theirs: Hello) -> bool:
     """Whether the two nodes know a common directory, or one of them is new and the other lists it as a member."""
-    common_pins = set(ours.pins) & set(theirs.pins)
+    common_pins = _directories(ours) & _directories(theirs)
     return bool(common_pins) or _adopts(ours, theirs) or _adopts(theirs, ours)
 
 
 def _adopts(holder: Hello, node: Hello) -> bool:
     """Return whether ``holder`` lists ``node`` as a member, and ``node`` belongs to no cluster yet."""
-    return holder.expects == node.incarnation and not _lineage(node).is_established
+    return _lists(holder, node) and not _lineage(node).is_established
 
 
 # --- which of two clusters gives way ---------------------------------------------------------------------------------
@@ -139,8 +152,8 @@ def is_witness(ours: Hello, theirs: Hello) -> bool:
         return False
     if _pins_other_directory(theirs, ours):
         return True
-    lists_another = theirs.expects not in (0, ours.incarnation)
-    return ours.incarnation == FIRST_INCARNATION and lists_another
+    lists_another = theirs.expects != 0 and not _lists(theirs, ours)
+    return _is_initial(ours) and lists_another
 
 
 def is_superseded_by(ours: Hello, witness: Hello) -> bool:
@@ -151,7 +164,7 @@ def is_superseded_by(ours: Hello, witness: Hello) -> bool:
     """
     if not _lineage(ours).is_established:
         return True
-    is_member = ours.expects == witness.incarnation
+    is_member = _lists(ours, witness)
     is_up_to_date = witness.lineage is None or witness.lineage.last_index >= _lineage(ours).last_index
     return is_member and is_up_to_date
 

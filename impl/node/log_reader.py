@@ -34,6 +34,9 @@ class LogReader:
         if first > self._log.evicted:
             return self._log.slice(first, last)
 
+        if first <= self._log.base.index:
+            return ()
+
         # The entries are only on disk, and the log may be compacted while they are read.
         try:
             entries = await self._run_blocking(self.wal.read, first, min(last, self._log.evicted))

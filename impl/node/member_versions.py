@@ -18,7 +18,7 @@ from impl.node.disk_io import RunBlocking
 from impl.raft.messages import Configuration, NodeId
 from impl.runtime.formats import CHAT_VERSIONS
 from impl.storage.errors import DiskFull
-from impl.storage.peer_pins import PeerVersion, Pins
+from impl.storage.peer_pins import PeerVersion, Pins, peer_key
 from impl.transport.framing import Hello
 
 LAST_UNRECORDED_SCHEMA = CHAT_VERSIONS[5].commands
@@ -49,14 +49,14 @@ class MemberVersions:
         """Return whether a member or a connected peer has announced that it can read a format."""
         if node_id in self._connected:
             incarnation = self._connected[node_id]
-            return self._records[node_id, incarnation].format >= format_number
+            return self._records[peer_key(node_id, incarnation)].format >= format_number
         return any(member.node_id == node_id and member.format >= format_number for member in self.members())
 
     def members(self) -> tuple[PeerVersion, ...]:
         """Return the records of the other members that have ever connected."""
         configuration = self._configuration()
         if configuration is not self._members_of:
-            keys = [(member.node_id, member.incarnation) for member in configuration.members]
+            keys = [peer_key(member.node_id, member.incarnation) for member in configuration.members]
             self._members = tuple(self._records[key] for key in keys if key in self._records)
             self._members_of = configuration
         return self._members
@@ -75,7 +75,7 @@ class MemberVersions:
             if self._is_newer(reported):
                 self._records[reported.key] = reported
 
-        known = self._records[hello.source, hello.incarnation]
+        known = self._records[peer_key(hello.source, hello.incarnation)]
         announced = known._replace(format=hello.format, schema=hello.schema, has_program=hello.has_program)
         if announced != known or known.revision == ASSUMED:
             self._records[known.key] = announced._replace(revision=known.revision + 1)
@@ -109,7 +109,7 @@ class MemberVersions:
         known = self._records.get(reported.key)
         if known is None:
             return False
-        if self._connected.get(reported.node_id) == reported.incarnation:
+        if peer_key(reported.node_id, self._connected.get(reported.node_id, 0)) == reported.key:
             # Take only the count of changes that this node has missed. Otherwise the next change that it observes
             # would look older than the third node's record.
             return reported.revision > known.revision and reported._replace(revision=known.revision) == known

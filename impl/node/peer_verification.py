@@ -13,6 +13,8 @@ configuration names its incarnation, or its configuration names ours. Then:
 - A member rejects any peer from another cluster that knows a different incarnation of this node.
 - A peer with a newer configuration can inform this node that it was removed or replaced.
 
+The incarnations that one directory takes in repairs count as one here. Only the Raft core tells them apart.
+
 A peer from another bootstrap or restore is rejected before anything about it is recorded (``impl.node.foreign_peers``).
 
 The application may record more about each peer of this cluster before it is accepted (``Application.record_peer``).
@@ -35,6 +37,7 @@ from impl.raft.messages import Configuration, NodeId
 from impl.runtime import log_events
 from impl.storage.errors import DiskFull
 from impl.storage.identity import Identity
+from impl.storage.incarnation_file import is_same_directory
 from impl.storage.peer_pins import Pin, Pins
 from impl.transport.framing import Hello
 from impl.transport.tcp import NotAdmitted
@@ -141,8 +144,11 @@ class PeerVerifier:
         presented = Pin(hello.source, hello.incarnation, hello.directory_id)
         listed = member_at(index, configuration, presented.node_id)
         own_incarnation = self._identity.incarnation
-        is_member = member_at(index, configuration, self._identity.node_id).incarnation == own_incarnation
-        is_same_cluster = listed.incarnation == presented.incarnation or hello.expects == own_incarnation
+        is_member = is_same_directory(
+            member_at(index, configuration, self._identity.node_id).incarnation, own_incarnation
+        )
+        is_listed = is_same_directory(listed.incarnation, presented.incarnation)
+        is_same_cluster = is_listed or is_same_directory(hello.expects, own_incarnation)
 
         async with self._lock:  # or two directories of one node could both pass before either is recorded
             await self._check_directory(hello, presented)
@@ -183,7 +189,7 @@ class PeerVerifier:
             known = listed
 
         is_newer = claimed.configuration_index > known.configuration_index
-        if known.incarnation not in (0, presented.incarnation) and not is_newer:
+        if known.incarnation and not is_same_directory(known.incarnation, presented.incarnation) and not is_newer:
             problem = "another incarnation of the node is known here"
             self._refuse(presented, problem, REMOVE_ADVICE, known_incarnation=known.incarnation)
         if claimed.configuration_index >= last_accepted.configuration_index:

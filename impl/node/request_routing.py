@@ -273,15 +273,18 @@ class RequestRouter:
 
     # --- to the leader -----------------------------------------------------------------------------------------------
 
-    def ask(self, kind: RequestKind[Q, A], request: Q, deadline: float) -> Awaitable[A]:
-        """Execute a request on the leader once. Raises ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``."""
+    def ask(self, kind: RequestKind[Q, A], request: Q, deadline: float, leader: NodeId = NOBODY) -> Awaitable[A]:
+        """Execute a request on the leader once. Raises ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``.
+
+        If this node follows no leader, the request goes to ``leader``.
+        """
         if self._driver.core.leader_id == self._node_id:
             return kind.execute(request, deadline)
-        return self._attempt_remotely(kind, request, deadline)
+        return self._attempt_remotely(kind, request, deadline, leader)
 
-    async def _attempt_remotely(self, kind: RequestKind[Q, A], request: Q, deadline: float) -> A:
+    async def _attempt_remotely(self, kind: RequestKind[Q, A], request: Q, deadline: float, leader: NodeId) -> A:
         """Forward a request to the leader once, and return its response. Waits for a leader if none is known."""
-        leader = self._driver.core.leader_id or await self.leader(deadline)
+        leader = self._driver.core.leader_id or leader or await self.leader(deadline)
         if leader == self._node_id:  # this node was elected in the meantime
             return await kind.execute(request, deadline)
 
@@ -313,9 +316,9 @@ class RequestRouter:
             if member.node_id != self._node_id:
                 self.notify(member.node_id, kind, body)
 
-    def notify(self, target: NodeId, kind: int, body: bytes) -> None:
-        """Send a one-way message to one node, which handles it like a broadcast."""
-        self._send(self._message(target, kind, token=0, body=body, timeout_ms=0))
+    def notify(self, target: NodeId, kind: int, body: bytes) -> bool:
+        """Send a one-way message to one node, which handles it like a broadcast. Return False if it was not sent."""
+        return self._send(self._message(target, kind, token=0, body=body, timeout_ms=0))
 
     def _message(self, target: NodeId, kind: int, token: Token, body: bytes, timeout_ms: int) -> Forward:
         return Forward(self._group, self._node_id, target, self._run_id, token, kind, body=body, timeout_ms=timeout_ms)

@@ -25,8 +25,9 @@ from impl.raft.messages import Base, Configuration, HardState, NodeId
 from impl.runtime.config import NodeConfig
 from impl.storage.disk import Disk
 from impl.storage.errors import DiskFull, SnapshotDamaged, StorageFailed
-from impl.storage.identity import IDENTITY_FILE, LOCK_FILE, Identity, new_directory_id, new_incarnation
+from impl.storage.identity import IDENTITY_FILE, LOCK_FILE, Identity, lock_directory, new_directory_id, new_incarnation
 from impl.storage.initialization import format_directory
+from impl.storage.quarantine import move_aside
 from impl.storage.snapshot_file import BLOCK_BYTES, Header, read_header, verify_snapshot
 from impl.storage.wal import Wal
 from impl.transport.peer_tls import check_cluster_name, peer_security
@@ -55,10 +56,13 @@ def restore_directory(
     import_state: ImportState,
     *,
     same_name: bool = False,
+    replaces: bool = False,
     import_variant: Callable[[], bytes] = bytes,
 ) -> Header:
     """Create an initial member's data directory from a backup, and return the backup's header. Raises
     ``CannotRestore``, ``ConfigError`` and ``StorageError``, leaving no files behind.
+
+    With ``replaces``, the directory may hold a node. Its files are moved aside once the new ones are complete.
 
     ``import_variant`` returns a name for what ``import_state`` does to this backup, if earlier releases give another
     state. It goes into the incarnations, so that members whose first states differ refuse each other.
@@ -84,7 +88,7 @@ def restore_directory(
 
     staging_folder = target / STAGING_FOLDER
     try:
-        with _all_or_nothing(disk, target):
+        with (_beside_old_files if replaces else _all_or_nothing)(disk, target):
             format_directory(
                 disk,
                 staging_folder,
@@ -96,6 +100,8 @@ def restore_directory(
             )
             write_term(disk, staging_folder, identity, base.term)
             import_state(disk, staging_folder, backup, header, identity, base)
+            if replaces and _content(disk, target) != [STAGING_FOLDER]:
+                move_aside(disk, target)
             move_into_place(disk, staging_folder, target)
     except (DiskFull, StorageFailed, OSError) as error:
         raise unwritable(target, error) from error
@@ -133,6 +139,20 @@ def _all_or_nothing(disk: Disk, target: Path) -> Iterator[None]:
             with suppress(OSError):
                 disk.remove_tree(target)
         raise
+
+
+@contextmanager
+def _beside_old_files(disk: Disk, target: Path) -> Iterator[None]:
+    """Lock the directory ``target``, and remove the staging folder of an earlier or a failed attempt."""
+    lock = lock_directory(disk, target, make=True)
+    try:
+        if STAGING_FOLDER in _content(disk, target):
+            disk.remove_tree(target / STAGING_FOLDER)
+        yield
+    finally:
+        with suppress(OSError):
+            disk.remove_tree(target / STAGING_FOLDER)
+        lock.release()
 
 
 def _content(disk: Disk, directory: Path) -> list[str]:

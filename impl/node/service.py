@@ -86,7 +86,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     cluster: str
     node_id: int
     run_id: str  # changes at every process start
-    incarnation: int  # changes whenever a data directory is formatted for this node id; 1 for initial members
+    incarnation: int  # changes whenever its data directory is formatted or repaired; at first 1 for initial members
     membership: str  # "voter", "learner", "waiting" (not added yet), "removed", or "superseded" (the cluster knows
     # another data directory under this node id)
     role: str  # "follower", "pre-candidate", "candidate" or "leader"

@@ -8,8 +8,9 @@ that member could need one snapshot after another.
 
 A snapshot is written during a comparison (``impl.node.integrity.comparison``), and stays a draft until a majority has
 confirmed its bytes. So a damaged state replaces neither this node's log nor a peer's state, and a snapshot can be sent
-whoever is up. It needs no confirmation only if there is nobody to compare with. An unconfirmed backup is kept apart,
-and only while it is read.
+whoever is up. If there is nobody to compare with, the node verifies the snapshot with its own data
+(``impl.node.integrity.snapshot_verifier``), and rebuilds a state that differs from it. The backup of a member without a
+majority is verified in the same way, but kept apart, and only while it is read.
 
 No snapshot is taken during a transfer, because only the newest can be sent. Stalled transfers do not count, so a
 member's full disk cannot make the leader's log grow. If the newest snapshot is found damaged or missing, another is
@@ -24,7 +25,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, closing, contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -38,11 +39,11 @@ from impl.node.applier import Applier
 from impl.node.disk_io import RunBlocking, run_once_space_allows
 from impl.node.driver import Driver
 from impl.node.integrity.comparison import ASK_S, DISPUTED, DIVERGED, Comparisons, Participation
-from impl.node.integrity.tally import TRUSTED
+from impl.node.integrity.snapshot_verifier import SnapshotVerifier, Written
 from impl.node.log_reader import LogReader
 from impl.node.service import BackupReader, BackupView, NotDone
 from impl.node.snapshot_transfer import SnapshotTransfers
-from impl.node.state_machine import SnapshotAbandoned, SnapshotSource
+from impl.node.state_machine import CannotReplay, NotVerified, SnapshotAbandoned
 from impl.raft.events import Compact
 from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import Base, Entry
@@ -51,7 +52,7 @@ from impl.runtime import log_events
 from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.runtime.stall import run_until_stalled
-from impl.storage.errors import DiskFull, SnapshotMissing, StorageFailed
+from impl.storage.errors import DiskFull, SnapshotDamaged, SnapshotMissing, StorageFailed
 from impl.storage.snapshots import Snapshot, SnapshotStore, SnapshotWriter
 
 LOG_TO_SNAPSHOT_RATIO = 2
@@ -70,6 +71,7 @@ BACKUP_ATTEMPTS = 8
 each, so only a nearly full disk exhausts them."""
 
 SNAPSHOT_LOST = AlarmKind("snapshot-lost", stops_service=False)
+REBUILDING = AlarmKind("state-rebuilding", stops_service=True)
 
 log = structlog.get_logger()
 
@@ -130,6 +132,7 @@ class Snapshotter:
         run_blocking: RunBlocking,
         transfers: SnapshotTransfers,
         comparisons: Comparisons,
+        verifier: SnapshotVerifier,
         newest: Snapshot | None,
         limits: Limits = DEFAULT_LIMITS,
     ) -> None:
@@ -141,6 +144,7 @@ class Snapshotter:
         self._run_blocking = run_blocking
         self._transfers = transfers
         self._comparisons = comparisons
+        self._verifier = verifier
         self.newest = newest
         """The newest snapshot that is complete on this node."""
         self._limits = limits
@@ -165,6 +169,11 @@ class Snapshotter:
         self._has_backup_failed = trio.Event()
 
     @property
+    def _has_state(self) -> bool:
+        """Whether the log continues the state. If not, the node is waiting for a peer's snapshot."""
+        return self._counted_index >= self._driver.core.log.base.index
+
+    @property
     def _newest_index(self) -> int:
         return self.newest.base.index if self.newest is not None else 0
 
@@ -175,7 +184,8 @@ class Snapshotter:
     @property
     def progress_bytes(self) -> int:
         """A count that grows while a snapshot is written, received, verified or imported."""
-        return self._store.progress_bytes + self._unconfirmed.progress_bytes + self._comparisons.progress_bytes
+        stored_bytes = self._store.progress_bytes + self._unconfirmed.progress_bytes
+        return stored_bytes + self._comparisons.progress_bytes + self._verifier.progress
 
     @property
     def _needs_confirmation(self) -> bool:
@@ -234,6 +244,10 @@ class Snapshotter:
 
     async def take_when_due(self) -> None:
         """Background task: take snapshots as the configured limits require. Raises ``StorageError``."""
+        base_index = self._driver.core.log.base.index
+        if self.newest is None and base_index > 0 and self._has_state:
+            self._replace_lost(base_index, "the node started without a snapshot that covers the start of its log")
+
         while True:
             await self._due.wait()
             self._due = trio.Event()
@@ -253,6 +267,8 @@ class Snapshotter:
             await self._take_alone(self._store)
         else:
             part = await self._comparisons.compare(is_full=False, unless=lambda: self._is_suspect or not self._is_due())
+            if part is not None and part.result == "alone":
+                await self._take_alone(self._store)
             if self._is_lost and self._is_needed_for_quorum():
                 self._comparisons.alarms.activate(
                     SNAPSHOT_LOST,
@@ -326,8 +342,10 @@ class Snapshotter:
                 part = await self._comparisons.compare(is_full=False, unless=is_done)
                 if part is None:
                     break
+                if part.result == "alone":
+                    return await self._take_alone(self._store, attempts)
                 # Another attempt helps only if this node missed the round or abandoned its export.
-                has_failed = part.result not in TRUSTED or self._counters.failed > failed_before
+                has_failed = part.result != "confirmed" or self._counters.failed > failed_before
                 if part.was_read and has_failed:
                     break
         finally:
@@ -349,8 +367,8 @@ class Snapshotter:
     async def export(self, part: Participation, on_outvoted: Callable[[Participation], None]) -> None:
         """Export the state for a comparison round, and also write it as a snapshot if one is wanted.
 
-        The snapshot is kept only if the round shows that the state can be trusted. If a majority has the same digest
-        but exported different bytes, ``on_outvoted`` is called to fetch the majority's snapshot instead.
+        The snapshot is kept only if the round confirms the state. If a majority has the same digest but exported
+        different bytes, ``on_outvoted`` is called to fetch the majority's snapshot instead.
         """
         base = self._base_at(part.round.index) if self._wants_snapshot() else None
         if base is None or self._has_confirmed(base.index):
@@ -365,7 +383,7 @@ class Snapshotter:
                 await self._comparisons.read(part, draft.write)
                 if part.tally.has_odd_hint(self._config.node_id) and part.tally.identical():
                     on_outvoted(part)
-                elif part.result in TRUSTED:
+                elif part.result == "confirmed":
                     snapshot = await self._run_blocking(draft.finish)
                 elif not part.was_read:
                     self._note_failure("the state machine abandoned the export")
@@ -376,20 +394,20 @@ class Snapshotter:
                     with trio.CancelScope(shield=True):
                         await self._run_blocking(draft.abort)
             if snapshot is not None:
-                await self._keep(snapshot, started_s, is_confirmed=part.result == "confirmed")
+                await self._keep(snapshot, started_s, is_confirmed=True)
 
     async def _take_alone(self, store: SnapshotStore, attempts: int = 1) -> Snapshot | None:
-        """Take a snapshot without asking the peers to confirm it, and return it.
+        """Take and verify a snapshot without asking the peers to confirm it, and return it.
 
         Return None on failure, or if an earlier comparison has cast doubt on the state. Only an export that the state
         machine abandoned is retried.
         """
-        if self._is_suspect:
+        if self._is_suspect or not self._has_state:
             return None
         for _ in range(attempts):
             try:
                 return await self._try_to_take(store)
-            except (DiskFull, FileNotFoundError, SnapshotAbandoned) as error:  # a draft can be removed meanwhile
+            except (DiskFull, FileNotFoundError, SnapshotDamaged, SnapshotAbandoned, NotVerified) as error:
                 self._note_failure(str(error))
                 if not isinstance(error, SnapshotAbandoned):
                     break
@@ -402,28 +420,56 @@ class Snapshotter:
     async def _try_to_take(self, store: SnapshotStore) -> Snapshot | None:
         """Write the current state to ``store``. If no newer snapshot is possible, return the newest instead."""
         async with self._taking:
+            if REBUILDING in self._comparisons.alarms:
+                return None
             started_s = trio.current_time()
-            state = await self._applier.between_batches(
-                lambda machine: machine.open_snapshot(), lambda unread: unread.close()
-            )
             try:
-                base = self._base_at(state.applied_index)
-                if base is None or base.index == self._newest_index:
-                    return self.newest
-                snapshot = await self._run_blocking(self._write, base, state, store)
-            finally:
-                state.close()
+                written = await self._write(store, by_replay=self._verifier.can_verify)
+            except CannotReplay as error:
+                log.info("the log cannot be replayed, so the snapshot is taken from the state", reason=str(error))
+                written = await self._write(store, by_replay=False)
+            if written is None:
+                return self.newest
 
-            if store is self._unconfirmed:  # it serves one backup, and must not replace the log
+            snapshot = written.snapshot
+            if written.state_differs:
+                log.warning("the state differs from the snapshot and the log", index=snapshot.base.index)
+            if store is self._unconfirmed:  # it serves one backup, and must replace neither the log nor the state
                 return snapshot
+            if written.state_differs:
+                problem = "its state differs from its own snapshot and log, and is being rebuilt from them"
+                self._comparisons.alarms.activate(REBUILDING, problem)
+                self._comparisons.start_task(self._rebuild_state, snapshot)  # this task may be a canceled request
             await self._keep(snapshot, started_s, is_confirmed=False)
             return self.newest
 
-    def _write(self, base: Base, state: SnapshotSource, store: SnapshotStore) -> Snapshot:
-        started_s = self._comparisons.environment.timer_s()
-        snapshot = store.save(base, state.write_to)
-        self._comparisons.note_export(self._comparisons.environment.timer_s() - started_s)
-        return snapshot
+    async def _write(self, store: SnapshotStore, *, by_replay: bool) -> Written | None:
+        """Write a snapshot of the last applied entry. Return None if no newer snapshot is possible."""
+        needs_check = self._verifier.can_verify and not by_replay
+        state = await self._applier.between_batches(
+            lambda machine: machine.open_snapshot(verify=needs_check), lambda unread: unread.close()
+        )
+        with closing(state):
+            base = self._base_at(state.applied_index)
+            if base is None or base.index == self._newest_index:
+                return None
+            if by_replay:
+                return await self._verifier.write_replayed(store, base, state, self.newest)
+            return await self._verifier.write_live(store, base, state)
+
+    async def _rebuild_state(self, snapshot: Snapshot) -> None:
+        """Replace the state with a snapshot that was written from a replay, and return to service."""
+        core = self._driver.core
+        has_received_later = core.snapshot is not None and core.snapshot.index > snapshot.base.index
+        if not has_received_later and DIVERGED not in self._comparisons.alarms:  # or a peer's snapshot replaces it
+            reached = core.released_index
+            with self.held(snapshot):
+                await self._applier.rebuild(snapshot.base)
+            # Reads must not go back in time. An empty job waits until the later entries are applied again.
+            wait_until_applied = self._applier.schedule(lambda _: None, lambda _: None, reached)
+            await wait_until_applied()
+            log.warning(log_events.STATE_REBUILT_FROM_LOG, reason=f"it differed at entry {snapshot.base.index}")
+        self._comparisons.alarms.clear(REBUILDING)
 
     async def _keep(self, snapshot: Snapshot, started_s: float, *, is_confirmed: bool) -> None:
         """Make a finished snapshot the newest one, compact the log, and remove the older snapshots."""
@@ -635,10 +681,13 @@ class Snapshotter:
         """Handle an unreadable snapshot: if it is the newest, schedule a replacement."""
         if self.newest is not None and self.newest.base == base:
             self.newest = None
-            self._counters.lost += 1
-            self._is_lost = True
-            self._due.set()
-            log.error(log_events.SNAPSHOT_LOST, index=base.index, error=str(error))
+            self._replace_lost(base.index, str(error))
+
+    def _replace_lost(self, index: int, problem: str) -> None:
+        self._counters.lost += 1
+        self._is_lost = True
+        self._due.set()
+        log.error(log_events.SNAPSHOT_LOST, index=index, error=problem)
 
     async def keep_only_newest(self) -> None:
         """Make the snapshot that was just received and restored the newest one, and remove older ones."""

@@ -7,6 +7,7 @@ state machine, and carries optional callbacks. The node treats commands, queries
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -19,6 +20,14 @@ if TYPE_CHECKING:
 
 class SnapshotAbandoned(Exception):
     """A snapshot became unreadable before it was fully exported. Take a new one."""
+
+
+class NotVerified(Exception):
+    """A new snapshot could not be verified, so it replaces nothing."""
+
+
+class CannotReplay(NotVerified):
+    """A snapshot and the entries after it give no state, because a part of them is missing or unusable."""
 
 
 class StateDigest(NamedTuple):
@@ -41,6 +50,20 @@ class SnapshotSource(Protocol):
 
     def close(self) -> None:
         """Release the state, and end an export that another thread runs. Idempotent."""
+        ...
+
+
+class Replay(Protocol):
+    """Builds a scratch state on any thread, without touching the live one. Equal states must export equal bytes."""
+
+    def __call__(
+        self, blocks: Iterable[bytes] | None, entries: Iterable[Entry], index: int, step: Callable[[], None], /
+    ) -> AbstractContextManager[SnapshotSource]:
+        """Import a snapshot (None: the initial state), apply the entries up to ``index``, and remove it all on exit.
+
+        Call ``step`` often: it records progress, and raises to end the work. Raises ``CannotReplay`` if the data is at
+        fault, and ``NotVerified`` if another attempt may succeed, as on a full disk.
+        """
         ...
 
 
@@ -145,6 +168,8 @@ class Application:
     """Return whether a storage error means that the stored state is corrupt."""
     digest: Callable[[Any, bytes], StateDigest] = lambda state, exported: StateDigest(exported)
     """Return the digest of a ``SnapshotSource``, given the hash of the bytes that it has exported. May block."""
+    replay: Replay | None = None
+    """Verifies the snapshots that no majority confirms. May block. None: there is no second instance of the state."""
     has_subscribers: Callable[[], bool] = lambda: False
     """Return whether clients of this node wait for new entries, so that a follower must apply them without delay."""
 

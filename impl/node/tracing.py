@@ -18,14 +18,12 @@ from pathlib import Path
 import structlog
 
 from impl.raft import Core
-from impl.raft.events import Effects, Event, Forgot
+from impl.raft.events import Effects, Event
 from impl.raft.messages import Base, Entry, HardState
 from impl.raft.step_record import TraceEncoder
 
 DEFAULT_LIMIT_BYTES = 1024 * 1024 * 1024
 """Enough for hours on a small cluster, without letting a forgotten trace fill the disk."""
-
-ENDED_BY_FENCE = "the node is fenced, which trace validation does not cover"
 
 log = structlog.get_logger()
 
@@ -75,10 +73,6 @@ class Trace:
 
     def step(self, core: Core, event: Event, effects: Effects) -> None:
         """Buffer the record of one core step. Call ``flush`` before the step's effects leave the process."""
-        if type(event) is Forgot:
-            self.flush()
-            if self.recording:
-                self._end(ENDED_BY_FENCE)
         if self.recording:
             self._lines.append(self._encoder.step(core, event, effects))
 

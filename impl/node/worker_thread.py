@@ -58,6 +58,7 @@ class WorkerThread(Worker):
         self._is_busy = False
         self._result: Any = None
         self._error: BaseException | None = None
+        self._failure: BaseException | None = None  # of the thread itself, outside any call
         self._done = -1  # the read end of the pipe
         self._signal_done = -1  # its write end
         self._is_done: Readable | None = None
@@ -92,7 +93,8 @@ class WorkerThread(Worker):
         return result
 
     def _consume_signal(self) -> None:
-        os.read(self._done, 1)
+        if not os.read(self._done, 1):
+            raise RuntimeError(f"the worker thread {self._name!r} has failed") from self._failure
         self._is_busy = False
 
     async def _wait_for_start(self) -> Readable:
@@ -116,6 +118,15 @@ class WorkerThread(Worker):
         self._is_done = Readable(self._done, is_urgent=True)
 
     def _run(self) -> None:
+        try:
+            self._run_calls()
+        except BaseException as error:  # the caller raises it when it finds the end of the pipe
+            self._failure = error
+            os.close(self._signal_done)
+        else:
+            self._close_pipe()
+
+    def _run_calls(self) -> None:
         """Run queued calls on the thread until ``close``, writing one byte to the pipe as each call finishes."""
         while (work := self._work.get()) is not None:
             try:
@@ -123,12 +134,16 @@ class WorkerThread(Worker):
             except BaseException as error:  # re-raised in the caller
                 self._error = error
             os.write(self._signal_done, b".")
-        self._close_pipe()
 
     def _close_pipe(self) -> None:
         os.close(self._done)
         os.close(self._signal_done)
 
     def close(self) -> None:
-        if self._is_done is not None:
+        if self._is_done is None:
+            return
+        if self._failure is None:
             self._work.put(None)
+        else:
+            self._is_done = None
+            os.close(self._done)

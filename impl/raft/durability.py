@@ -61,6 +61,10 @@ class Durability:
         """Hold a message until the current step's write batch and all earlier ones are durable."""
         self._held_now.append(message)
 
+    def drop_held(self) -> None:
+        """Discard the held messages, as if the network had lost them."""
+        self._held.clear()
+
     # --- at its end --------------------------------------------------------------------------------------------------
 
     def batch(self, hard_state: HardState) -> Persist | None:

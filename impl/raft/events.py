@@ -154,16 +154,13 @@ class DiskSpace(msgspec.Struct, frozen=True):
 
 
 class Forgot(msgspec.Struct, frozen=True):
-    """This member may have forgotten votes or entries, and must be fenced (``impl.raft.fence``). The driver repeats
-    the event after each restart, until ``Core.fence`` has become None."""
+    """This member may have forgotten votes or entries. It continues, with its term and log, as an ``incarnation`` that
+    no configuration has named, and so counts for nothing until membership changes put it in the old one's place.
 
+    The driver stores the new incarnation before it delivers another message.
+    """
 
-class Rejoin(msgspec.Struct, frozen=True):
-    """All other voters have reported to this fenced member: the highest ``term``, and as ``floor`` the term and index
-    at which the best log ends. A repeated event only replaces the floor."""
-
-    term: int
-    floor: tuple[int, int]
+    incarnation: int
 
 
 Event: TypeAlias = (
@@ -180,7 +177,6 @@ Event: TypeAlias = (
     | ChunkStored
     | DiskSpace
     | Forgot
-    | Rejoin
 )
 
 

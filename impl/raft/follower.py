@@ -112,7 +112,7 @@ class Follower:
                 hint_index=0,
                 hint_term=0,
                 round=NO_ROUND,
-                incarnation=self._settings.incarnation,
+                incarnation=self._core.incarnation,
             )
         )
 
@@ -140,7 +140,7 @@ class Follower:
             hint_index=hint_index,
             hint_term=hint_term,
             round=message.round,
-            incarnation=self._settings.incarnation,
+            incarnation=self._core.incarnation,
             lease_ms=self._settings.lease_ms,
         )
         if at_once:
@@ -191,7 +191,7 @@ class Follower:
                 offset=offset,
                 done=done,
                 round=message.round,
-                incarnation=self._settings.incarnation,
+                incarnation=self._core.incarnation,
             )
         )
 

@@ -42,8 +42,8 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class Member(msgspec.Struct, frozen=True, array_like=True):
     """One node of a cluster, with its address for other nodes (``peer``) and for clients (``url``).
 
-    An empty address is left to the driver to supply. ``incarnation`` identifies one data directory: a node that lost
-    its directory comes back with another, and only responses from the configured one count. Initial members have 1.
+    An empty address is left to the driver to supply. ``incarnation`` identifies one unbroken memory: a node that lost
+    durable state comes back with another, and only responses from the configured one count. Initial members have 1.
     """
 
     node_id: NodeId

@@ -47,11 +47,12 @@ class Observed(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class HiddenState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Raft state that the specification does not model, but that determines which allowed step a node takes next."""
+    """Raft state that the specification's servers lack, but that determines which allowed step a node takes next."""
 
     promised: bool = False  # it hears from a leader, and ignores requests for votes
     heard: tuple[int, ...] = ()  # the peers whose answers count
     receiving: tuple[int, int, int, int] | None = None  # the snapshot that is coming in: source, term, index, round
+    transferring_to: int = 0
 
 
 def hidden_state(core: Core) -> HiddenState:
@@ -61,6 +62,7 @@ def hidden_state(core: Core) -> HiddenState:
         core.hears_leader,
         tuple(sorted(set(core.progress) if core.leader is not None else members)),
         None if receiving is None else (receiving.source, receiving.term, receiving.base.index, receiving.round),
+        core.leader.transferring_to if core.leader is not None else NOBODY,
     )
 
 

@@ -11,7 +11,7 @@ state change clears the in-flight list, so its byte count cannot drift.
 
 A late rejection of matched entries is ignored. If the rejected append is from a round that began after the match was
 known, the follower has *lost* acknowledged entries. ``match`` stays, because the commit index depends on it. The
-driver has the follower fenced, which ends this term (``fence``).
+driver tells the follower, which returns as a new incarnation (``events.Forgot``).
 """
 
 from __future__ import annotations

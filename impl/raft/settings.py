@@ -22,7 +22,7 @@ class Settings(msgspec.Struct, frozen=True):
     """The initial voters of the cluster, for a log that begins without a base. () for a node that is to be added."""
     group: int = 0
     incarnation: int = 1
-    """The incarnation of this node's data directory; see ``messages.Member``."""
+    """The incarnation as which this member starts; see ``messages.Member``."""
     run_id: int = 0
     """Different for each process of this node, so that late read-index responses to an earlier process are ignored.
     Drivers draw it at random."""

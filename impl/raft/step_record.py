@@ -1,9 +1,9 @@
 """Encode each step of a core as a line of JSON: the event, its effects and the resulting state.
 
 ``seq`` numbers a process's records from 0. See docs/conformance/trace_validation.md; increment ``FORMAT``
-when it changes. Names follow ``messages`` and ``events``, without driver-only fields and default values. Client
-payloads are never written: an entry is ``[index, term, digest]``, with an empty digest for a no-op. Configurations are
-written in full, except for addresses.
+when older readers would misread it. Names follow ``messages`` and ``events``, without driver-only fields and default
+values. Client payloads are never written: an entry is ``[index, term, digest]``, with an empty digest for a no-op.
+Configurations are written in full, except for addresses.
 """
 
 from __future__ import annotations
@@ -52,6 +52,7 @@ class RecordedStart(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="
     entries: tuple[EntryJson, ...]
     after: Observed
     aside: HiddenState
+    timing: tuple[int, int, int] | None = None  # election ticks, heartbeat ticks, lease in ms; not in older traces
 
 
 class RecordedStep(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="record", tag="step"):
@@ -97,7 +98,7 @@ class TraceEncoder:
                 seq=self._next(),
                 format=FORMAT,
                 cluster=cluster,
-                incarnation=core.settings.incarnation,
+                incarnation=core.incarnation,
                 term=term,
                 voted_for=voted_for,
                 base=(base.index, base.term),
@@ -105,6 +106,7 @@ class TraceEncoder:
                 entries=self._entries(entries),
                 after=observed(core),
                 aside=hidden_state(core),
+                timing=(core.settings.election_ticks, core.settings.heartbeat_ticks, core.settings.lease_ms),
             )
         )
 
@@ -174,8 +176,8 @@ class TraceEncoder:
     def _event(self, event: Event) -> Json:
         name = type(event).__name__
         match event:
-            case Tick():
-                return {"type": name}
+            case Tick(_, now_ms, count):
+                return {"type": name, "now_ms": now_ms, "count": count}
             case Receive(message):
                 return {"type": name, "message": self._message(message)}
             case Propose(proposals):

@@ -23,6 +23,10 @@ only after all pending input is read, so the requests that arrived in the meanti
 *Priority.* Hundreds of clients may be ready at once, and a heartbeat must not wait for them all. Whenever the loop or
 trio has been busy for ``URGENT_INTERVAL_S``, the node's own work runs before the next task: urgent files (peers and
 worker threads) first, then the alarms and the tasks that wait for a ``Wakeup``.
+
+*Errors.* A task's error goes to its nursery. An error in the loop's own code may have lost a task, which no
+cancellation would reach. So it ends the run at once, like one in trio's loop: ``trio.run`` raises
+``TrioInternalError``.
 """
 
 from __future__ import annotations
@@ -86,8 +90,16 @@ current_time = trio.current_time
 """A faster ``trio.current_time``, which takes four function calls and is needed several times per request."""
 
 if IS_SUPPORTED:
-    from trio._core._run import GLOBAL_RUN_CONTEXT as _run  # private API, see the module docstring
+    from trio._core._instrumentation import Instruments  # private API, see the module docstring
+    from trio._core._run import GLOBAL_RUN_CONTEXT as _run
     from trio._core._run import SystemClock
+
+    class _StrictInstruments(Instruments):
+        """Propagates the errors of instruments. Trio would disable the inner loop, and leave its tasks waiting."""
+
+        def call(self, hookname: str, *args: object) -> None:
+            for instrument in list(self.data[hookname]):
+                getattr(instrument, hookname)(*args)
 
     def current_time() -> float:
         loop: InnerLoop | None = _only_loop or getattr(_run, "inner_loop", None)
@@ -115,7 +127,7 @@ def install(*, is_only_run: bool = False) -> bool:
         _run.inner_loop = InnerLoop()
         if isinstance(_run.runner.clock, SystemClock):
             _run.inner_loop.clock_offset_s = _run.runner.clock.offset
-        trio.lowlevel.add_instrument(_run.inner_loop)
+        _run.runner.instruments = _StrictInstruments([*_run.runner.instruments["_all"], _run.inner_loop])
         if is_only_run:
             _only_loop = _run.inner_loop
     return IS_SUPPORTED
@@ -200,8 +212,8 @@ class Waiter(Generic[T]):
             if loop is None:
                 trio.lowlevel.reschedule(task)
             else:
-                task._abort_func = None
                 (loop.woken_last if last else loop.woken).append(task)
+                task._abort_func = None  # only now, so that the task stays cancellable if that fails
 
     def _abort(self, _: object) -> trio.lowlevel.Abort:
         self.task = None  # cancelled: a value must not wake it a second time

@@ -27,10 +27,11 @@ CHAT_VERSIONS: Final = {
     6: ChatVersions(database=8, snapshot=7, commands=7),  # offered claims, clock corrections, narrow token scopes
     7: ChatVersions(database=8, snapshot=7, commands=7),  # unchanged
     8: ChatVersions(database=8, snapshot=7, commands=7),  # the time of the last scrub, which earlier releases ignore
+    9: ChatVersions(database=8, snapshot=7, commands=7),  # unchanged
 }
 """By format."""
 
-FORMAT: Final = 8
+FORMAT: Final = 9
 """The format of this release."""
 
 FORMAT_6: Final = 6
@@ -46,6 +47,7 @@ IDENTITY: Final = 3
 OLDEST_IDENTITY: Final = 2  # that this release reads
 PINS: Final = 1
 INTEGRITY: Final = 1
+INCARNATION: Final = 1
 SEARCH_INDEX: Final = 4
 
 # What leaves a node.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import io
 import json
+import os
 import sys
 import threading
 from collections import deque
@@ -16,7 +17,7 @@ from contextlib import contextmanager, redirect_stderr
 from datetime import UTC, datetime
 from typing import IO, TextIO, cast
 
-from impl.runtime.output import ERROR, OUT, Stream, crash_guard
+from impl.runtime.output import ERROR, EXIT_CRASHED, OUT, Stream, crash_guard
 
 MAX_QUEUED_CHARACTERS = 1024 * 1024
 
@@ -119,7 +120,11 @@ class _QueuedStandardError(io.TextIOBase):
 
 @contextmanager
 def queued_output() -> Iterator[None]:
-    """Run a server whose standard streams never block it, not even for the traceback of a crash."""
+    """Run a server whose standard streams never block it, not even for the traceback of a crash.
+
+    After a crash, the process exits without finalizing the interpreter. That would run the cleanup code of any tasks
+    that a failed event loop has abandoned, in no order and while their threads still use the files.
+    """
     original = sys.stderr
     if original is None or sys.stderr is not sys.__stderr__:  # there is none, or the caller captures it
         yield
@@ -128,12 +133,18 @@ def queued_output() -> Iterator[None]:
     errors = OutputQueue(ERROR)
     OUT.enqueue = output.put
     ERROR.enqueue = errors.put
+    has_crashed = False
     try:
         with redirect_stderr(cast("TextIO", _QueuedStandardError(original))), crash_guard():
             yield
+    except SystemExit as ended:
+        has_crashed = ended.code == EXIT_CRASHED
+        raise
     finally:
         errors.drain()
         output.drain()
+        if has_crashed:
+            os._exit(EXIT_CRASHED)
 
 
 def relay_lines(pipe: IO[bytes]) -> threading.Thread:

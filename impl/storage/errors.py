@@ -14,8 +14,8 @@ NO_SPACE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 """The errno values for a full file system, an exhausted quota and the file size limit (``ulimit -f``)."""
 
 RECOVERY_ADVICE = (
-    "Nothing was changed. A starting node repairs its log if it can (docs/log_repair.md). If it does not start, save "
-    "its data with `telegraft backup FILE --config FILE` and restore that, or replace the node: `telegraft doctor "
+    "Nothing was changed. A starting node repairs its log if it can (docs/log_repair.md). If no majority is "
+    "intact, stop all nodes and run `telegraft recover`. To replace the node instead, `telegraft doctor "
     "--set-aside` keeps the files and prints the steps. "
     "Do not empty the directory and format it as the same member, and do not use an older copy: the node could vote "
     "twice in one term and forget what it has acknowledged."
@@ -119,7 +119,7 @@ class SnapshotNeeded(StorageError):
         super().__init__(
             f"the log in {directory} begins after entry {base_index}, and no snapshot covers the earlier entries. "
             "Nothing was changed. If a snapshot was moved away, put it back; otherwise run `telegraft doctor` to see "
-            "how to replace the node."
+            "what is left, and `telegraft recover` to use it."
         )
 
 
@@ -175,7 +175,8 @@ class OrphanedNodeFiles(StorageError):
             f"{directory} holds {', '.join(names)} of a node that has run here, but neither its log nor its "
             "identity file. Nothing was changed. Look for them first. If they are lost, move the directory away and "
             "replace the node: `telegraft member remove`, `telegraft init --join`, `telegraft node`, `telegraft member "
-            "add`. Do not format it as the same member: the cluster could lose acknowledged entries."
+            "add`. Do not format it as the same member: the cluster could lose acknowledged entries. If no majority "
+            "is intact, run `telegraft recover` instead."
         )
 
 

@@ -12,6 +12,8 @@ from impl.storage.checksummed_file import decode_line, encode_line, read_if_exis
 from impl.storage.disk import Disk
 from impl.storage.errors import LogDamaged
 from impl.storage.identity import list_data_directory
+from impl.storage.incarnation_file import INCARNATION_FILE
+from impl.storage.log_replacement import damaged_log_folders
 
 INTEGRITY_FILE = "log.integrity"
 INTEGRITY_DRAFT = "log.integrity.draft"
@@ -26,15 +28,16 @@ class Mark(msgspec.Struct, frozen=True, array_like=True):
     runs: int
     term: int
     index: int  # of a committed entry
+    reclaims_vote: bool = False  # it is being repaired, and was a voter
 
 
 class Integrity(msgspec.Struct, frozen=True, omit_defaults=True):
     """The content of the file."""
 
     format: int
-    fenced: str = ""  # why the node may have forgotten votes or entries
+    fenced: str = ""  # why the node may have forgotten votes or entries, until it has taken a new incarnation
     damaged_end: tuple[int, int] = (0, 0)  # while fenced, the term and index that its damaged log had reached
-    shared_index: int = 0  # while fenced, that of the latest configuration known to have other voters
+    incarnation: int = 0  # as last seen in the incarnation file, so that its loss shows
     diverged: str = ""  # how a leader has contradicted its log
     unrepaired: str = ""  # the folder with a damaged log of which no other voter had a copy
     runs: int = 0  # the processes that have met a peer
@@ -49,6 +52,7 @@ class IntegrityFile:
         """Load the file, if there is one. Raises ``FormatTooNew`` or ``StorageFailed``."""
         self._disk = disk
         self._directory = directory
+        self.was_damaged = False
         self.stored = self._read()
 
     def _read(self) -> Integrity:
@@ -59,13 +63,23 @@ class IntegrityFile:
         try:
             stored = decode_line(file, content, Integrity, "it", oldest=INTEGRITY_FORMAT, newest=INTEGRITY_FORMAT)
         except LogDamaged:
-            return Integrity(INTEGRITY_FORMAT, fenced=f"{INTEGRITY_FILE} was damaged")  # it may have held a fence
+            self.was_damaged = True
+            # Version 0.5.0 kept a fence here for as long as it lasted, and had no incarnation file.
+            is_of_earlier_release = INCARNATION_FILE not in list_data_directory(self._disk, self._directory)
+            may_have_held_fence = is_of_earlier_release and bool(damaged_log_folders(self._disk, self._directory))
+            return Integrity(INTEGRITY_FORMAT, fenced=f"{INTEGRITY_FILE} was damaged" if may_have_held_fence else "")
         if stored.unrepaired and stored.unrepaired not in list_data_directory(self._disk, self._directory):
             return msgspec.structs.replace(stored, unrepaired="")  # the operator has taken the folder away
         return stored
+
+    def fence(self, reason: str, reached: tuple[int, int]) -> None:
+        """Record that the node must take a new incarnation, and the term and index that its log had reached."""
+        damaged_end = max(self.stored.damaged_end, reached)
+        self.save(msgspec.structs.replace(self.stored, fenced=reason, damaged_end=damaged_end))
 
     def save(self, integrity: Integrity) -> None:
         """Replace the file durably. Raises ``StorageFailed``, or ``DiskFull``, which changes nothing."""
         directory = self._directory
         replace_file(self._disk, directory / INTEGRITY_FILE, directory / INTEGRITY_DRAFT, encode_line(integrity))
         self.stored = integrity
+        self.was_damaged = False

@@ -6,6 +6,7 @@ the remaining old segments away and renames it. The caller must hold the directo
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -40,11 +41,17 @@ def segment_names(disk: Disk, directory: Path) -> list[str]:
     return [name for name in list_data_directory(disk, directory) if first_sequence_of(name) is not None]
 
 
+def damaged_log_folders(disk: Disk, directory: Path) -> list[Path]:
+    """Return the folders with the segments of replaced logs."""
+    names = list_data_directory(disk, directory)
+    return [directory / name for name in names if re.fullmatch(f"{FOLDER_PREFIX}[0-9]+", name)]
+
+
 def folder_for_segments(disk: Disk, directory: Path) -> Path:
     """Return the folder for the old segments: that of an unfinished replacement, or else a new one."""
     names = list_data_directory(disk, directory)
-    suffixes = [name.removeprefix(FOLDER_PREFIX) for name in names if name.startswith(FOLDER_PREFIX)]
-    number = max((int(suffix) for suffix in suffixes if suffix.isdecimal()), default=0)
+    folders = damaged_log_folders(disk, directory)
+    number = max((int(folder.name.removeprefix(FOLDER_PREFIX)) for folder in folders), default=0)
     folder = directory / f"{FOLDER_PREFIX}{number}"
     with disk_operation("make", folder):
         if not number or (REPLACEMENT_NAME not in names and disk.list_directory(folder)):

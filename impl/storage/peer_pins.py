@@ -24,6 +24,7 @@ import msgspec
 from impl.runtime import formats
 from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
 from impl.storage.disk import Disk
+from impl.storage.incarnation_file import directory_key
 from impl.storage.spare_copy import read_file_or_copy, replace_file_and_copy
 
 PINS_FILE = "pins"
@@ -36,12 +37,21 @@ SUPERSEDED_FILE = "pins.superseded"
 MAX_PINS_PER_NODE = 8
 
 
+def peer_key(node_id: int, incarnation: int) -> tuple[int, int]:
+    """Return the key of a peer's records. It stays the same when the peer is repaired."""
+    return node_id, directory_key(incarnation)
+
+
 class Pin(NamedTuple):
     """A record that binds a peer's node id and incarnation to the id of the only data directory accepted for it."""
 
     node_id: int
     incarnation: int
     directory_id: str
+
+    @property
+    def key(self) -> tuple[int, int]:
+        return peer_key(self.node_id, self.incarnation)
 
 
 class PeerVersion(NamedTuple):
@@ -56,7 +66,7 @@ class PeerVersion(NamedTuple):
 
     @property
     def key(self) -> tuple[int, int]:
-        return self.node_id, self.incarnation
+        return peer_key(self.node_id, self.incarnation)
 
 
 class _PinsLine(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -90,7 +100,7 @@ class Pins:
 
     def directory_of(self, node_id: int, incarnation: int) -> str:
         """Return the data directory id recorded for this node id and incarnation, or an empty string."""
-        return next((pin.directory_id for pin in self.all if pin[:2] == (node_id, incarnation)), "")
+        return next((pin.directory_id for pin in self.all if pin.key == peer_key(node_id, incarnation)), "")
 
     def new_pins(self, own: Pin, reported: Iterable[Pin] = ()) -> list[Pin]:
         """Return the pins (node-to-directory bindings) from a connecting peer that are not recorded yet.
@@ -101,7 +111,7 @@ class Pins:
         found: list[Pin] = []
         count = Counter(pin.node_id for pin in self.all)
         for pin in (own, *reported):
-            known = self.directory_of(pin.node_id, pin.incarnation) or any(one[:2] == pin[:2] for one in found)
+            known = self.directory_of(pin.node_id, pin.incarnation) or any(one.key == pin.key for one in found)
             if not known and (pin is own or count[pin.node_id] < MAX_PINS_PER_NODE):
                 found.append(pin)
                 count[pin.node_id] += 1

@@ -35,14 +35,25 @@ from impl.storage.identity import (
     new_incarnation,
     read_identity,
 )
+from impl.storage.incarnation_file import INCARNATION_FILE
 from impl.storage.initialization import (
     RUNTIME_FILES,
     check_formatted,
     format_directory,
     last_quarantine_number,
 )
+from impl.storage.log_replacement import FOLDER_PREFIX
 
-NODE_FILE_PREFIXES = ("log-", "log.", IDENTITY_FILE, *RUNTIME_FILES)
+NODE_FILE_PREFIXES = (
+    "log-",
+    "log.",
+    FOLDER_PREFIX,
+    IDENTITY_FILE,
+    INCARNATION_FILE,
+    "diverged",
+    "first-administrator",
+    *RUNTIME_FILES,
+)
 """Name prefixes of the files that belong to a node."""
 
 _HEADER_BYTES = SEGMENT_PREAMBLE_BYTES + MAX_SEGMENT_BODY_BYTES + 8
@@ -64,18 +75,15 @@ def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_LIMIT
     """
     lock = lock_directory(disk, directory)
     try:
-        with disk_operation("list", directory):
-            names = disk.list_directory(directory)
         try:
-            before = _read_owner(disk, directory, names)
+            before = read_owner(disk, directory)
         except QuarantineInterrupted as cut:
             folder = cut.folder
             with disk_operation("sync", folder):  # the interrupted command may not have
                 disk.sync_directory(folder)
-            before = _read_owner(disk, folder, list_data_directory(disk, folder))
+            before = read_owner(disk, folder)
         else:
-            folder = directory / f"damaged-{last_quarantine_number(names) + 1}"
-            _move(disk, directory, names, folder)
+            folder = move_aside(disk, directory)
     finally:
         lock.release()
     after = msgspec.structs.replace(before, incarnation=new_incarnation())
@@ -83,8 +91,10 @@ def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_LIMIT
     return SetAside(folder, before, after)
 
 
-def _move(disk: Disk, directory: Path, names: list[str], folder: Path) -> None:
-    """Move the node's files into a new folder, ``identity`` last."""
+def move_aside(disk: Disk, directory: Path) -> Path:
+    """Move the node's files into a new folder, ``identity`` last, and return it. The caller must hold the lock."""
+    names = list_data_directory(disk, directory)
+    folder = directory / f"damaged-{last_quarantine_number(names) + 1}"
     with disk_operation("make", folder):
         disk.make_directory(folder)
         disk.sync_directory(directory)
@@ -95,10 +105,12 @@ def _move(disk: Disk, directory: Path, names: list[str], folder: Path) -> None:
     with disk_operation("sync", folder):
         disk.sync_directory(folder)
         disk.sync_directory(directory)
+    return folder
 
 
-def _read_owner(disk: Disk, directory: Path, names: list[str]) -> Identity:
+def read_owner(disk: Disk, directory: Path) -> Identity:
     """Return the directory's owner from the identity file, or else from any readable segment header."""
+    names = list_data_directory(disk, directory)
     unreadable: LogDamaged | None = None
     try:
         found = read_identity(disk, directory)

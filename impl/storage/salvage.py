@@ -1,4 +1,4 @@
-"""Reads what is intact in a damaged log. Read-only; ``impl.node.integrity.log_repair`` acts on the result.
+"""Reads what is intact in a damaged log. Read-only; ``impl.node.integrity`` acts on the result.
 
 Every valid header and frame is used, also after the damage. A lost frame may have replaced earlier entries, so each
 gap starts a new *run* of entries. Takes memory for all entries of the log.
@@ -30,6 +30,7 @@ from impl.storage.disk import Disk
 from impl.storage.errors import FormatTooNew, FormatTooOld, WrongIdentity, disk_operation
 from impl.storage.identity import Identity
 from impl.storage.recovery import end_of_data
+from impl.storage.spans import Position, Span, spans_of
 from impl.storage.sync_marker import read_synced_sequence
 from impl.storage.torn_write import is_torn
 
@@ -44,9 +45,12 @@ class Salvage:
         """Where the log ended, as far as the intact parts show."""
         self.may_lack_end = True
         """Whether a lost frame may have held later entries."""
+        self.may_lack_vote = True
+        """Whether a lost frame may have held a later term or vote."""
         self.is_cut = True
         """Whether the log has lost its end, and with it any number of frames."""
         self._runs: list[list[Entry]] = []
+        self._header_end = Position()  # of the log before the last intact header
         self._is_after_gap = True
         self._base: Base | None = None  # the current one, unless a gap has followed it
         self._terms_before: dict[tuple[int, int], int] = {}  # by the index and term of an entry that follows a base
@@ -92,12 +96,18 @@ class Salvage:
             kind = FormatTooNew if other.version > FORMAT_VERSION else FormatTooOld
             raise kind(path, other.version, FORMAT_VERSION) from other
         except InvalidEncoding:
-            self._note_gap()
+            # A header only repeats what the earlier frames hold, so its loss is no gap.
+            frame = find_frame(self._seed, data, 0, first_sequence)
+            if frame is None:
+                self._note_gap()
+            else:
+                self._crc = frame.previous_crc
             return 0, math.inf
         if header.identity != self._identity:
             raise WrongIdentity(path, str(header.identity), str(self._identity))
         self._follow(header.hard_state, header.base)
         self._end_at(header.last_index)
+        self._header_end = Position(header.last_term, header.last_index)
         self._link_run_to_base()
         return offset, header.size_bytes
 
@@ -136,10 +146,12 @@ class Salvage:
         self._base = None
         self._is_after_gap = True
         self.may_lack_end = True
+        self.may_lack_vote = True
 
     def _follow(self, hard_state: HardState | None, base: Base | None) -> None:
         if hard_state is not None:
             self.hard_state = hard_state
+            self.may_lack_vote = False
         if base is not None:
             self._base = base
             self.bases.append(base)
@@ -152,33 +164,33 @@ class Salvage:
             self._is_after_gap = True
         for run in self._runs[-1:]:
             del run[index + 1 - run[0].index :]
+        if index < self._header_end.log_index:
+            self._header_end = Position()
         self.last_index = index
         self.may_lack_end = False
 
-    def last_position(self) -> tuple[int, int]:
-        """Return the term and index of the last intact entry or base."""
-        ends: list[Base | Entry] = [*self.bases, *(run[-1] for run in self._runs[-1:])]
-        return max(((end.term, end.index) for end in ends), default=(0, 0))
+    @property
+    def max_term(self) -> float:
+        """The highest term that the node can have reached."""
+        return math.inf if self.may_lack_vote or self.may_lack_end else self.hard_state.term
 
-    def entries_after(self, base: Base, *, is_sole_voter: bool) -> list[Entry]:
-        """Return the entries that certainly follow ``base`` in some leader's log."""
-        entries: list[Entry] = []
-        last: Base | Entry = base
+    def last_position(self) -> Position:
+        """Return the last entry that the intact parts hold or mention."""
+        ends: list[Base | Entry] = [*self.bases, *(run[-1] for run in self._runs[-1:])]
+        return max([self._header_end, *map(Position.of, ends)])
+
+    def spans(self) -> list[Span]:
+        """Return the intact entries."""
+        spans: list[Span] = []
         for run in self._runs:
-            first = run[0]
-            if run[-1].index <= last.index:
-                continue
-            if first.index <= last.index:
-                continues = run[last.index - first.index].term == last.term
-            else:
-                # Entries of one term are from one log. A sole voter never replaces any.
-                is_linked = last.term in (0, first.term, self._terms_before.get((first.index, first.term)))
-                continues = first.index == last.index + 1 and (is_linked or is_sole_voter)
-            if not continues:
-                break
-            entries += run[last.index + 1 - first.index :]
-            last = run[-1]
-        return entries
+            spans += spans_of(run, self._terms_before.get((run[0].index, run[0].term)))
+        return spans
+
+    def initial_base(self) -> Base | None:
+        """Return the base of the empty log, if the initial members are still recorded."""
+        return next(
+            (Base(configuration=base.configuration) for base in self.bases if not base.configuration_index), None
+        )
 
     def base_at(self, index: int, term: int, known: Base) -> Base:
         """Return a base with the latest configuration up to ``index`` that is intact, or else that of ``known``."""

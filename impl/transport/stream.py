@@ -110,8 +110,10 @@ class DirectStream(trio.abc.AsyncResource):
         if plaintext:
             return plaintext
 
-        if data and not self.unsent:
-            self.send_now(b"")  # TLS itself may have an answer, such as an alert
+        # TLS itself may have output: an alert, or the tickets after a handshake. Those carry the ACK for which a client
+        # without TCP_NODELAY holds back its first request, and which would otherwise be delayed by 40 ms.
+        if not self.unsent:
+            self.send_now(b"")
         return b"" if tls.has_ended else None
 
     async def _receive_raw(self) -> bytes:

@@ -12,7 +12,7 @@ After every step, ``check_responses`` verifies that each response answers an ope
 - a membership change completes when its final configuration is committed;
 - no request is forgotten: served reads are answered, and nothing stays pending when leadership changes.
 
-Any request may be refused, because the specification models no back-pressure, clocks or disk space.
+Whether a refusal has a cause is a matter of ``spec.raft.obligations.refusals``.
 """
 
 from __future__ import annotations
@@ -104,6 +104,16 @@ class CoreStep(NamedTuple):
         index = configuration_index(self.after.log)
         in_force = configuration_of(self.after.log, self.initial_configuration)
         return index if index <= self.after.commit_index and not in_force.outgoing else 0
+
+
+def involves_requests(pending: Pending, event: Event, effects: Effects) -> bool:
+    """Return whether a request is open, arrives or is answered. Most steps have nothing to check here."""
+    if pending.readers or pending.tokens or request_tokens(event):
+        return True
+    if effects.accepted or effects.refused or effects.reads or effects.completed:
+        return True
+    received = [event.message] if isinstance(event, events.Receive) else []
+    return any(isinstance(message, ReadIndex | ReadIndexResponse) for message in (*received, *effects.send))
 
 
 def check_responses(pending: Pending, step: CoreStep) -> Pending:
@@ -245,7 +255,7 @@ def read_responses(step: CoreStep) -> list[ReadResponse]:
 def lease_reads(step: CoreStep) -> list[ReadResponse]:
     """Return the reads that a leader served at once, under its lease or as a quorum by itself.
 
-    The lease is not observable, so any such response is accepted.
+    ``timing_check`` decides whether it had a lease.
     """
     event = step.event
     after = step.after

@@ -11,6 +11,7 @@ A mismatch raises ``NotRefined``, which names the event, the expected action, an
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -19,11 +20,15 @@ from impl.raft.messages import Entry, HardState, NodeId
 from impl.raft.observation import HiddenState, Observed
 from model_checks.conformance import client_replies
 from model_checks.conformance import refinement_mapping as refinement
+from model_checks.conformance.recovery import Recovery
 from model_checks.conformance.shadow_state import FEATURES, NotRefined, ShadowState, chunk_message, is_contiguous
 from model_checks.conformance.step_check import StepCheck
+from model_checks.conformance.timing_check import TimedStep, TimingCheck
 from model_checks.proof.refinement import LeavesProtocol, Refinement
 from spec.language import Disabled
 from spec.raft import state as values
+from spec.raft.obligations import Breach, Timing
+from spec.raft.rules import configuration_index, configuration_of
 from spec.raft.state import Action
 
 __all__ = ["FEATURES", "Lockstep", "NotRefined", "chunk_message"]
@@ -34,6 +39,8 @@ class Lockstep(ShadowState):
     """Checks each step of a cluster's Raft cores by taking the same step in the specification."""
 
     hidden: dict[NodeId, HiddenState] = field(init=False, default_factory=dict)  # of each core, after its last step
+    timed: dict[NodeId, TimingCheck] = field(init=False, default_factory=dict)
+    known: Counter[NodeId] = field(init=False, default_factory=Counter)  # the last index that a node knew committed
     protocol: Refinement | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
@@ -52,7 +59,9 @@ class Lockstep(ShadowState):
         self.steps = []
         try:
             step.run()
+            step.check_hidden(hidden)
             self.check_properties(node_id, event, before.state)
+            self._check_timing(step, hidden)
             self._follow_protocol(node_id, event)
         except Disabled as guard:
             self.restore(node_id, before)
@@ -87,15 +96,33 @@ class Lockstep(ShadowState):
         return ""
 
     def restarted(
-        self, node_id: NodeId, hard_state: HardState, entries: Sequence[Entry], after: Observed, hidden: HiddenState
+        self,
+        node_id: NodeId,
+        hard_state: HardState,
+        entries: Sequence[Entry],
+        after: Observed,
+        hidden: HiddenState,
+        timing: tuple[int, int, int] | None = None,
+        *,
+        incarnation: int = values.FIRST_INCARNATION,
+        may_be_rolled_back: bool = False,
     ) -> None:
-        """Check a node's restart from this disk against the specification. On ``NotRefined``, nothing is changed."""
+        """Check a node's restart from this disk against the specification. On ``NotRefined``, nothing is changed.
+
+        With the values of its ``Timing``, the process is also held to the obligations about time. Only a new
+        incarnation may have lost durable state, or a node that ``may_be_rolled_back`` and has yet to find out.
+        """
+        server = self.server(node_id)
+        received = [snapshot.last_included_index for snapshot in self.arrived.get(node_id, ())]
+        known = max(self.known[node_id], server.commit_index, *received)
+        recovery = Recovery(self, node_id, incarnation, hard_state, refinement.log(entries), after, known)
+
         before = self.saved(node_id)
         self.steps = []
         try:
             if not is_contiguous(entries, after.base_index):
                 raise NotRefined(node_id, "restart", f"the entries on its disk do not follow entry {after.base_index}")
-            self._restart(node_id, hard_state, refinement.log(entries), after)
+            recovery.run(may_be_rolled_back=may_be_rolled_back)
             self.compare(node_id, "restart", after)
             self.check_properties(node_id, "restart", before.state)
             self._follow_protocol(node_id, "restart")
@@ -106,11 +133,38 @@ class Lockstep(ShadowState):
             self.restore(node_id, before)
             raise
         self.arrived.pop(node_id, None)
+        self.known[node_id] = known
         self.hidden[node_id] = hidden
         self.durable[node_id] = 0
         self.released[node_id] = after.commit_index
         self.pending[node_id] = client_replies.NOTHING  # clients of the old process retry
         self.taken.update(action.name for action in self.path)
+
+        self.timed.pop(node_id, None)
+        if timing is not None:
+            self.timed[node_id] = TimingCheck(node_id, Timing(*timing), after)
+
+    def _check_timing(self, step: StepCheck, hidden: HiddenState) -> None:
+        """Check the obligations about time. This cannot be undone, so a breach ends these checks for the process."""
+        if step.node_id not in self.timed:
+            return
+        event = step.event
+        log = step.server.log
+        is_heard = step.taken["Receive"] and not step.is_from_another_incarnation
+        timed_step = TimedStep(
+            event=event,
+            message=event.message if isinstance(event, events.Receive) and is_heard else None,
+            effects=step.effects,
+            after=step.after,
+            hidden=hidden,
+            configuration=configuration_of(log, self.constants.configuration),
+            configuration_index=configuration_index(log),
+        )
+        try:
+            self.timed[step.node_id].check(timed_step)
+        except Breach as breach:
+            del self.timed[step.node_id]
+            raise NotRefined(step.node_id, event, f"it {breach}") from breach
 
     def _follow_protocol(self, node_id: NodeId, event: object) -> None:
         """Follow the core's step in the proved protocol. This cannot be undone, so it is the last check of a step."""
@@ -122,48 +176,3 @@ class Lockstep(ShadowState):
             except LeavesProtocol as problem:
                 self.protocol = None  # the run is invalid, and a half-taken step must not put blame on other nodes
                 raise NotRefined(node_id, event, f"{step.action!r} leaves the proved protocol: {problem}") from None
-
-    def _restart(self, node_id: NodeId, hard_state: HardState, suffix: values.Log, after: Observed) -> None:
-        disk = self.server(node_id).disk
-        if after.snapshot_index > self.server(node_id).snapshot_index:
-            self.select_snapshot(node_id, after.snapshot_index, None)
-            self.take(node_id, Action("Store", node_id))
-        for number, image in enumerate(disk):
-            if (
-                (image.current_term, image.voted_for) == (hard_state.term, hard_state.voted_for)
-                and image.base_index == after.base_index
-                and image.log[after.base_index : len(image.log)] == suffix
-            ):
-                self.take(node_id, Action("Restart", node_id, (number, after.commit_index)))
-                return
-        for number, image in enumerate(disk):
-            same = (image.current_term, image.voted_for) == (hard_state.term, hard_state.voted_for)
-            if same and not suffix and image.base_index < after.base_index:
-                self._begin_at_snapshot(node_id, number, after.base_index)
-                return
-        raise NotRefined(
-            node_id,
-            "restart",
-            f"no image of its disk is {hard_state} with {len(suffix)} entries: {_describe_disk(disk)}",
-        )
-
-    def _begin_at_snapshot(self, node_id: NodeId, number: int, index: int) -> None:
-        """Model a crash after a snapshot was stored but before the log was reset to it.
-
-        The driver resets the log before it starts the core. By then the disk has the snapshot's term, because the
-        sender got a response in that term or a later one.
-        """
-        arrived = self.arrived.get(node_id, [])
-        base_index = self.server(node_id).disk[number].base_index
-        self.take(node_id, Action("Restart", node_id, (number, base_index)))
-        self.arrived[node_id] = arrived
-        self.select_snapshot(node_id, index, None)
-        self.take(node_id, Action("Install", node_id))
-        self.take(node_id, Action("Fsync", node_id, (len(self.server(node_id).disk) - 1,)))
-
-
-def _describe_disk(disk: Sequence[values.Image]) -> str:
-    return "; ".join(
-        f"term {image.current_term}, vote {image.voted_for}, entries {image.base_index + 1} to {len(image.log)}"
-        for image in disk
-    )

@@ -3,14 +3,13 @@
 ``Observed`` covers all of ``spec.raft.state.Server`` except what follows from history (earlier log entries, disk
 images, held messages), which ``lockstep`` tracks. ``client_replies`` tracks tokens and read-index requests.
 
-Not mapped: timers and clocks (a timeout may happen at any time), flow control (a leader may send from any index),
-back-pressure (any request may be refused) and snapshot chunks (each stands for the full snapshot). A node that lost its
-disk counts as a different server.
+Timers, flow control, refusals and single snapshot chunks are not part of a server's state in the specification. They
+are compared with ``spec.raft.obligations``. Here, each chunk stands for the whole of its snapshot.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Hashable, Iterable
 
 from msgspec.structs import replace
 
@@ -21,6 +20,8 @@ from impl.raft.messages import (
     AppendEntriesResponse,
     InstallSnapshot,
     InstallSnapshotResponse,
+    Member,
+    NodeId,
     RequestVote,
     RequestVoteResponse,
     TimeoutNow,
@@ -30,13 +31,28 @@ from impl.raft.messages import Entry as CoreEntry
 from impl.raft.messages import Message as CoreMessage
 from impl.raft.observation import HiddenState, Observed, numbers, stable
 from spec.raft import state
+from spec.raft.rules import naming
 from spec.raft.state import Log
 
 
 def configuration(config: CoreConfiguration) -> state.Configuration:
     """Convert a core's membership to the specification's. Learners are non-voting members that are not leaving."""
     staying = {member.node_id for member in config.members} - set(config.leaving)
-    return state.Configuration(config.voters, config.outgoing, tuple(sorted(staying - set(config.voters))))
+    learners = tuple(sorted(staying - set(config.voters)))
+    return naming(state.Configuration(config.voters, config.outgoing, learners), _incarnations(config.members))
+
+
+def change(members: Collection[Member], voters: Collection[NodeId]) -> tuple[Hashable, ...]:
+    """Return the arguments of the action ``Reconfigure``. As in a model, they omit first incarnations."""
+    learners = {member.node_id for member in members} - set(voters)
+    ids = (tuple(sorted(voters)), tuple(sorted(learners)))
+    incarnations = _incarnations(members)
+    return (*ids, incarnations) if incarnations else ids
+
+
+def _incarnations(members: Iterable[Member]) -> state.Incarnations:
+    later = (member for member in members if member.incarnation != state.FIRST_INCARNATION)
+    return tuple(sorted((member.node_id, member.incarnation) for member in later))
 
 
 def entry(one: CoreEntry) -> state.Entry:
@@ -68,7 +84,13 @@ def message(sent: CoreMessage, committed: Log) -> state.Message | None:
             )
         case RequestVoteResponse():
             return state.RequestVoteResponse(
-                sent.source, sent.target, sent.term, sent.granted, sent.round, sent.pre_vote
+                sent.source,
+                sent.target,
+                sent.term,
+                sent.granted,
+                sent.round,
+                sent.pre_vote,
+                incarnation=sent.incarnation,
             )
         case AppendEntries():
             return state.AppendEntriesRequest(
@@ -84,7 +106,7 @@ def message(sent: CoreMessage, committed: Log) -> state.Message | None:
         case AppendEntriesResponse():
             match_index = sent.index if sent.success else 0
             return state.AppendEntriesResponse(
-                sent.source, sent.target, sent.term, sent.success, match_index, sent.round
+                sent.source, sent.target, sent.term, sent.success, match_index, sent.round, incarnation=sent.incarnation
             )
         case InstallSnapshot():
             return state.InstallSnapshot(
@@ -98,7 +120,9 @@ def message(sent: CoreMessage, committed: Log) -> state.Message | None:
             )
         case InstallSnapshotResponse():
             match_index = sent.index if sent.done else 0
-            return state.InstallSnapshotResponse(sent.source, sent.target, sent.term, match_index, sent.round)
+            return state.InstallSnapshotResponse(
+                sent.source, sent.target, sent.term, match_index, sent.round, incarnation=sent.incarnation
+            )
         case TimeoutNow():
             return state.TimeoutNow(sent.source, sent.target, sent.term)
     return None

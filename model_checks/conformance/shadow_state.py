@@ -93,6 +93,8 @@ class LongLog:
             if not -self._length <= at < self._length:
                 raise IndexError(at)
             return self._branch.entries[at if at >= 0 else self._length + at]
+        if at.start is None and at.stop == self._length:
+            return self
         first, last, _ = at.indices(self._length)
         return LongLog(self._branch, last) if at.start is None else tuple(self._branch.entries[first:last])
 
@@ -147,7 +149,7 @@ FEATURES = Features(
     reads=True,
     transfer=True,
 )
-"""The features of a running core. Leases depend on unobserved clocks and are left to the simulator."""
+"""The features of a running core. The model's leases need clocks in step, so ``timing_check`` compares those."""
 
 
 class NotRefined(AssertionError):
@@ -182,6 +184,7 @@ class ShadowState:
     """
     features: Features = FEATURES
     checks_properties: bool = True  # whether to evaluate the specification's properties and follow the proved protocol
+    is_recorded: bool = False  # steps come from a trace, which omits stored chunks and configurations outside the log
     constants: Constants = field(init=False)
     state: State = field(init=False)
     sent: set[values.Message] = field(init=False, default_factory=set)
@@ -203,6 +206,7 @@ class ShadowState:
             features=self.features,
             initial_term=0,
             max_entries=1 << 30,
+            forgetful=tuple(range(1, self.servers + 1)),
         )
         (state,) = raft.initial(self.constants)
         self.committed = empty_log()

@@ -12,6 +12,7 @@ down. Delay, loss, duplication and reordering need no actions, because any messa
     Reconfigure, Transfer, Compact  the action of that name; none if refused
     Persisted                       Fsync
     ChunkStored                     Install if the snapshot is complete, else Acknowledge
+    Forgot                          Reincarnate
 """
 
 from __future__ import annotations
@@ -24,6 +25,8 @@ from impl.raft import events
 from impl.raft.messages import (
     AppendEntries,
     AppendEntriesResponse,
+    Base,
+    Configuration,
     HardState,
     InstallSnapshot,
     InstallSnapshotResponse,
@@ -39,8 +42,12 @@ from impl.raft.observation import HiddenState, Observed
 from model_checks.conformance import client_replies, refinement_mapping
 from model_checks.conformance.shadow_state import NotRefined, ShadowState, chunk_message, is_contiguous
 from spec.raft import state
-from spec.raft.rules import stable_index
+from spec.raft.obligations import snapshots
+from spec.raft.rules import all_members, configuration_index, configuration_of, named_incarnation, stable_index
+from spec.raft.server_actions import apply_action
 from spec.raft.state import Action, Read, Server
+
+RESPONSES = (RequestVoteResponse, AppendEntriesResponse, InstallSnapshotResponse, ReadIndexResponse)
 
 
 @dataclass(slots=True)
@@ -59,6 +66,7 @@ class StepCheck:
     served: list[Read] = field(default_factory=list)  # reads served by the specification in this step
     taken: Counter[str] = field(default_factory=Counter)  # actions, by name
     first_round: int = 0  # the latest round before ``spontaneous_actions``
+    is_from_another_incarnation: bool = False  # the event is a response, and its sender is not the one that counts
 
     @property
     def server(self) -> Server:
@@ -86,11 +94,15 @@ class StepCheck:
             self.taken["stutter"] += 1
         self.spontaneous_actions()
         self.check_persist(before.disk)
-        self.check_sent()
+        self.check_sent(before)
         self.check_applied()
         self.shadow.compare(self.node_id, self.event, self.after)
         self.check_indexes()
         self.check_responses(before)
+        self.check_snapshots()
+        if not self.shadow.is_recorded:
+            self.check_stored_chunks()
+            self.check_configuration(before)
 
     # --- the action that the event names ---------------------------------------------------------------------------
 
@@ -108,8 +120,7 @@ class StepCheck:
                         self.take("ReadRequest")
             case events.Reconfigure(_, _, members, voters):
                 if self.after.last_index > len(self.server.log):
-                    learners = {member.node_id for member in members} - set(voters)
-                    self.take("Reconfigure", tuple(sorted(voters)), tuple(sorted(learners)))
+                    self.take("Reconfigure", *refinement_mapping.change(members, voters))
             case events.Compact(snapshot, up_to):
                 base_index = max(up_to, self.server.base_index)
                 snapshot_index = max(snapshot.index, self.server.snapshot_index)
@@ -119,6 +130,8 @@ class StepCheck:
                 self.chunk_stored(base.index, complete=complete)
             case events.Tick():
                 self.tick()
+            case events.Forgot(incarnation):
+                self.take("Reincarnate", incarnation)
 
     def propose(self, event: events.Propose) -> None:
         tokens = {accepted.token for accepted in self.effects.accepted}
@@ -150,6 +163,9 @@ class StepCheck:
         server = self.server
         if message.target != self.node_id or message.source == self.node_id:
             return
+        if isinstance(message, RESPONSES):
+            named = named_incarnation(server.log, shadow.constants.configuration, message.source)
+            self.is_from_another_incarnation = message.incarnation != named
         if isinstance(message, ReadIndex):
             if server.role == state.LEADER and message.term <= server.current_term and not self._refuses(message):
                 self.take("ReadRequest")
@@ -232,10 +248,22 @@ class StepCheck:
             elif isinstance(sent, TimeoutNow):
                 self.take("Transfer", sent.target)
         for chunk in self.effects.chunks:
-            self.shadow.sends(chunk_message(self.node_id, chunk))
+            self.send_chunk(chunk)
         if self.server.role == state.LEADER and self.after.role != state.LEADER:
             self.take("StepDown")
         self.begin_rounds(self.after.round)
+
+    def send_chunk(self, chunk: events.SendChunk) -> None:
+        """Check a chunk against the guards of ``SendSnapshot``. It may belong to an older snapshot than the newest."""
+        shadow = self.shadow
+        server = self.server
+        action = Action("SendSnapshot", self.node_id, (chunk.target,))
+        self.current_action = repr(action)
+        apply_action(shadow.constants, self.node_id, server, action, committed=0)
+        is_current_round = not shadow.features.reads or self.first_round <= chunk.round <= server.round
+        if chunk.term != server.current_term or not is_current_round:
+            raise self.problem(f"{chunk} is sent in round {server.round} of term {server.current_term}")
+        shadow.sends(chunk_message(self.node_id, chunk))
 
     def begin_rounds(self, number: int) -> None:
         max_round = self.first_round + 1 + sum(isinstance(sent, AppendEntries) for sent in self.effects.send)
@@ -272,8 +300,18 @@ class StepCheck:
         if new != expected or (batch.base is None and new.log[:kept] != old.log[:kept]):
             raise self.problem(f"the core writes {batch}, the specification {new} after {old}")
 
-    def check_sent(self) -> None:
+    def check_sent(self, before: Server) -> None:
         """Check that the core sends the same messages as the specification."""
+        if not self.sent and not self.effects.send:
+            return
+
+        commit_indexes = range(before.commit_index, self.server.commit_index + 1)
+        for message in self.effects.send:
+            if isinstance(message, ReadIndex | ReadIndexResponse):
+                self.check_read_index_message(message, before.incarnation)
+            elif isinstance(message, AppendEntries) and message.leader_commit not in commit_indexes:
+                raise self.problem(f"{message} is sent at the commit index {self.server.commit_index}")
+
         translated = [self.shadow.to_spec_message(sent) for sent in self.effects.send]
         difference = Counter(self.sent)
         difference.subtract(sent for sent in translated if sent is not None)
@@ -282,6 +320,15 @@ class StepCheck:
                 raise self.problem(f"the specification sends {sent}, the core does not")
             if count < 0:
                 raise self.problem(f"the core sends {sent}, the specification does not")
+
+    def check_read_index_message(self, message: ReadIndex | ReadIndexResponse, incarnation: int) -> None:
+        server = self.server
+        if (message.source, message.term) != (self.node_id, server.current_term):
+            raise self.problem(f"{message} is sent in term {server.current_term}")
+        if isinstance(message, ReadIndexResponse) and message.incarnation != incarnation:
+            raise self.problem(f"{message} is sent by incarnation {incarnation}")
+        if isinstance(message, ReadIndex) and message.target != server.leader:
+            raise self.problem(f"{message} is not sent to the leader, node {server.leader}")
 
     def check_indexes(self) -> None:
         """Check that the log entries in messages and disk writes have consecutive indexes, as their positions imply."""
@@ -303,7 +350,10 @@ class StepCheck:
         durable = min(server.commit_index, stable)
         released = shadow.released[node_id]
         if self.effects.restore is not None:
-            released = self.effects.restore.index
+            index = self.effects.restore.index
+            if not released < index == server.base_index <= stable:
+                raise self.problem(f"snapshot {index} is restored after entry {released}, but is not the durable base")
+            released = index
         for one in self.effects.apply:
             if one.index > durable or committed[one.index - 1] != refinement_mapping.entry(one):
                 raise self.problem(f"{one} is released, but only {durable} entries are committed and durable")
@@ -314,10 +364,83 @@ class StepCheck:
             raise self.problem(f"entries up to {durable} are committed and durable, only {released} released")
         shadow.released[node_id] = released
 
+    def check_snapshots(self) -> None:
+        """Check that each snapshot that the core describes, sends or restores stands for the committed entries."""
+        effects = self.effects
+        for chunk in effects.chunks:
+            self.check_base(chunk.base)
+        if isinstance(self.event, events.Compact):
+            self.check_base(self.event.snapshot)
+        if effects.persist is not None and effects.persist.base is not None:
+            self.check_base(effects.persist.base)
+        if effects.restore is not None:
+            self.check_base(effects.restore)
+
+    def check_base(self, base: Base) -> None:
+        shadow = self.shadow
+        if not 0 <= base.index <= len(shadow.committed):
+            raise self.problem(f"{base} is not among the {len(shadow.committed)} committed entries")
+        expected = snapshots.metadata(shadow.committed, base.index, shadow.constants.configuration)  # type: ignore[arg-type]
+        found = expected._replace(term=base.term)
+        if not shadow.is_recorded:
+            found = snapshots.Metadata(base.term, self.configuration(base.configuration), base.configuration_index)
+        if found != expected:
+            raise self.problem(f"snapshot {base.index} has {found}, and {expected} in the specification")
+
+    def configuration(self, known: Configuration) -> state.Configuration:
+        """Convert a core's configuration. A node that joined later has an empty one in place of the initial one."""
+        if known == Configuration():
+            return self.shadow.constants.configuration
+        return refinement_mapping.configuration(known)
+
+    def needed_chunk(self) -> InstallSnapshot | None:
+        """Return the chunk of this step if the specification holds its snapshot for installing."""
+        message = self.event.message if isinstance(self.event, events.Receive) else None
+        if not isinstance(message, InstallSnapshot) or not self.taken["Receive"]:
+            return None
+        is_needed = message.term == self.server.current_term and message.base.index > self.server.commit_index
+        return message if is_needed else None
+
+    def check_stored_chunks(self) -> None:
+        expected = []
+        if chunk := self.needed_chunk():
+            expected = [events.StoreChunk(chunk.base, chunk.offset, chunk.data, chunk.total_bytes)]
+        if self.effects.store != expected:
+            raise self.problem(f"the core stores {self.effects.store}, the specification {expected}")
+
+    def check_configuration(self, before: Server) -> None:
+        """Check that the driver is told whenever another configuration comes into force."""
+        told = self.effects.configuration
+        if told is None and before.log is self.server.log:
+            return
+        initial = self.shadow.constants.configuration
+        known = configuration_of(before.log, initial) if told is None else self.configuration(told)
+        in_force = configuration_of(self.server.log, initial)
+        if known != in_force:
+            raise self.problem(f"the driver is left with {known}, and {in_force} is in force")
+
+    def check_hidden(self, hidden: HiddenState) -> None:
+        """Check the state by which later steps are mapped, so that a core cannot excuse itself with it."""
+        chunk = self.needed_chunk()
+        if chunk is not None:
+            number = chunk.round if self.shadow.features.reads else 0
+            if hidden.receiving != (chunk.source, chunk.term, chunk.base.index, number):
+                raise self.problem(f"the core will answer {hidden.receiving} in place of this chunk")
+
+        server = self.server
+        if hidden.heard or configuration_index(server.log):  # else it has yet to learn a configuration
+            members = all_members(configuration_of(server.log, self.shadow.constants.configuration))
+            if ignored := set(members) - {self.node_id, *hidden.heard}:
+                raise self.problem(f"the core ignores the responses of members {sorted(ignored)}")
+
     def check_responses(self, before: Server) -> None:
         """Check the responses to clients and read-index requests."""
         shadow = self.shadow
         node_id = self.node_id
+        pending = shadow.pending.get(node_id, client_replies.NOTHING)
+        if not self.served and not client_replies.involves_requests(pending, self.event, self.effects):
+            return
+
         step = client_replies.CoreStep(
             node_id=node_id,
             event=self.event,
@@ -325,13 +448,12 @@ class StepCheck:
             before=before,
             after=self.server,
             initial_configuration=shadow.constants.configuration,
-            heard=self.hidden_before.heard,
+            heard=() if self.is_from_another_incarnation else self.hidden_before.heard,
             arrived=self.readers()[: self.taken["ReadRequest"]],
             served=self.served,
             changes=self.taken["Reconfigure"] > 0,
         )
         try:
-            pending = shadow.pending.get(node_id, client_replies.NOTHING)
             shadow.pending[node_id] = client_replies.check_responses(pending, step)
         except client_replies.WrongResponse as difference:
             raise self.problem(str(difference)) from difference

@@ -75,6 +75,19 @@ def non_default_fields(value: Any) -> Mapping[str, Any] | None:
     return {name: held for name, held in fields.items() if name not in defaults or defaults[name] != held}
 
 
+def written_fields(value: Any) -> Mapping[str, Any] | None:
+    """Return a record's fields, except the unset ones among those that its module lists in ``OMITTED_IF_DEFAULT``.
+
+    A specification can thus gain a field without changing the digests in saved paths.
+    """
+    fields = fields_of(value)
+    optional = getattr(sys.modules.get(type(value).__module__), "OMITTED_IF_DEFAULT", None)
+    if fields is None or optional is None:
+        return fields
+    defaults = _defaults_of(type(value))
+    return {name: held for name, held in fields.items() if name not in optional or defaults[name] != held}
+
+
 def _defaults_of(kind: type) -> Mapping[str, Any]:
     """Return the default values of a record class's fields."""
     defaults: Mapping[str, Any] | None = getattr(kind, "_field_defaults", None)
@@ -88,7 +101,7 @@ def brief_text(value: Any) -> str:
     return text_of(value, non_default_fields)
 
 
-def text_of(value: Any, select_fields: Callable[[Any], Mapping[str, Any] | None] = fields_of) -> str:
+def text_of(value: Any, select_fields: Callable[[Any], Mapping[str, Any] | None] = written_fields) -> str:
     """Format a specification value as ``repr``-like text that is the same in every process and can be parsed back."""
     if isinstance(value, Enum):
         return f"{type(value).__name__}.{value.name}"

@@ -1,13 +1,14 @@
 """Bugs injected into the Raft core: violations of Raft's rules, mostly historical, and wrong responses to clients.
 
 Each ``@bug`` function replaces a method and receives the original as its first argument. The decorator cites where a
-bug of this kind was reported (``project#issue``) or fixed (``project@commit``). For each bug, a golden trace in
-``impl/raft/tests/traces`` rejects it.
+bug of this kind was reported (``project#issue``) or fixed (``project@commit``). For each of ``BUGS``, a golden trace
+in ``impl/raft/tests/traces`` rejects it.
 """
 
 from __future__ import annotations
 
 import contextlib
+from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -29,6 +30,7 @@ from impl.raft.messages import (
     Entry,
     HardState,
     InstallSnapshot,
+    InstallSnapshotResponse,
     Message,
     NodeId,
     RequestVote,
@@ -46,17 +48,20 @@ BUGS: dict[str, Bug] = {}
 RESPONSE_BUGS: dict[str, Bug] = {}
 """Wrong responses to clients, which other nodes cannot detect."""
 
+OBLIGATION_BUGS: dict[str, Bug] = {}
+"""Steps that the specification's actions allow, and only its obligations forbid."""
+
 NO_SOURCE = ""
 """For a bug of which no report is known."""
 
 
-def bug(source: str, *targets: tuple[object, str]) -> Callable[[Wrapper], Wrapper]:
+def bug(source: str, *targets: tuple[object, str], into: dict[str, Bug] = BUGS) -> Callable[[Wrapper], Wrapper]:
     """Return a decorator that registers a function as a bug that replaces these (owner, attribute) targets."""
 
     def register(function: Wrapper) -> Wrapper:
         name = function.__name__.replace("_", "-")
         effect = (function.__doc__ or "").strip()
-        BUGS[name] = Bug(name, effect, tuple(wrap(*target, function) for target in targets), source)
+        into[name] = Bug(name, effect, tuple(wrap(*target, function) for target in targets), source)
         return function
 
     return register
@@ -573,6 +578,75 @@ def refused_but_done(original: Original, self: Core, event: Event) -> Any:
     effects: Effects = original(self, event)
     effects.refused += [Refused(accepted.token, "overloaded") for accepted in effects.accepted]
     return effects
+
+
+# --- obligations -----------------------------------------------------------------------------------------------------
+
+
+@bug(NO_SOURCE, (Leader, "_end_transfer"), into=OBLIGATION_BUGS)
+def lease_after_failed_transfer(original: Original, self: Leader, *, done: bool) -> None:
+    """A leader wrongly resumes leases after a failed transfer, although its request to take over may still arrive."""
+    original(self, done=done)
+    self.reads._lease_allowed = True
+
+
+@bug(NO_SOURCE, (Leader, "_confirm_reads"), into=OBLIGATION_BUGS)
+def lease_from_the_response(original: Original, self: Leader) -> None:
+    """A leader wrongly counts its lease from the arrival of the responses, not from the start of their round."""
+    self.reads._round_starts = deque((number, self._core.now_ms) for number, _ in self.reads._round_starts)
+    original(self)
+
+
+@bug(NO_SOURCE, (Leader, "_append_answered"), into=OBLIGATION_BUGS)
+def lease_from_a_learner(original: Original, self: Leader, progress: Progress, message: AppendEntriesResponse) -> None:
+    """The response of a learner wrongly renews the lease."""
+    original(self, progress, message)
+    if message.source in self._core.configuration.learners:
+        self.reads._lease_from_ms = dict(self.reads._round_starts).get(message.round, self.reads._lease_from_ms)
+
+
+@bug(NO_SOURCE, (Core, "become_follower"), into=OBLIGATION_BUGS)
+def promise_ends_with_the_term(original: Original, self: Core, term: int, leader_id: NodeId) -> None:
+    """A voter that learns of a newer term wrongly votes at once, although the old leader's lease may be valid."""
+    if term > self.term and leader_id == NOBODY:
+        self._hears_leader_ticks = 0
+    original(self, term, leader_id)
+
+
+@bug(NO_SOURCE, (leader, "has_quorum"), into=OBLIGATION_BUGS)
+def check_quorum_counts_learners(original: Original, configuration: Configuration, agreeing: Sequence[NodeId]) -> Any:
+    """A leader that hears only learners wrongly stays in office."""
+    return original(configuration, agreeing) or len(agreeing) >= quorum.majority(configuration.voters)
+
+
+@bug(NO_SOURCE, (leader, "has_quorum"), into=OBLIGATION_BUGS)
+def check_quorum_of_new_voters(original: Original, configuration: Configuration, agreeing: Sequence[NodeId]) -> Any:
+    """During a membership change, a leader that hears only the new voters wrongly stays in office."""
+    return original(replace(configuration, outgoing=()), agreeing)
+
+
+@bug(NO_SOURCE, (Leader, "_most_current_voter"), into=OBLIGATION_BUGS)
+def successor_with_the_shortest_log(original: Original, self: Leader) -> Any:
+    """A leader wrongly chooses the voter that is furthest behind as its successor."""
+    voters = [peer for peer in self.progress if peer in self._core.configuration.voters]
+    return original(self) and min(voters, key=lambda peer: self.progress[peer].match)
+
+
+@bug(NO_SOURCE, (Leader, "_snapshot_answered"), into=OBLIGATION_BUGS)
+def offset_of_another_snapshot(
+    original: Original, self: Leader, peer: NodeId, progress: Progress, message: InstallSnapshotResponse
+) -> None:
+    """A leader wrongly continues a snapshot at the offset in a late response to an earlier snapshot."""
+    if progress.snapshot is not None and not message.done:
+        message = replace(message, index=progress.snapshot.index)
+    original(self, peer, progress, message)
+
+
+@bug(NO_SOURCE, (Leader, "_send_chunk"), into=OBLIGATION_BUGS)
+def snapshot_switched_midway(original: Original, self: Leader, peer: NodeId, progress: Progress) -> None:
+    """A leader wrongly takes each chunk from its newest snapshot, even if the transfer began with an older one."""
+    progress.snapshot = self._core.snapshot
+    original(self, peer, progress)
 
 
 # --- responses to clients --------------------------------------------------------------------------------------------

@@ -31,6 +31,7 @@ from spec.raft import (
     commitment,
     durability,
     elections,
+    incarnations,
     reads,
     replication,
     rules,
@@ -46,6 +47,7 @@ MODULES = (
     reads,
     snapshots,
     durability,
+    incarnations,
     rules,
     step_builder,
     server_actions,
@@ -54,7 +56,7 @@ MODULES = (
 
 FEATURE_TEST = re.compile(r"(not )?(step\.|self\.|constants\.)?(features\.\w+|constants\.(has_rounds|tracks_leader))")
 
-NOT_RULES = ("apply_action", "require", "campaigns_in_model")
+NOT_RULES = ("apply_action", "require", "campaigns_in_model", "require_forgetful")
 """Functions that belong to the model, not to the protocol."""
 
 Edit = tuple[str, ast.expr, ast.expr]

@@ -10,10 +10,9 @@ from typing import Any, Literal
 
 from model_checks.explorer.transition_system import ExplorerError
 from model_checks.profiles import two_phase
-from model_checks.profiles.directed import DIRECTED, FENCING
+from model_checks.profiles.directed import DIRECTED
 from spec import raft, raft_tla
 from spec.chat import permissions
-from spec.raft import fencing
 from spec.raft.constants import Constants, Features
 
 Size = Literal["ci", "deep"]
@@ -50,7 +49,7 @@ class Profile:
 
 def highest_server(constants: Constants) -> int:
     """Return the highest server number that the constants refer to."""
-    named = (constants.voters, constants.standing, *constants.groups, *constants.links)
+    named = (constants.voters, constants.standing, constants.forgetful, *constants.groups, *constants.links)
     return max((i for ids in named for i in ids), default=1)
 
 
@@ -326,10 +325,6 @@ PROFILES: dict[str, Profile] = {
             reaches=("configuration changed",),
         ),
         *(raft_profile(name, about, model, model, "same as the ci size") for name, (about, model) in DIRECTED.items()),
-        *(
-            Profile(name, about, fencing, ci=model, deep=model, deep_takes="same as the ci size", adjustable=BOUNDS)
-            for name, (about, model) in FENCING.items()
-        ),
         Profile(
             "chat-permissions",
             "three users invite, join, leave, remove, ban, change roles and close accounts, across an upgrade",
@@ -344,7 +339,6 @@ PROFILES: dict[str, Profile] = {
 DEFAULT_PROFILES = (
     "chat-permissions",
     *DIRECTED,
-    *FENCING,
     "liveness",
     "liveness-elections",
     "liveness-repair",

@@ -324,32 +324,106 @@ LATE_TRANSFER = LEASES._replace(
     reaches=("lease held", "transfer of an earlier term arrives"),
 )
 
+
+def replicated(index: int, *followers: int) -> str:
+    """Return the steps in which server 1 sends one entry to these followers, and gets their responses."""
+    return script(*(f"AppendEntries 1 {j} {index - 1} 1; 1>{j}>1" for j in followers))
+
+
+REPAIRS = Features(membership=True)
+
 FORGOTTEN_VOTE = Constants(
     prefix="Timeout 1; 1>2; 1x3",  # the vote of server 2 is in flight, and server 3 does not know the term
-    standing=(3,),
-    links=((1, 2), (3, 2)),
+    forgetful=(1, 2),
+    standing=(2, 3),
+    links=((3, 2),),
     values=0,
-    max_term=3,
     max_log=0,
     max_messages=2,
-    reaches=("fenced server votes", "fence lifted"),
+    max_restarts=2,
+    reaches=("vote of an unnamed incarnation arrives", "two servers forgot", "leader elected"),
 )
 
 FORGOTTEN_ENTRY = Constants(
     prefix=f"{ONE_LEADS}; ClientRequest 1 1; AppendEntries 1 2 0 1; 1>2",  # the deciding response is in flight
+    features=REPAIRS,
+    forgetful=(2,),
     links=((1, 2),),
-    standing=(1, 3),
-    values=0,
-    max_term=4,
+    standing=(2, 3),
+    max_term=3,
+    max_log=2,
     max_messages=2,
-    reaches=("committed entry forgotten", "fence lifted"),
+    reaches=("committed entry forgotten", "vote of an unnamed incarnation arrives"),
 )
 
-FENCING: dict[str, tuple[str, Constants]] = {
-    "forgotten-vote": ("a server forgets its vote, and is fenced", FORGOTTEN_VOTE),
-    "forgotten-entry": ("a server forgets an entry that it has acknowledged, and is fenced", FORGOTTEN_ENTRY),
-}
-"""The models of ``spec.raft.fencing``."""
+FORGOTTEN_CHANGE = Constants(
+    prefix=script(
+        f"{ONE_LEADS}; ClientRequest 1 1; {replicated(1, 2, 3)}",
+        "Reconfigure 1 (2,3) ()",  # the leader removes itself
+        replicated(2, 2),
+    ),
+    features=REPAIRS,
+    forgetful=(2,),
+    links=((1, 3),),
+    standing=(3,),
+    values=0,
+    max_term=3,
+    max_log=3,
+    max_messages=2,
+    max_requests=0,
+    reaches=("committed entry forgotten", "candidate in a joint configuration"),
+)
+
+REPLACEMENT = Constants(
+    prefix=f"{ONE_LEADS}; ClientRequest 1 1; {replicated(1, 2, 3)}; Forget 2 2 1; Reincarnate 2 2",
+    features=REPAIRS,
+    forgetful=(2,),
+    standing=(2,),
+    values=0,
+    max_entries=6,
+    max_log=6,
+    max_restarts=0,
+    max_requests=3,
+    reaches=("new incarnation promoted",),
+)
+
+INHERITED_VOTE = Constants(
+    prefix=script(
+        f"{ONE_LEADS}; 1>4>1; 1>5>1",
+        "Timeout 2; 2>5; 2x1; 2x3; 2x4",  # the vote of server 5 in term 3 stays in flight
+        "Forget 2 2 0; Reincarnate 2 2",
+        f"ClientRequest 1 1; {replicated(1, 3, 4)}",
+        f"Reconfigure 1 (1,3,4,5) (2,); {replicated(2, 3, 4)}; {replicated(3, 3, 4)}",
+        f"Reconfigure 1 (1,3,4,5) (2,) ((2,2),); {replicated(4, 3, 4)}",
+        *(replicated(index, 2) for index in (1, 2, 3, 4)),
+        f"Reconfigure 1 (1,2,3,4,5) () ((2,2),); {replicated(5, 2, 3, 4)}; {replicated(6, 2)}",
+        "Timeout 2; 2x1; 2x4",  # the new incarnation stands in term 3 too, and needs that vote
+    ),
+    features=REPAIRS,
+    servers=5,
+    forgetful=(2,),
+    standing=(2,),
+    links=((1, 3),),
+    values=0,
+    max_term=3,
+    max_log=6,
+    max_messages=3,
+    max_restarts=0,
+    max_requests=0,
+    reaches=("new incarnation leads",),
+)
+
+LOST_SNAPSHOT = Constants(
+    prefix=f"{ONE_LEADS}; ClientRequest 1 1; {replicated(1, 2)}; Compact 1 1 1",
+    features=Features(snapshots=True),
+    forgetful=(1,),
+    standing=(1,),
+    links=((1, 3),),
+    values=0,
+    max_term=3,
+    max_messages=2,
+    reaches=("snapshot lost", "snapshot installed"),
+)
 
 DIRECTED: dict[str, tuple[str, Constants]] = {
     "figure-8": ("an entry of an older term is on a quorum and is still replaced (Raft paper, figure 8)", FIGURE_8),
@@ -379,5 +453,11 @@ DIRECTED: dict[str, tuple[str, Constants]] = {
     "first-lease": ("a new leader has a lease before it knows what is committed", FIRST_LEASE),
     "lease-transfer": ("a leader with a lease transfers its leadership", LEASE_TRANSFER),
     "late-transfer": ("a request to take over arrives after its sender is reelected", LATE_TRANSFER),
+    "forgotten-vote": ("a voter and its candidate forget a vote, and return as new incarnations", FORGOTTEN_VOTE),
+    "forgotten-entry": ("a server forgets an entry that it has acknowledged, and is demoted", FORGOTTEN_ENTRY),
+    "forgotten-change": ("a server forgets a membership change that removes the leader", FORGOTTEN_CHANGE),
+    "replacement": ("three membership changes replace a dead incarnation", REPLACEMENT),
+    "inherited-vote": ("a new incarnation is elected with a vote for its predecessor", INHERITED_VOTE),
+    "lost-snapshot": ("a server restarts with another snapshot, and stays the same incarnation", LOST_SNAPSHOT),
 }
 """Each model's description and constants, by profile name."""

@@ -5,6 +5,8 @@ The mapping only chooses actions and their arguments. The guards that it must pa
 durable term, vote and log, on its leadership, on what it has committed and on the reads that it has served, so the
 theorems hold for the behavior so far. A bug shows at its first wrong step, which may be long before it loses an entry.
 
+Each incarnation is a server of its own in the protocol. One that has forgotten takes no further action.
+
 Lease reads, sessions and the contents of snapshots have no counterpart in the protocol.
 """
 
@@ -34,7 +36,7 @@ from spec.raft.state import (
 from spec.raft.step_builder import StepResult
 from spec.raft_protocol import actions
 from spec.raft_protocol.state import State
-from spec.raft_protocol.values import Round, is_prefix
+from spec.raft_protocol.values import Round, is_prefix, last_term, server_of
 
 
 class LeavesProtocol(Exception):
@@ -57,31 +59,40 @@ class Refinement:
         self.state = State(frozenset(range(1, constants.servers + 1)), frozenset(constants.configuration.voters))
         self.taken: Counter[str] = Counter()  # actions of the protocol, by name
         self._open_rounds: dict[int, frozenset[Round]] = {}  # by term: started, and not served yet
+        self._incarnations: dict[Id, tuple[int, ...]] = {i: (i,) for i in self.state.servers}  # as servers, in order
+        self._void_votes: frozenset[tuple[int, int, Id]] = frozenset()  # voter, term, node; cast by a predecessor
 
     def copy(self) -> Refinement:
         """Return an independent state, which adds to the same count of actions."""
         other = copy(self)
         other.state = self.state.copy()
         other._open_rounds = dict(self._open_rounds)
+        other._incarnations = dict(self._incarnations)
         return other
 
     def key(self) -> Hashable:
-        return tuple(frozenset(table.items()) for table in self.state.tables.values())
+        tables = tuple(frozenset(table.items()) for table in self.state.tables.values())
+        return tables, self.state.servers, self._void_votes
 
     def follow(self, step: ServerStep) -> None:
         """Take the actions that match a step, or raise ``LeavesProtocol``."""
-        i = step.action.server
+        node = step.action.server
         after = step.outcome.server
+        if after.has_forgotten:
+            return
 
+        i = server_of(node, after.incarnation)
         *earlier_writes, disk = _durable_writes(step)
+        if i not in self.state.servers:
+            self._add_incarnation(node, i, disk)
         for image in earlier_writes:
-            self._write_term_and_vote(i, image)
+            self._write_term_and_vote(node, i, image)
             self._write_log(i, image.log)
 
         # A sole voter without fsync campaigns, wins, appends and commits in one step, so the order matters.
-        self._write_term_and_vote(i, disk)
+        self._write_term_and_vote(node, i, disk)
         if after.role == LEADER:
-            self._lead(i, step.before, after, disk.log)
+            self._lead(node, i, step.before, after, disk.log)
         else:
             self._write_log(i, disk.log)
 
@@ -97,17 +108,40 @@ class Refinement:
 
     # --- the disk ----------------------------------------------------------------------------------------------------
 
-    def _write_term_and_vote(self, i: Id, image: Image) -> None:
+    def _add_incarnation(self, node: Id, i: Id, inherited: Image) -> None:
+        """Lead a new, empty server to the term and the log that it has inherited."""
+        s = self.state
+        s.servers |= {i}
+        self._incarnations[node] += (i,)
+
+        if inherited.log:
+            self._take(actions.advance_term, i, last_term(inherited.log))
+            self._take(actions.accept, i, inherited.log)
+        if inherited.current_term != s.term[i]:
+            self._take(actions.advance_term, i, inherited.current_term)
+
+        # The vote on its disk is not its own. A candidate that relied on it would fail a guard of ``become_leader``.
+        if inherited.voted_for != NOBODY:
+            self._void_votes |= {(i, inherited.current_term, inherited.voted_for)}
+
+    def _write_term_and_vote(self, node: Id, i: Id, image: Image) -> None:
         s = self.state
         term = image.current_term
         if term != s.term[i]:
-            self._take(actions.campaign if image.voted_for == i else actions.advance_term, i, term)
+            self._take(actions.campaign if image.voted_for == node else actions.advance_term, i, term)
 
         if image.voted_for == NOBODY:
             if any((i, term, candidate) in s.voted for candidate in s.servers):
                 raise LeavesProtocol("no action takes back a durable vote")
-        elif not s.voted[i, term, image.voted_for]:
-            self._take(actions.vote, i, image.voted_for)
+        elif (i, term, image.voted_for) not in self._void_votes:
+            self._vote(i, term, image.voted_for)
+
+    def _vote(self, voter: Id, term: int, node: Id) -> None:
+        """Vote for the latest incarnation of a node that has campaigned in the term, unless one has the vote."""
+        s = self.state
+        candidates = [server for server in self._incarnations[node] if s.campaigned[server, term]] or [node]
+        if not any(s.voted[voter, term, candidate] for candidate in candidates):
+            self._take(actions.vote, voter, candidates[-1])
 
     def _write_log(self, i: Id, log: Log) -> None:
         s = self.state
@@ -122,10 +156,11 @@ class Refinement:
 
     # --- leaders -----------------------------------------------------------------------------------------------------
 
-    def _lead(self, i: Id, before: Server, after: Server, durable_log: Log) -> None:
+    def _lead(self, node: Id, i: Id, before: Server, after: Server, durable_log: Log) -> None:
         s = self.state
         term = after.current_term
         if before.role != LEADER or before.current_term != term:
+            self._inherit_votes(node, i, term)
             voters = frozenset(voter for voter in s.servers if s.voted[voter, term, i])
             self._take(actions.become_leader, i, term, voters)
 
@@ -141,6 +176,13 @@ class Refinement:
         self._write_log(i, durable_log)
         if after.commit_index not in (before.commit_index, len(s.committed[term])):
             self._commit(term, after.commit_index)
+
+    def _inherit_votes(self, node: Id, heir: Id, term: int) -> None:
+        s = self.state
+        for predecessor in self._incarnations[node][:-1]:
+            for voter in sorted(s.servers - {predecessor}):
+                if s.voted[voter, term, predecessor]:
+                    self._take(actions.inherit_vote, voter, term, predecessor, heir)
 
     def _commit(self, term: int, index: int) -> None:
         s = self.state

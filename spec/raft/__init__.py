@@ -63,7 +63,7 @@ __all__ = [
     "split",
 ]
 
-FIXED_BY_PROFILE = ("reaches", "prefix", "links")
+FIXED_BY_PROFILE = ("reaches", "prefix", "links", "forgetful")
 """Constants that no option changes. A saved path takes them from its profile."""
 
 

@@ -11,17 +11,19 @@ from collections.abc import Iterator
 
 from spec.raft.constants import Constants
 from spec.raft.network import canonical_order, deliverable, network_step, remove_message
-from spec.raft.rules import configuration_of
+from spec.raft.rules import configuration_of, incarnation_in, last_term, naming
 from spec.raft.server_actions import apply_action
 from spec.raft.state import (
     LEADER,
     Action,
     Command,
     Committed,
+    Configuration,
     History,
     Id,
     Message,
     RequestVoteRequest,
+    Retired,
     Served,
     Server,
     State,
@@ -64,6 +66,12 @@ def update_history(
 ) -> History:
     """Return the history with the elections, commits, reads and counts from an action of server ``i`` recorded."""
     after = outcome.server
+    if action.name in ("Forget", "Reincarnate"):
+        history = _retire(i, before, history)
+    if action.name == "Reincarnate":
+        used = [one.number for one in history.retired if one.server == i]
+        require(after.incarnation not in used, "the server has been this incarnation before")
+
     if after.role == LEADER and (before.role != LEADER or before.current_term != after.current_term):
         history = history._replace(elections=tuple(sorted({*history.elections, (after.current_term, i)})))
     for index in range(before.commit_index + 1, after.commit_index + 1):
@@ -85,10 +93,18 @@ def update_history(
     return count_action(_advance_clock(constants, i, history, action), action)
 
 
+def _retire(i: Id, server: Server, history: History) -> History:
+    """Return the history with the end of the server's incarnation recorded, unless that has ended already."""
+    if server.has_forgotten:
+        return history
+    durable = server.disk[0] if server.disk else server
+    return history._replace(retired=tuple(sorted((*history.retired, Retired(i, server.incarnation, durable.log)))))
+
+
 def count_action(history: History, action: Action) -> History:
     """Return the history with the action counted if it is a restart, network fault or request, which models limit."""
     match action.name:
-        case "Restart":
+        case "Restart" | "Forget" | "Rebase":
             return history._replace(restarts=history.restarts + 1)
         case "DropMessage" | "DuplicateMessage":
             return history._replace(losses=history.losses + 1)
@@ -131,9 +147,47 @@ def candidates(
                 yield Action("Disregard", i, (message,))
     if leads:
         yield from _leader_candidates(constants, i, server)
+        yield from _replacements(constants, i, server, history)
+    if i in constants.forgetful:
+        yield from _losses(constants, i, server)
     yield from _storage_candidates(constants, i, server)
     if features.leases:
         yield Action("Tick", i)
+
+
+def _losses(constants: Constants, i: Id, server: Server) -> Iterator[Action]:
+    if server.has_forgotten:
+        yield Action("Reincarnate", i, (server.incarnation + 1,))
+        return
+
+    for length in range(len(server.log) + 1):
+        lowest_term = max(last_term(server.log[:length]), constants.initial_term)
+        for term in range(lowest_term, server.current_term + 1):
+            yield Action("Forget", i, (term, length))
+    if constants.features.snapshots:
+        for index in range(server.commit_index + 1):
+            yield Action("Rebase", i, (index, index, index))
+
+
+def _replacements(constants: Constants, i: Id, leader: Server, history: History) -> Iterator[Action]:
+    """Yield the next of the three membership changes that replace each dead incarnation."""
+    successors = {one.server: one.number + 1 for one in history.retired}
+    for j, successor in successors.items():
+        current = configuration_of(leader.log, constants.configuration)
+        is_named = incarnation_in(current, j) == successor
+        voters = set(current.voters)
+        incarnations = dict(current.incarnations)
+        if j in voters and not is_named:
+            voters.remove(j)
+        elif j in current.learners and not is_named:
+            incarnations[j] = successor
+        elif j in current.learners and leader.match_index[j - 1]:
+            voters.add(j)
+        else:
+            continue
+
+        learners = {*current.learners, j} - voters
+        yield Action("Reconfigure", i, tuple(tuple(sorted(part)) for part in (voters, learners, incarnations.items())))
 
 
 def _storage_candidates(constants: Constants, i: Id, server: Server) -> Iterator[Action]:
@@ -179,7 +233,10 @@ def _leader_candidates(constants: Constants, i: Id, server: Server) -> Iterator[
     if features.membership:
         current = configuration_of(server.log, constants.configuration)
         for voters in constants.groups:
-            if voters != current.voters:
+            incarnations = naming(Configuration(voters), current.incarnations).incarnations
+            if voters != current.voters and incarnations:
+                yield Action("Reconfigure", i, (voters, (), incarnations))
+            elif voters != current.voters:
                 yield Action("Reconfigure", i, (voters, ()))
     if features.check_quorum or features.membership:
         yield Action("StepDown", i)

@@ -13,11 +13,13 @@ from spec.raft.rules import (
     configuration_index,
     final,
     joint,
+    named_incarnation,
     next_commit_index,
     quorum_index,
+    replaced_members,
     term_at,
 )
-from spec.raft.state import LEADER, Entry, Id, Value
+from spec.raft.state import LEADER, Configuration, Entry, Id, Incarnations, Response, Value
 from spec.raft.step_builder import Step, require, with_item
 
 
@@ -52,7 +54,7 @@ def has_committed(step: Step) -> bool:
     return term_at(step.server.log, step.server.commit_index) == step.server.current_term
 
 
-def reconfigure(step: Step, voters: tuple[Id, ...], learners: tuple[Id, ...]) -> None:
+def reconfigure(step: Step, voters: tuple[Id, ...], learners: tuple[Id, ...], incarnations: Incarnations = ()) -> None:
     """Begin a membership change. Only one may be in progress, and none may begin before the leader has committed an
     entry of its own term (Ongaro's 2015 correction to the dissertation)."""
     server = step.server
@@ -63,7 +65,15 @@ def reconfigure(step: Step, voters: tuple[Id, ...], learners: tuple[Id, ...]) ->
     require(configuration_index(server.log) <= server.commit_index, "the previous configuration is not committed")
     require(has_committed(step), "no entry of this term is committed")
     require(bool(voters), "a cluster needs a voter")
-    append(step, joint(current, voters, learners))
+
+    replaced = replaced_members(current, Configuration(voters, (), learners, incarnations))
+    require(replaced.isdisjoint((*current.voters, *voters)), "only a learner is replaced by another incarnation")
+    for j in replaced:
+        step.become(match_index=with_item(step.server.match_index, j, 0))
+        if step.constants.has_rounds:
+            step.become(acked=with_item(step.server.acked, j, 0))
+
+    append(step, joint(current, voters, learners, incarnations))
     advance_commit_index(step)
 
 
@@ -95,3 +105,7 @@ def is_counted_member(step: Step, j: Id) -> bool:
     server = step.server
     leaving = server.role == LEADER and configuration_index(server.log) > server.commit_index
     return j in (recipients(step) if leaving else all_members(step.configuration))
+
+
+def is_from_named_incarnation(step: Step, response: Response) -> bool:
+    return response.incarnation == named_incarnation(step.server.log, step.constants.configuration, response.source)

@@ -66,6 +66,7 @@ class Constants(NamedTuple):
     reaches: tuple[str, ...] = ()  # the situations that the model must reach (``spec.raft.situations``)
     prefix: str = ""  # a directed model starts after these steps (``spec.raft.prefix``)
     links: tuple[tuple[Id, Id], ...] = ()  # the pairs (leader, follower) on which leaders send; (): all
+    forgetful: tuple[Id, ...] = ()  # the servers that may lose durable state; each loss counts as a restart
 
     @property
     def configuration(self) -> Configuration:
@@ -94,7 +95,7 @@ def describe_bounds(constants: Constants) -> str:
         "max_log": True,
         "max_messages": True,
         "max_copies": True,
-        "max_restarts": features.restarts,
+        "max_restarts": features.restarts or bool(constants.forgetful),
         "max_losses": features.losses or features.duplicates,
         "max_requests": constants.has_rounds or features.membership or features.transfer or features.check_quorum,
         "max_writes": features.fsync,
@@ -107,6 +108,8 @@ def describe_bounds(constants: Constants) -> str:
         bounds.append(f"candidates {'/'.join(map(str, constants.standing))}{order}")
     if constants.links:
         bounds.append(f"leaders send {' '.join(f'{leader}>{follower}' for leader, follower in constants.links)}")
+    if constants.forgetful:
+        bounds.append(f"forgetful {'/'.join(map(str, constants.forgetful))}")
     if constants.prefix:
         bounds.append("after a fixed prefix")
     return ", ".join(bounds)

@@ -39,8 +39,10 @@ from spec.raft.rules import (
     apply_entries,
     common_length,
     configuration_of,
+    incarnation_in,
     is_quorum,
     last_term,
+    replaced_members,
     stable_index,
     term_at,
 )
@@ -67,6 +69,9 @@ from spec.raft.state import (
 
 Problems: TypeAlias = Iterator[str]
 """Descriptions of violations, clearest first. The first one is shown with a counterexample."""
+
+RESTARTS = ("Restart", "Forget", "Rebase")
+"""The actions in which a server loses its volatile state."""
 
 
 # --- formatting for descriptions of violations
@@ -176,6 +181,15 @@ def durable_log(constants: Constants, server: Server) -> Log:
     return server.log[: stable_index(server.disk)] if constants.features.fsync else server.log
 
 
+def promised_log(constants: Constants, state: State, i: Id, incarnation: int) -> Log:
+    """Return the durable log of an incarnation. One that has ended counts as a server that is down for good."""
+    for one in state.history.retired:
+        if (one.server, one.number) == (i, incarnation):
+            return one.log
+    server = state.servers[i - 1]
+    return durable_log(constants, server) if server.incarnation == incarnation else ()
+
+
 @no_violations
 def committed_is_durable(constants: Constants, state: State) -> Problems:
     """Every committed entry is on the disks of a quorum, and stays there (5.4.3 assumes it).
@@ -189,8 +203,9 @@ def committed_is_durable(constants: Constants, state: State) -> Problems:
     def holders(index: int) -> list[Id]:
         """Return the servers whose disks hold the committed entries up to ``index``."""
         prefix = committed[:index]
-        logs = (durable_log(constants, server) for server in state.servers)
-        return [i for i, log in enumerate(logs, 1) if common_length([log, prefix]) == index]
+        servers = range(1, constants.servers + 1)
+        logs = {i: promised_log(constants, state, i, incarnation_in(deciding, i)) for i in servers}
+        return [i for i, log in logs.items() if common_length([log, prefix]) == index]
 
     if not committed or is_quorum(deciding, holders(len(committed))):
         return
@@ -270,7 +285,10 @@ def promises_backed(constants: Constants, state: State) -> Problems:
         has_own_vote = server.role == LEADER or (server.role == CANDIDATE and i in server.votes)
         if has_own_vote and server.disk and server.disk[0].current_term < server.current_term:
             yield f"server {i} counts its own vote in term {server.current_term} before it is durable"
+    forgetful = {one.server for one in state.history.retired}
     for message in state.messages:
+        if message.source in forgetful:
+            continue  # an earlier incarnation may have sent it
         disk = state.servers[message.source - 1].disk
         is_proposal = isinstance(message, RequestVoteRequest) and message.pre_vote
         if disk and disk[0].current_term < message.term and not is_proposal:
@@ -299,14 +317,14 @@ def _false_acknowledgement(
 @no_violations
 def term_monotonic(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
     """currentTerm "increases monotonically" (figure 2), except that a crash may lose a term that was not durable."""
-    if action.name != "Restart" and after.current_term < before.current_term:
+    if action.name not in RESTARTS and after.current_term < before.current_term:
         yield f"server {i} was in term {before.current_term} and is in term {after.current_term}"
 
 
 @no_violations
 def one_vote_per_term(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
     """A server never changes or withdraws its vote within a term (5.2)."""
-    same_term = action.name != "Restart" and after.current_term == before.current_term
+    same_term = action.name not in RESTARTS and after.current_term == before.current_term
     if same_term and before.voted_for not in (NOBODY, after.voted_for):
         now = f"and now for {server_text(after.voted_for)}"
         yield f"server {i} voted for {server_text(before.voted_for)} in term {after.current_term}, {now}"
@@ -315,6 +333,8 @@ def one_vote_per_term(constants: Constants, i: Id, before: Server, action: Actio
 @no_violations
 def durable_promises(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
     """Even across crashes, the term on disk never decreases and the vote on disk in a term stays (figure 2)."""
+    if after.has_forgotten or after.incarnation != before.incarnation:
+        return  # the promises were those of an incarnation that has ended
     old: Image | Server = before.disk[0] if constants.features.fsync else before
     new: Image | Server = after.disk[0] if constants.features.fsync else after
     if new.current_term < old.current_term:
@@ -327,7 +347,7 @@ def durable_promises(constants: Constants, i: Id, before: Server, action: Action
 @no_violations
 def commit_monotonic(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
     """commitIndex "increases monotonically" (figure 2), until the server restarts."""
-    if action.name != "Restart" and after.commit_index < before.commit_index:
+    if action.name not in RESTARTS and after.commit_index < before.commit_index:
         yield f"server {i} had committed up to entry {before.commit_index}, and now up to {after.commit_index}"
 
 
@@ -336,8 +356,10 @@ def match_monotonic(constants: Constants, i: Id, before: Server, action: Action,
     """The matchIndex of a member never shrinks within a leader's term, while the member is in the cluster."""
     if not (before.role == after.role == LEADER and before.current_term == after.current_term):
         return
-    members = all_members(configuration_of(before.log, constants.configuration))
-    for j in all_members(configuration_of(after.log, constants.configuration)):
+    old = configuration_of(before.log, constants.configuration)
+    new = configuration_of(after.log, constants.configuration)
+    members = set(all_members(old)) - replaced_members(old, new)
+    for j in all_members(new):
         known = before.match_index[j - 1]
         match = after.match_index[j - 1]
         if j in members and match < known:

@@ -70,4 +70,6 @@ def restart(step: Step, image: int, commit_index: int) -> None:
         commit_index=commit_index,
         machine=machine,
         disk=(kept,) if step.features.fsync else (),
+        incarnation=server.incarnation,
+        has_forgotten=server.has_forgotten,
     )

@@ -6,14 +6,16 @@ determines its election timeout.
 
 from __future__ import annotations
 
-from spec.raft.commitment import advance_commit_index, append, is_counted_member
+from spec.raft.commitment import advance_commit_index, append, is_counted_member, is_from_named_incarnation
 from spec.raft.constants import Constants
 from spec.raft.reads import start_round
 from spec.raft.rules import (
+    all_members,
     all_voters,
     configuration_index,
     configuration_of,
     grants_vote,
+    incarnation_in,
     is_quorum,
     is_up_to_date,
     last_term,
@@ -26,6 +28,7 @@ from spec.raft.state import (
     NO_OP,
     NOBODY,
     PRE_CANDIDATE,
+    Configuration,
     Id,
     RequestVoteRequest,
     RequestVoteResponse,
@@ -68,14 +71,25 @@ def may_campaign(step: Step) -> bool:
     for election until it knows that its removal is committed, because it may be the only server that has the log entry
     for the removal (dissertation 4.2.2)."""
     server = step.server
+    if names_another_incarnation(step, step.configuration):
+        return False  # its own vote and log would count for that one
     return any(
-        step.id in all_voters(configuration_of(server.log[:index], step.constants.configuration))
+        is_voter_in(step, configuration_of(server.log[:index], step.constants.configuration))
         for index in range(server.commit_index, len(server.log) + 1)
     )
 
 
+def is_voter_in(step: Step, configuration: Configuration) -> bool:
+    return step.id in all_voters(configuration) and not names_another_incarnation(step, configuration)
+
+
+def names_another_incarnation(step: Step, configuration: Configuration) -> bool:
+    return step.id in all_members(configuration) and incarnation_in(configuration, step.id) != step.server.incarnation
+
+
 def start_election(step: Step, *, transfer: bool = False) -> None:
     """Become a candidate in the next term, with its own vote, and request the other votes (figure 2, Candidates)."""
+    require(not step.server.has_forgotten, "a server that has forgotten votes only as a new incarnation")
     step.become(
         role=CANDIDATE,
         current_term=step.server.current_term + 1,
@@ -177,14 +191,16 @@ def disregard(step: Step, message: RequestVoteRequest) -> None:
 
 
 def respond_to_vote(step: Step, message: RequestVoteRequest, *, granted: bool) -> None:
-    step.gated.append(
-        RequestVoteResponse(step.id, message.source, step.server.current_term, granted, message.term, message.pre_vote)
-    )
+    term = step.server.current_term
+    response = RequestVoteResponse(step.id, message.source, term, granted, message.term, message.pre_vote)
+    step.gated.append(step.signed(response))
 
 
 def receive_request_vote_response(step: Step, message: RequestVoteResponse) -> None:
     server = step.server
     if not is_counted_member(step, message.source):
+        return
+    if not is_from_named_incarnation(step, message):
         return
     if message.term > server.current_term:
         follow(step, message.term, NOBODY)

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 
 from spec.language import Disabled, no_violations
 from spec.raft.constants import Constants
-from spec.raft.rules import configuration_index, stable_index, term_at
+from spec.raft.rules import configuration_index, configuration_of, incarnation_in, last_term, stable_index, term_at
 from spec.raft.server_actions import apply_action
-from spec.raft.state import LEADER, Action, Id, Server
+from spec.raft.state import LEADER, Action, Id, RequestVoteResponse, Server
 
 Forbidden = Iterator[tuple[Action, str]]
 """Actions, each with the reason why it must be disabled."""
@@ -24,9 +24,10 @@ def forbidden_actions_disabled(constants: Constants, i: Id, server: Server) -> I
     """No server can take an action that its role, its log or its disk rules out."""
     peer = i % constants.servers + 1
     by_role = _as_leader(i, server, peer) if server.role == LEADER else _as_non_leader(constants, i, server, peer)
-    for action, reason in (*by_role, *_compactions(i, server), *_transfers(i, server), *_recoveries(i, server)):
+    by_storage = (*_compactions(i, server), *_transfers(i, server), *_recoveries(i, server))
+    for action, reason in (*by_role, *by_storage, *_losses(constants, i, server, peer)):
         try:
-            apply_action(constants, i, server, action, 0)
+            apply_action(constants, i, server, action, server.commit_index)
         except Disabled:
             continue
         yield f"{action} is enabled, although {reason}"
@@ -95,3 +96,25 @@ def _recoveries(i: Id, server: Server) -> Forbidden:
         yield Action("Restart", i, (image, server.base_index)), "the disk has no such image"
     for writes in (0, len(server.disk)):
         yield Action("Fsync", i, (writes,)), "there is no such write"
+
+
+def _losses(constants: Constants, i: Id, server: Server, peer: Id) -> Forbidden:
+    if not constants.forgetful:
+        return
+
+    committed = server.commit_index
+    yield Action("Forget", i, (last_term(server.log) - 1, len(server.log))), "its log has a later term"
+    yield Action("Rebase", i, (0, committed + 1, 0)), "that snapshot is not committed"
+    yield Action("Rebase", i, (0, 0, committed + 1)), "that entry is not committed"
+    yield Action("Rebase", i, (committed, committed - 1, committed)), "it drops an entry that the snapshot lacks"
+    yield Action("Rebase", i, (committed, committed, committed - 1)), "dropped entries cannot be applied again"
+    if server.has_forgotten:
+        refusal = RequestVoteResponse(peer, i, server.current_term, False, server.current_term)
+        yield Action("Receive", i, (refusal,)), "it has forgotten"
+        if not constants.features.pre_vote:
+            yield Action("Timeout", i), "it has forgotten"
+
+    current = configuration_of(server.log, constants.configuration)
+    if peer in current.voters:
+        successor = (peer, incarnation_in(current, peer) + 1)
+        yield Action("Reconfigure", i, (current.voters, (), (successor,))), "a vote would pass to another incarnation"

@@ -8,7 +8,14 @@ with the index that is durable at that time.
 
 from __future__ import annotations
 
-from spec.raft.commitment import advance_commit_index, append, is_counted_member, recipients, set_commit_index
+from spec.raft.commitment import (
+    advance_commit_index,
+    append,
+    is_counted_member,
+    is_from_named_incarnation,
+    recipients,
+    set_commit_index,
+)
 from spec.raft.reads import confirm_reads
 from spec.raft.rules import log_is_ok, term_at, with_entries
 from spec.raft.state import (
@@ -71,7 +78,8 @@ def accept_leader(step: Step, message: AppendEntriesRequest | InstallSnapshot) -
     """Follow the leader that sent this message, and return True; or refuse a message of an older term, and return False
     (figure 2, AppendEntries rule 1; figure 13, rule 1)."""
     if message.term < step.server.current_term:
-        step.gated.append(AppendEntriesResponse(step.id, message.source, step.server.current_term, False, 0))
+        response = AppendEntriesResponse(step.id, message.source, step.server.current_term, False, 0)
+        step.gated.append(step.signed(response))
         return False
     require(
         step.server.role != LEADER or message.term > step.server.current_term, "two leaders in one term: never enabled"
@@ -107,9 +115,11 @@ def respond_to_append(step: Step, message: AppendEntriesRequest, *, success: boo
     is_heartbeat = step.features.fsync and success and not message.entries
     if is_heartbeat and term_is_durable(server) and server.base_index <= step.stable:
         durable = min(match_index, step.stable)
-        step.sent.append(AppendEntriesResponse(step.id, message.source, term, True, durable, message.round))
+        response = AppendEntriesResponse(step.id, message.source, term, True, durable, message.round)
+        step.sent.append(step.signed(response))
         return
-    step.gated.append(AppendEntriesResponse(step.id, message.source, term, success, match_index, message.round))
+    response = AppendEntriesResponse(step.id, message.source, term, success, match_index, message.round)
+    step.gated.append(step.signed(response))
 
 
 def term_is_durable(server: Server) -> bool:
@@ -123,6 +133,8 @@ def receive_append_entries_response(step: Step, message: AppendEntriesResponse |
     server = step.server
     j = message.source
     if not is_counted_member(step, j):
+        return
+    if not is_from_named_incarnation(step, message):
         return
     if message.term > server.current_term:
         follow(step, message.term, NOBODY)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
-from spec.raft.state import Command, Configuration, Entry, Id, Image, Log, Machine
+from spec.raft.state import FIRST_INCARNATION, Command, Configuration, Entry, Id, Image, Incarnations, Log, Machine
 
 # --- quorums (paper 5.2, 5.3, 6) -------------------------------------------------------------------------------------
 
@@ -136,16 +136,45 @@ def all_members(configuration: Configuration) -> tuple[Id, ...]:
     return tuple(sorted({*configuration.voters, *configuration.outgoing, *configuration.learners}))
 
 
-def joint(current: Configuration, voters: tuple[Id, ...], learners: tuple[Id, ...]) -> Configuration:
+def incarnation_in(configuration: Configuration, i: Id) -> int:
+    """Return the incarnation of member ``i`` that the configuration names."""
+    return dict(configuration.incarnations).get(i, FIRST_INCARNATION)
+
+
+def named_incarnation(log: Log, initial: Configuration, i: Id) -> int:
+    """Return the incarnation of ``i`` that is a member, or else was one before the latest change."""
+    configuration = configuration_of(log, initial)
+    if i not in all_members(configuration):
+        configuration = configuration_before_change(log, initial)
+    return incarnation_in(configuration, i)
+
+
+def naming(configuration: Configuration, incarnations: Iterable[tuple[Id, int]]) -> Configuration:
+    """Return the configuration with those of the incarnations that are of its members."""
+    numbers = dict(incarnations)
+    members = sorted(numbers.keys() & all_members(configuration))
+    return configuration._replace(incarnations=tuple((i, numbers[i]) for i in members))
+
+
+def joint(
+    current: Configuration, voters: tuple[Id, ...], learners: tuple[Id, ...], incarnations: Incarnations = ()
+) -> Configuration:
     """Return the configuration that starts a membership change. It is joint unless only the learners change."""
     if voters == current.voters:
-        return Configuration(voters, (), learners)
-    return Configuration(voters, current.voters, learners)
+        return Configuration(voters, (), learners, incarnations)
+    outgoing = naming(Configuration(current.voters), current.incarnations)
+    return naming(Configuration(voters, current.voters, learners), (*outgoing.incarnations, *incarnations))
 
 
 def final(configuration: Configuration) -> Configuration:
     """Return the configuration that ends a membership change: the joint one without its outgoing voters."""
-    return Configuration(configuration.voters, (), configuration.learners)
+    return naming(configuration._replace(outgoing=()), configuration.incarnations)
+
+
+def replaced_members(old: Configuration, new: Configuration) -> set[Id]:
+    """Return the members of both configurations of which they name different incarnations."""
+    differing = {i for i, _ in set(old.incarnations) ^ set(new.incarnations)}
+    return differing.intersection(all_members(old), all_members(new))
 
 
 # --- the state machine (dissertation 6.3) ----------------------------------------------------------------------------

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from spec.raft import commitment, durability, elections, reads, replication, snapshots
+from spec.raft import commitment, durability, elections, incarnations, reads, replication, snapshots
 from spec.raft.constants import Constants
 from spec.raft.state import (
     Action,
@@ -43,6 +43,7 @@ def apply_action(constants: Constants, i: Id, server: Server, action: Action, co
 
 def receive(step: Step, message: Message) -> None:
     """Pass an arriving message to the handler for its type."""
+    require(not step.server.has_forgotten, "a server that has forgotten receives only as a new incarnation")
     RECEIVERS[type(message)](step, message)
 
 
@@ -77,6 +78,9 @@ RULES: dict[str, Callable[..., None]] = {
     "Install": snapshots.install,
     "Store": snapshots.store,
     "Acknowledge": snapshots.acknowledge,
+    "Forget": incarnations.forget,
+    "Reincarnate": incarnations.reincarnate,
+    "Rebase": incarnations.rebase,
 }
 """Every action of a server, by name."""
 

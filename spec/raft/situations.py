@@ -5,9 +5,10 @@ from __future__ import annotations
 from spec.language import Sometimes, SometimesStep
 from spec.raft.constants import Constants
 from spec.raft.correctness_properties import ModelFilter, always, atomic_log, durable_log, newest_leaders, with_feature
-from spec.raft.rules import configuration_of, is_quorum, last_term, quorum_index
+from spec.raft.rules import configuration_of, incarnation_in, is_quorum, last_term, quorum_index
 from spec.raft.state import (
     CANDIDATE,
+    FIRST_INCARNATION,
     LEADER,
     Action,
     AppendEntriesRequest,
@@ -233,6 +234,37 @@ def lease_before_first_commit(constants: Constants, state: State) -> bool:
 # --- the tables ------------------------------------------------------------------------------------------------------
 
 
+def committed_entry_forgotten(constants: Constants, state: State) -> bool:
+    """A committed entry is no longer in the logs of a quorum."""
+    committed = atomic_log(state)
+    holders = [i for i, server in enumerate(state.servers, 1) if server.log[: len(committed)] == committed]
+    return not is_quorum(state.history.deciding or constants.configuration, holders)
+
+
+def two_servers_forgot(constants: Constants, state: State) -> bool:
+    return len({one.server for one in state.history.retired}) > 1
+
+
+def unnamed_incarnation_votes(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    match action:
+        case Action("Receive", _, (RequestVoteResponse(vote_granted=True) as vote,)):
+            return vote.incarnation != incarnation_in(configuration_of(after.log, constants.configuration), vote.source)
+    return False
+
+
+def new_incarnation_promoted(constants: Constants, state: State) -> bool:
+    configuration = configuration_of(atomic_log(state), constants.configuration)
+    return any(i in configuration.voters for i, _ in configuration.incarnations)
+
+
+def new_incarnation_leads(constants: Constants, state: State) -> bool:
+    return any(server.role == LEADER and server.incarnation != FIRST_INCARNATION for server in state.servers)
+
+
+def snapshot_lost(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    return action.name == "Rebase" and after.snapshot_index < before.snapshot_index
+
+
 def _may_replace(constants: Constants) -> bool:
     """Return whether the model allows two successive leaders."""
     return constants.max_term > constants.initial_term + 1 and len(constants.standing) != 1
@@ -292,6 +324,12 @@ HARD_CASES: tuple[Sometimes | SometimesStep, ...] = (
     Sometimes("read at a deposed leader", "dissertation 6.4", read_at_deposed_leader),
     Sometimes("read before the leader's first commit", "dissertation 6.4", read_before_first_commit),
     Sometimes("lease before the leader's first commit", "dissertation 6.4.1", lease_before_first_commit),
+    Sometimes("committed entry forgotten", "spec.raft.incarnations", committed_entry_forgotten),
+    Sometimes("two servers forgot", "spec.raft.incarnations", two_servers_forgot),
+    SometimesStep("vote of an unnamed incarnation arrives", "spec.raft.incarnations", unnamed_incarnation_votes),
+    Sometimes("new incarnation promoted", "spec.raft.incarnations", new_incarnation_promoted),
+    Sometimes("new incarnation leads", "spec.raft.incarnations", new_incarnation_leads),
+    SometimesStep("snapshot lost", "spec.raft.incarnations", snapshot_lost),
 )
 
 SITUATIONS = {situation.name: situation for situation in (*(each for _, each in BY_FEATURE), *HARD_CASES)}

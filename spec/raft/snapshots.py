@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from spec.raft.commitment import recipients
 from spec.raft.replication import accept_leader
-from spec.raft.rules import apply_entries, log_is_ok, term_at
+from spec.raft.rules import apply_entries, log_is_ok, replaced_members, term_at
 from spec.raft.state import LEADER, Id, InstallSnapshot, InstallSnapshotResponse
 from spec.raft.step_builder import Step, require
 
@@ -68,15 +68,18 @@ def install(step: Step) -> None:
     assert message is not None
     step.become(receiving=None)
     if message.last_included_index > server.commit_index and server.role != LEADER:
+        before = step.configuration
         fits = log_is_ok(server.log, message.last_included_index, term_at(message.log, message.last_included_index))
         step.become(
             log=message.log + server.log[message.last_included_index :] if fits else message.log,
             base_index=message.last_included_index,
-            snapshot_index=message.last_included_index,
-            snapshot=message.machine,
             commit_index=message.last_included_index,
             machine=message.machine,
         )
+        if message.last_included_index > server.snapshot_index:  # a newer one may have been stored before a crash
+            step.become(snapshot_index=message.last_included_index, snapshot=message.machine)
+        # A candidate holds votes by id, and the vote of one incarnation must not count for another.
+        step.become(votes=tuple(sorted(set(server.votes) - replaced_members(before, step.configuration))))
     if message.term == step.server.current_term and step.server.role != LEADER:
         respond_to_snapshot(step, message)
 
@@ -101,12 +104,11 @@ def acknowledge(step: Step) -> None:
     require(message is not None and message.term == server.current_term, "no snapshot of this term was received")
     assert message is not None
     require(server.role != LEADER, "a leader acknowledges no snapshot")
-    step.gated.append(InstallSnapshotResponse(step.id, message.source, server.current_term, 0, message.round))
+    response = InstallSnapshotResponse(step.id, message.source, server.current_term, 0, message.round)
+    step.gated.append(step.signed(response))
 
 
 def respond_to_snapshot(step: Step, message: InstallSnapshot) -> None:
-    step.gated.append(
-        InstallSnapshotResponse(
-            step.id, message.source, step.server.current_term, step.server.commit_index, message.round
-        )
-    )
+    server = step.server
+    response = InstallSnapshotResponse(step.id, message.source, server.current_term, server.commit_index, message.round)
+    step.gated.append(step.signed(response))

@@ -5,7 +5,7 @@ means none. A disabled feature leaves its fields at their defaults, so it adds n
 
 A cluster's state is its servers, the messages in flight, and a *history* of events that no server remembers, such as
 all elections. The history serves the properties. No action depends on it, except that a read records how many entries
-were committed when it was requested.
+were committed when it was requested, and that it limits the state with which a server can restart.
 """
 
 from __future__ import annotations
@@ -15,6 +15,14 @@ from typing import Any, NamedTuple, TypeAlias
 
 Id: TypeAlias = int
 NOBODY: Id = 0
+
+FIRST_INCARNATION = 1
+
+Incarnations: TypeAlias = tuple[tuple[Id, int], ...]
+"""The incarnation of each server that is not in its first one, by id (``spec.raft.incarnations``)."""
+
+OMITTED_IF_DEFAULT = frozenset({"incarnation", "incarnations", "has_forgotten", "retired"})
+"""Fields that the text of a value shows only if they are set. Saved paths hold digests of texts without them."""
 
 FOLLOWER = "Follower"
 PRE_CANDIDATE = "PreCandidate"
@@ -33,6 +41,7 @@ class Configuration(NamedTuple):
     voters: tuple[Id, ...]
     outgoing: tuple[Id, ...] = ()
     learners: tuple[Id, ...] = ()
+    incarnations: Incarnations = ()
 
 
 class Command(NamedTuple):
@@ -84,7 +93,7 @@ NO_MORE_LEASES = -2
 
 
 class Server(NamedTuple):
-    """The state of one server. The fields up to ``snapshot`` survive a restart; the others do not."""
+    """The state of one server. Only the fields up to ``snapshot`` and the last two survive a restart."""
 
     current_term: int
     voted_for: Id = NOBODY
@@ -115,6 +124,9 @@ class Server(NamedTuple):
     round_age: int = -1  # leaders: ticks since the oldest unconfirmed round began; -1: all are confirmed
     lease: int = 0  # leaders: remaining ticks of the lease
 
+    incarnation: int = FIRST_INCARNATION
+    has_forgotten: bool = False  # it has lost durable state, and has not become a new incarnation yet
+
 
 # --- messages: fields as in raft.tla, without the m ------------------------------------------------------------------
 
@@ -123,8 +135,9 @@ class Server(NamedTuple):
 
 
 def _message_repr(message: Any) -> str:
-    """Return a message's ``repr`` without the ``mtype`` field, which only repeats the class name."""
-    fields = ", ".join(f"{name}={getattr(message, name)!r}" for name in message._fields if name != "mtype")
+    """Return a message's ``repr`` without ``mtype``, which repeats the class name, and without a first incarnation."""
+    implied = (("mtype", message.mtype), ("incarnation", FIRST_INCARNATION))
+    fields = ", ".join(f"{name}={value!r}" for name, value in message._asdict().items() if (name, value) not in implied)
     return f"{type(message).__name__}({fields})"
 
 
@@ -149,6 +162,7 @@ class RequestVoteResponse(NamedTuple):
     vote_granted: bool
     round: int  # the term of the request
     pre_vote: bool = False
+    incarnation: int = FIRST_INCARNATION  # of the sender
     mtype: str = "RequestVoteResponse"
 
     def __repr__(self) -> str:
@@ -177,6 +191,7 @@ class AppendEntriesResponse(NamedTuple):
     success: bool
     match_index: int  # 0 without success
     round: int = 0
+    incarnation: int = FIRST_INCARNATION  # of the sender
     mtype: str = "AppendEntriesResponse"
 
     def __repr__(self) -> str:
@@ -205,6 +220,7 @@ class InstallSnapshotResponse(NamedTuple):
     term: int
     match_index: int
     round: int = 0
+    incarnation: int = FIRST_INCARNATION  # of the sender
     mtype: str = "InstallSnapshotResponse"
 
     def __repr__(self) -> str:
@@ -222,6 +238,8 @@ class TimeoutNow(NamedTuple):
     def __repr__(self) -> str:
         return _message_repr(self)
 
+
+Response: TypeAlias = RequestVoteResponse | AppendEntriesResponse | InstallSnapshotResponse
 
 Message: TypeAlias = (
     RequestVoteRequest
@@ -251,6 +269,14 @@ class Served(NamedTuple):
     floor: int
 
 
+class Retired(NamedTuple):
+    """An incarnation that has ended, and the log that it had made durable. Its responses may still be counted."""
+
+    server: Id
+    number: int
+    log: Log
+
+
 class History(NamedTuple):
     """Past events that no server remembers, recorded to check properties (raft.tla's history variables)."""
 
@@ -263,6 +289,7 @@ class History(NamedTuple):
     restarts: int = 0
     losses: int = 0
     requests: int = 0
+    retired: tuple[Retired, ...] = ()  # ascending
 
 
 class State(NamedTuple):

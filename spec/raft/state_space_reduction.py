@@ -64,6 +64,9 @@ def _actions_present(constants: Constants) -> dict[str, bool]:
         "Install": features.snapshots,
         "Store": features.chunks,
         "Acknowledge": features.chunks,
+        "Forget": bool(constants.forgetful),
+        "Reincarnate": bool(constants.forgetful),
+        "Rebase": bool(constants.forgetful) and features.snapshots,
         "Tick": features.leases,
         "DropMessage": features.losses,
         "DuplicateMessage": features.duplicates,
@@ -152,6 +155,7 @@ def permutations(constants: Constants) -> Iterator[tuple[Id, ...]]:
     special = (
         frozenset(constants.configuration.voters),
         frozenset(constants.standing),
+        *(frozenset({i}) for i in constants.forgetful),
         *(frozenset({i}) for i in constants.standing if constants.in_turn),
         *(frozenset({i}) for link in constants.links for i in link),
         *map(frozenset, constants.groups),
@@ -201,7 +205,8 @@ class Renaming:
         )
 
     def configuration(self, configuration: Configuration) -> Configuration:
-        return Configuration(*(self.ids(ids) for ids in configuration))
+        voters, outgoing, learners, incarnations = configuration  # forgetful servers are never renamed
+        return Configuration(self.ids(voters), self.ids(outgoing), self.ids(learners), incarnations)
 
     def message(self, message: Message) -> Message:
         renamed = message._replace(source=self.names[message.source], dest=self.names[message.dest])
@@ -240,4 +245,5 @@ class Renaming:
             committed=tuple(Committed(one.term, self.log((one.entry,))[0]) for one in history.committed),
             deciding=None if history.deciding is None else self.configuration(history.deciding),
             clocks=self.by_server(history.clocks),
+            retired=tuple(one._replace(log=self.log(one.log)) for one in history.retired),
         )

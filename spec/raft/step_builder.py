@@ -16,7 +16,7 @@ from typing import NamedTuple, TypeAlias
 from spec.language import Disabled
 from spec.raft.constants import Constants
 from spec.raft.rules import configuration_of, stable_index
-from spec.raft.state import FOLLOWER, LEADER, NOBODY, Configuration, Id, Image, Message, Read, Server
+from spec.raft.state import FOLLOWER, LEADER, NOBODY, Configuration, Id, Image, Message, Read, Response, Server
 
 
 class StepResult(NamedTuple):
@@ -57,6 +57,10 @@ class Step:
 
     def become(self, **changes: object) -> None:
         self.server = self.server._replace(**changes)  # type: ignore[arg-type]
+
+    def signed(self, response: Response) -> Response:
+        """Return the response with this server's incarnation."""
+        return response._replace(incarnation=self.server.incarnation)
 
     @property
     def configuration(self) -> Configuration:

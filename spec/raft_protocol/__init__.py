@@ -11,5 +11,9 @@ Python with two uses: ``telegraft model prove`` translates it for a solver, and 
     invariants    what every step preserves
     lemmas        the argument from the invariants to the theorems
 
+A *server* is a pair of a node id and an incarnation, so its disk never loses anything. When a node forgets, one server
+stops for good and another starts empty. The new one reaches the term and the log that it inherits by ``advance_term``
+and ``accept``, like any slow follower.
+
 ``notation`` describes the subset of Python that they are written in.
 """

@@ -52,6 +52,24 @@ def vote(s: State, voter: Server, candidate: Server) -> None:
     s.voted[voter, term, candidate] = True
 
 
+def inherit_vote(s: State, voter: Server, term: Term, predecessor: Server, candidate: Server) -> None:
+    """Count a vote that was given to another candidate of the term.
+
+    A vote names only a node id, so a later incarnation of the candidate can receive it. That one stands only after it
+    was added as a learner and then promoted. Its predecessor had stopped before the first of these changes.
+    """
+    replaced = previous_configuration(s.campaign_log[candidate, term])
+
+    require(s.voted[voter, term, predecessor], "the predecessor had the vote")
+    require(s.campaigned[candidate, term], "the heir of a vote campaigned in the same term")
+    require(
+        not is_prefix(replaced, s.campaign_log[predecessor, term]),
+        "the predecessor lacks a configuration that is already replaced in its heir's log",
+    )
+    s.voted[voter, term, predecessor] = False
+    s.voted[voter, term, candidate] = True
+
+
 def become_leader(s: State, candidate: Server, term: Term, quorum: Group) -> None:
     log = s.campaign_log[candidate, term]
 
@@ -148,6 +166,7 @@ ACTIONS: tuple[Callable[..., None], ...] = (
     advance_term,
     campaign,
     vote,
+    inherit_vote,
     become_leader,
     append,
     accept,

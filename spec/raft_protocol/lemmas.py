@@ -188,6 +188,15 @@ def before_vote(s: State, voter: Server, candidate: Server) -> None:
     use(invariants.disks_keep_stored_entries, server=voter)
 
 
+def before_inherit_vote(s: State, voter: Server, term: Term, predecessor: Server, candidate: Server) -> None:
+    """The predecessor lacks a committed entry that its heir has. So it cannot win, and its log is the older one."""
+    log = s.campaign_log[candidate, term]
+    use(winners_have_replaced_configurations, candidate=predecessor, term=term, voters=s.electors[term], log=log)
+    use(leaders_have_replaced_configurations, term=last_term(s.campaign_log[predecessor, term]), log=log)
+    use(invariants.replaced_configurations_are_chosen, log=log)
+    use(invariants.votes_keep_stored_entries, voter=voter, term=term, candidate=predecessor)
+
+
 def before_become_leader(s: State, candidate: Server, term: Term, quorum: Group) -> None:
     use(quorums_are_not_empty, quorum=quorum, log=s.campaign_log[candidate, term])
     use(invariants.leaders_were_elected, term=term)
@@ -221,6 +230,7 @@ def before_serve_reads(s: State, round_: Round, quorum: Group) -> None:
 
 HINTS: dict[Callable[..., None], Callable[..., None]] = {
     actions.vote: before_vote,
+    actions.inherit_vote: before_inherit_vote,
     actions.become_leader: before_become_leader,
     actions.append: before_append,
     actions.install_snapshot: before_install_snapshot,

@@ -10,18 +10,27 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from spec.raft.rules import configuration_index, configuration_of
-from spec.raft.state import Configuration
+from spec.raft.rules import configuration_index, configuration_of, incarnation_in
+from spec.raft.state import FIRST_INCARNATION, Configuration, Id
 from spec.raft.state import Log as Log
 from spec.raft_protocol.notation import basic_fact, fact, implies, primitive
 
 Server: TypeAlias = int
+"""A pair of a node id and an incarnation, numbered by ``server_of``."""
 Term: TypeAlias = int
 Group: TypeAlias = frozenset[Server]
 Round: TypeAlias = tuple[Term, int]
 """A numbered round of heartbeats by the leader of a term."""
 
 EMPTY: Log = ()
+
+NODE_IDS = 1000
+"""More than any node id of a model or a trace."""
+
+
+def server_of(node: Id, incarnation: int) -> Server:
+    """Return a different number for each pair. That of a first incarnation is the node's id."""
+    return node + NODE_IDS * (incarnation - FIRST_INCARNATION)
 
 
 # --- terms -----------------------------------------------------------------------------------------------------------
@@ -115,14 +124,15 @@ def is_majority(group: Group, of: Group) -> bool:
 @primitive
 def new_voters(log: Log, initial: Group) -> Group:
     """Return the voters of the latest configuration in the log: C-new of a joint configuration."""
-    return frozenset(configuration_of(log, Configuration(tuple(initial))).voters)
+    latest = configuration_of(log, Configuration(tuple(initial)))
+    return frozenset(server_of(node, incarnation_in(latest, node)) for node in latest.voters)
 
 
 @primitive
 def old_voters(log: Log, initial: Group) -> Group:
     """Return C-old of the latest configuration in the log. Unless that is joint, these are its ``new_voters``."""
     latest = configuration_of(log, Configuration(tuple(initial)))
-    return frozenset(latest.outgoing or latest.voters)
+    return frozenset(server_of(node, incarnation_in(latest, node)) for node in latest.outgoing or latest.voters)
 
 
 @primitive

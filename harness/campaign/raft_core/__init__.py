@@ -1,11 +1,14 @@
 """Runs the campaigns of ``harness.simulation.core.campaigns`` by name, alone or in lockstep with the specification."""
 
+from harness.simulation.core.campaigns.episodes import Leadership, Snapshots
 from harness.simulation.core.campaigns.faults import Campaign, PartialConnectivity
+from harness.simulation.core.campaigns.forgetting import Forgetting
 from harness.simulation.core.campaigns.leases import Leases
 from harness.simulation.core.campaigns.membership import Membership
 
 CAMPAIGNS: dict[str, type[Campaign]] = {
-    campaign.kind: campaign for campaign in (Campaign, PartialConnectivity, Membership, Leases)
+    campaign.kind: campaign
+    for campaign in (Campaign, PartialConnectivity, Membership, Leases, Forgetting, Leadership, Snapshots)
 }
 
 __all__ = ["CAMPAIGNS", "Campaign", "Leases", "Membership", "PartialConnectivity"]

@@ -14,11 +14,13 @@ from collections.abc import Mapping
 from itertools import product
 
 from harness.campaign.raft_core import CAMPAIGNS, Campaign
+from harness.simulation.core.contract import ContractCore
 from harness.simulation.core.invariants import Violation
+from impl.raft.core import Core
 from linearizability.verdict import EXIT_CODES
 
 
-def main(campaigns: Mapping[str, type[Campaign]]) -> None:
+def main(campaigns: Mapping[str, type[Campaign]], core_class: type[Core] = Core) -> None:
     """Run the simulations that the command line selects from ``campaigns``, and exit with the verdict's code."""
     parser = argparse.ArgumentParser(
         description="Replay one seed of a campaign and print every action and state, or run many seeds."
@@ -34,17 +36,19 @@ def main(campaigns: Mapping[str, type[Campaign]]) -> None:
 
     chosen = list(campaigns.values()) if options.kind == "all" else [campaigns[options.kind]]
     verbose = options.runs == 1 and options.kind != "all" and not options.json
-    record = run_all(chosen, range(options.seed, options.seed + options.runs), options.nodes, verbose)
+    record = run_all(chosen, range(options.seed, options.seed + options.runs), options.nodes, verbose, core_class)
     print(json.dumps(record) if options.json else record["reason"])
     sys.exit(EXIT_CODES[record["verdict"]])
 
 
-def run_all(campaigns: list[type[Campaign]], seeds: range, nodes: int, verbose: bool) -> dict[str, str]:
+def run_all(
+    campaigns: list[type[Campaign]], seeds: range, nodes: int, verbose: bool, core_class: type[Core] = Core
+) -> dict[str, str]:
     """Run each kind of simulation with each seed, stopping at the first failure. Return the verdict and its reason."""
     reached: Counter[str] = Counter()
     for campaign, seed in product(campaigns, seeds):
         try:
-            reached.update(campaign(seed, nodes, verbose=verbose).run().reached)
+            reached.update(campaign(seed, nodes, core_class, verbose).run().reached)
         except Exception as error:
             command = f"python -m {campaign.module} {seed} --nodes {nodes} --kind {campaign.kind}"
             if isinstance(error, Violation):
@@ -56,4 +60,4 @@ def run_all(campaigns: list[type[Campaign]], seeds: range, nodes: int, verbose: 
 
 
 if __name__ == "__main__":
-    main(CAMPAIGNS)
+    main(CAMPAIGNS, ContractCore)

@@ -26,6 +26,7 @@ from harness.campaign.simulated.corpus import Corpus
 from harness.campaign.simulated.counterexample import Counterexample
 from harness.campaign.versions import versions
 from harness.run.run_folder import RunFolder
+from harness.simulation.checks import repairs
 from harness.simulation.checks.coverage import required_events
 from harness.simulation.cluster.draw import CYCLE, draw_plan
 from harness.simulation.cluster.outcome import Outcome
@@ -55,7 +56,7 @@ class Summary(BaseSummary, kw_only=True):
     service: str = ""
     guided: bool = False
     code: CodeCoverage | None = None
-    """None if the campaign was too short to have every theme, or ran a user's state machine."""
+    """None if the campaign did not have every theme, or ran a user's state machine."""
     kept_plans: int = 0
     """The size of a guided campaign's corpus."""
 
@@ -88,16 +89,20 @@ class Campaign:
     guided: bool = False
     """Whether every second cycle of seeds gives way to variants of the plans that reached new code."""
     service: str = ""
+    theme: str = ""
+    """The theme of all seeds. It cannot reach the events that a whole cycle must."""
 
     def required_events(self) -> tuple[str, ...]:
         if self.plan:
             return (service_coverage.COMMAND_SUCCEEDED,) if self.service else ()
         if self.service:
             return service_coverage.COVERAGE
+        if self.theme:
+            return repairs.THEME_COVERAGE if self.theme == "repair" else ()
         return required_events(has_state_machine=bool(self.state_machine))
 
     def _draw(self, seed: int) -> Plan:
-        return draw_plan(seed, bug=self.bug, state_machine=self.state_machine, service=self.service)
+        return draw_plan(seed, bug=self.bug, state_machine=self.state_machine, service=self.service, theme=self.theme)
 
     def results(self, runner: Runner[Plan, Outcome], corpus: Corpus) -> Results[Plan, Outcome]:
         """Run the plans, and yield their results in order. The caller adds each to ``corpus``.
@@ -142,6 +147,8 @@ class Campaign:
             words += ["--state-machine", self.state_machine]
         if self.service:
             words += ["--service", self.service]
+        if self.theme:
+            words += ["--theme", self.theme]
         if self.keep_going:
             words.append("--keep-going")
         if self.guided:
@@ -193,7 +200,7 @@ def run_campaign(
 
     run_seeds(summary, campaign.results(runner, corpus), add, folder, keep_going=campaign.keep_going)
 
-    if corpus.hits and summary.seeds >= len(CYCLE) and not campaign.state_machine:
+    if corpus.hits and summary.seeds >= len(CYCLE) and not campaign.state_machine and not campaign.theme:
         summary.code = coverage_of(corpus.hits.keys())
     if campaign.guided:
         summary.kept_plans = len(corpus.kept)

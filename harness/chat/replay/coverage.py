@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, get_args
 
 from spec.chat import account_types
@@ -10,12 +10,25 @@ from spec.chat import account_types
 REQUEST_TYPES: Final[dict[str, Any]] = {kind.__name__: kind for kind in get_args(account_types.Request)}
 """Every command and query, by name."""
 
+ADMINISTRATIVE: Final = (
+    account_types.ClaimAdministration,
+    account_types.IssueResetCode,
+    account_types.RedeemResetCode,
+    account_types.SetRegistration,
+)
+"""The commands that a cluster without an administrator or a claim always rejects."""
+
+
+def accepted_counts(counts: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
+    """Return how often each command and query was accepted. Only that covers it: a rejection shows no effect."""
+    return {name: row["checked"] - row["rejected"] for name, row in counts.items()}
+
 
 def required_names(*, is_secured: bool) -> list[str]:
-    """Return the names of the commands and queries that a run must check."""
+    """Return the names of the commands and queries that must be accepted in a run."""
     exempt: list[type] = [account_types.CorrectClock]  # only after most clocks were set back
     if not is_secured:  # only a cluster that requires login from its start has claims
-        exempt += [account_types.AskForSessions, account_types.OfferClaim]
+        exempt += [account_types.AskForSessions, account_types.OfferClaim, *ADMINISTRATIVE]
     return [name for name, kind in REQUEST_TYPES.items() if kind not in exempt]
 
 

@@ -25,7 +25,7 @@ Outcome: TypeAlias = Literal["done", "refused", "not done", "unknown"]
 _REFUSALS = (401, 403, 404, 409)
 """The statuses that depend on the replicated state, except for the problems in ``_GUARDS``."""
 
-_GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type)
+_GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type, problems.CHANGE_REFUSED.type)
 
 PROPOSED_BY_NODES = (account.UseSession, account.CorrectClock, account.AskForSessions, account.OfferClaim)
 

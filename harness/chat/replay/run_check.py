@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import linearizability
+from harness.chat.replay.coverage import accepted_counts
 from harness.chat.replay.guests import changed_chats, erases_an_actor, without_chats
 from harness.chat.replay.log_file import EntryRecord
 from harness.chat.replay.order_check import OrderCheck, Violation
@@ -128,8 +129,8 @@ def _replay(check: OrderCheck, folder: Path, run_id: object, unknown: Result) ->
 
 def _summary(check: OrderCheck) -> str:
     """Return a sentence that says how much a successful check covered."""
-    counts = check.coverage.counts
-    covered = len([row for row in counts.values() if row["checked"]])
+    counts = accepted_counts(check.coverage.counts)
+    covered = len([count for count in counts.values() if count])
     text = (
         f"the committed log, replayed on the specification, explains {plural(check.responses, 'response')} "
         f"to {covered} of {len(counts)} commands and queries"

@@ -203,10 +203,10 @@ class Scenarios:
         self._playing.cancel()
 
     async def finish(self) -> None:
-        """Complete each first round, and leave registration open. The caller must limit the time."""
+        """Play each scenario once without faults, and leave registration open. The caller must limit the time."""
         async with self.service.open_patient_client() as client, trio.open_nursery() as nursery:
             for player in self._players:
-                nursery.start_soon(player.finish_first_round, client)
+                nursery.start_soon(player.finish, client)
         with suppress(*CLIENT_ERRORS):
             await _acting(self.service.client(0), self.cast[ADMIN]).set_registration(True)
 
@@ -242,8 +242,12 @@ class _Player:
             if shown_by in ALL_CALLS and ALL_CALLS[shown_by].route.startswith("GET "):
                 await self._try_on_any_node(step._replace(call=shown_by))
 
-    async def finish_first_round(self, client: Client) -> None:
-        for step in self._steps[self._done :]:
+    async def finish(self, client: Client) -> None:
+        """Complete the current round and play another. A fault may have lost the only success of a command, whose
+        retry was then rejected."""
+        position = self._done % len(self._steps)
+        rest = self._steps[position:] if position else ()
+        for step in (*rest, *self._steps):
             await self._complete(step, [client])
 
     async def _complete(self, step: Step, clients: Sequence[Client]) -> None:

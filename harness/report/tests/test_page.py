@@ -246,10 +246,11 @@ def test_evidence_and_checked_commands_are_shown_as_text(tmp_path: Path) -> None
         "core": [],
         "evidence": ["GET /<i>"],
         "fault_context": "During a kill.",
-        "coverage": {"<u>": {"checked": 4321}},
+        "coverage": {"<u>": {"checked": 4321}, "Join": {"checked": 2, "rejected": 2}},
     }
     file.write_text(json.dumps(json.loads(file.read_text()) | replayed))
     text = write_report(tmp_path).read_text()
     checked(text)
     assert all(shown in text for shown in ("GET /&lt;i&gt;", "During a kill.", "&lt;u&gt;", "4,321"))
     assert "telegraft model chat" in text
+    assert "1 of 2 were" in text

@@ -231,7 +231,8 @@ class IdleChecker:
             yield _Measurement("count of snapshot files", len(file_sizes), 1, unscheduled)
 
         # Erasures, restores and repairs cause snapshots whose number cannot be predicted.
-        has_other_causes = self._erases or activity.restores or self._cluster.has_wrong_row
+        is_repaired = self._cluster.has_wrong_row or raft.applier.statistics().rebuilds
+        has_other_causes = self._erases or activity.restores or is_repaired
         if not reported.taken or has_other_causes:
             return
 

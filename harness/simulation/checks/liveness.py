@@ -62,6 +62,8 @@ def unsettled(cluster: SimulatedCluster, members: list[int], last_indexes: dict[
         raft = nodes[node_id].raft
         if FENCED in raft.alarms:
             return f"node {node_id} is still fenced"
+        if node_id in cluster.fault_model.impaired():
+            return f"node {node_id} is not back from its repair or move, with the alarms {[*raft.alarms.details()]}"
         applied_index = raft.applier.applied_index
         if applied_index < index:
             return f"node {node_id} has applied only {applied_index} of the leader's {index} entries"
@@ -95,13 +97,6 @@ class Liveness:
         if problem := await wait_out(lambda: unsettled(self._cluster, members(), last_indexes), self.limit_s):
             self._journal.fail("liveness", f"{self.limit_s:g} s after the last fault or action, {problem}")
             await trio.lowlevel.checkpoint()  # the failure has canceled the run
-
-    async def wait_for_repairs(self, members: Callable[[], list[int]]) -> None:
-        """Wait until no member is fenced or about to be, because a repair needs an answer from every voter."""
-        await trio.sleep(POLL_S)  # let nodes that are starting raise their alarms
-        is_damaged = any(machine.may_have_forgotten for machine in self._cluster.machines.values())
-        if is_damaged or any(FENCED in node.raft.alarms for node in self._cluster.nodes.values()):
-            await self.wait_until_settled(members)
 
     async def check_serving(self, node_ids: list[int], name: str) -> None:
         """Check that each of these nodes completes a write and a linearizable read in time."""

@@ -76,7 +76,7 @@ async def check_lost_history(cluster: SimulatedCluster, journal: Journal, random
     # Let the other two commit different entries in their place.
     journal.note("fault", f"node {forgetful.node_id} is rolled back while node {holder.node_id} is down")
     copy.restore()
-    forgetful.may_have_forgotten = True
+    forgetful.note_damage(may_fence=True)
     holder.may_diverge = True
     run_only(forgetful, absent)
     await write_on(absent)

@@ -25,6 +25,7 @@ from impl.node.peer_verification import member_at
 from impl.raft import Core
 from impl.raft.messages import Configuration
 from impl.runtime import log_events
+from impl.storage.incarnation_file import is_same_directory
 
 UNEXPECTED_WARNINGS = (log_events.PEER_STREAM_REFUSED,)
 """Unless a fault has corrupted it, a malformed frame is the sender's bug."""
@@ -69,13 +70,13 @@ class NodeLogs:
         process.node.raft.driver.on_step.append(note)
 
     def _was_removed(self, node_id: int, incarnation: int) -> bool:
-        """Return whether a configuration that lists this incarnation of a node was followed by one that does not."""
+        """Return whether a configuration that lists this directory of a node was followed by one that does not."""
         members = []
         for index, configurations in self._configurations.items():
             members += [member_at(index, configuration, node_id) for configuration in configurations]
 
-        first = min((index for index, listed in members if listed == incarnation), default=math.inf)
-        return any(index >= first and listed != incarnation for index, listed in members)
+        first = min((index for index, listed in members if is_same_directory(listed, incarnation)), default=math.inf)
+        return any(index >= first and not is_same_directory(listed, incarnation) for index, listed in members)
 
     def _is_explained(self, process: NodeProcess, message: str, peer: int) -> bool:
         """Return whether a correct node could log this error message.
@@ -85,7 +86,7 @@ class NodeLogs:
         """
         if message.startswith(log_events.PEER_REFUSED):
             return any(len(self._incarnations.get(node_id, ())) > 1 for node_id in (peer, process.node_id))
-        incarnation = process.node.raft.identity.incarnation
+        incarnation = process.machine.incarnation
         return message in MEMBERSHIP_LOST_MESSAGES.values() and self._was_removed(process.node_id, incarnation)
 
     @contextmanager

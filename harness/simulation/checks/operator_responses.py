@@ -1,8 +1,8 @@
 """Checks the response to each HTTP request of an operator against what the nodes really did.
 
 A membership change that is reported as done is committed as requested, and every committed change has a request that
-was not refused. A status or a view of the cluster was true at some moment during its request. A backup holds the
-committed state at its index.
+was not refused, or is a step of a repair. A status or a view of the cluster was true at some moment during its request.
+A backup holds the committed state at its index.
 """
 
 from __future__ import annotations
@@ -17,12 +17,13 @@ import msgspec
 import trio
 
 from harness.simulation.checks.committed_log import entries_between
+from harness.simulation.checks.repairs import Repairs
 from harness.simulation.cluster.machines import CLUSTER_NAME, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import IN_MEMORY, Origin
 from impl.chat.store.snapshots import prepare_state
-from impl.client.operator import Json
+from impl.client.operator import Json, OperatorError
 from impl.node.member_health import answer_timeout_s
 from impl.raft import Core
 from impl.raft.configuration import configuration_of, final, initial_configuration
@@ -42,6 +43,7 @@ class _Change:
 
     expected_index: int
     wanted: Configuration
+    is_forced: bool
     status: int = 0  # 0: no response
 
     @property
@@ -90,7 +92,6 @@ def _true_state(process: NodeProcess, core: Core) -> Json:
     return {
         "node_id": core.node_id,
         "run_id": process.node.raft.run_id,
-        "incarnation": str(process.machine.incarnation),
         "role": core.role,
         "term": core.term,
         "leader_id": core.leader_id,
@@ -126,7 +127,9 @@ def _requested_change(request: httpx2.Request) -> _Change:
         fields["incarnation"] = int(fields["incarnation"])
         members.append(Member(**fields))
     members.sort(key=lambda member: member.node_id)
-    return _Change(body["expected_index"], Configuration(tuple(members), tuple(body["voters"])))
+    return _Change(
+        body["expected_index"], Configuration(tuple(members), tuple(body["voters"])), body.get("force", False)
+    )
 
 
 class OperatorResponses(httpx2.AsyncBaseTransport):
@@ -146,6 +149,9 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         self._changes: list[_Change] = []
         self._committed_changes: dict[int, Configuration] = {}  # new configuration, by index of the old one
         self._watches: dict[httpx2.Request, list[Json]] = {}  # all states of all nodes during each open request
+        self._repairs = Repairs(cluster, journal)
+        self._repair_steps: set[int] = set()  # the committed changes that need no request
+        cluster.fault_model.requested_voters = self.possible_voters
         cluster.on_start.append(self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
@@ -170,11 +176,16 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
             return
 
         if not self.configuration.joint:  # leaving a joint configuration only completes the previous change
-            previous_index = max(self._configurations)
-            self._committed_changes[previous_index] = final(configuration)
+            self._note_change(max(self._configurations), final(configuration))
         self.configuration = configuration
         self._configurations[entry.index] = configuration
         self._check_changes()
+
+    def _note_change(self, previous_index: int, new: Configuration) -> None:
+        self._committed_changes[previous_index] = new
+        if self._repairs.is_step(self.configuration, new):
+            self._repair_steps.add(previous_index)
+        self._repairs.note(self.configuration, new, is_requested=new in self.pending_changes())
 
     @property
     def configuration_entry(self) -> tuple[int, int]:
@@ -200,6 +211,9 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         change = None
         if route == "changes":
             change = _requested_change(request)
+            model = self._cluster.fault_model
+            if change.is_forced and model.impaired() and not model.has_intact_majority(change.wanted.voters):
+                raise OperatorError("the operator forces no change that leaves no intact majority")
             self._changes.append(change)
         elif route != "snapshot":
             # ``_step`` adds every later state to this list until the response arrives.
@@ -270,7 +284,7 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         """Check that each committed membership change was requested, and that no two competing requests succeeded."""
         for index, outcome in self._committed_changes.items():
             rivals = [change for change in self._changes if change.expected_index == index and change.may_commit]
-            if not any(change.wanted == outcome for change in rivals):
+            if index not in self._repair_steps and not any(change.wanted == outcome for change in rivals):
                 self._fail(f"a change to the voters {outcome.voters} is committed, but was refused or never requested")
             if sum(change.status == 200 for change in rivals) > 1:
                 self._fail(f"two changes of the configuration at entry {index} are both reported as done")

@@ -72,7 +72,7 @@ class PeerLinks:
             self._journal.fail("peer-delivery", f"{received} more often than that was sent to it")
 
     def _check_encrypted(self, sock: Socket, data: bytes) -> None:
-        begins_stream = sock.written_bytes == len(data) and sock.dialed[1] == PEER_PORT
+        begins_stream = sock.written_bytes == len(data) and sock.dialed[1] >= PEER_PORT
         may_be_plain = self._cluster.options.get("peer_allow_plain")
         if begins_stream and not data.startswith(TLS_HANDSHAKE) and not may_be_plain:
             self._journal.fail("peer-encryption", f"the node at {sock.process.host} dials a peer without TLS")
@@ -88,7 +88,7 @@ class PeerLinks:
         for process in running:
             dialed = [sock.dialed for sock in self._cluster.network.connections_of(process.host)]
             for other in running:
-                streams = dialed.count((other.host, PEER_PORT))
+                streams = dialed.count((other.host, other.machine.peer_port))
                 if other is not process and streams != 1:
                     return f"node {process.node_id} has {streams} streams to node {other.node_id} instead of one"
         return ""

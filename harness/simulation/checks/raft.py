@@ -6,6 +6,7 @@ production log, so durability is checked by what a node recovers after a restart
 
 from __future__ import annotations
 
+from collections import defaultdict
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -15,7 +16,7 @@ from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import wait_out
 from impl.node.integrity.log_guard import LOG_END_LOST
 from impl.raft import Core
-from impl.raft.events import Effects, Event, Rejoin
+from impl.raft.events import Effects, Event
 from impl.raft.messages import AppendEntriesResponse, Entry, HardState, Message, RequestVote, RequestVoteResponse
 
 CONVERGENCE_S = 10.0
@@ -26,13 +27,13 @@ COVERAGE = ("leader change",)
 
 @dataclass
 class _Promises:
-    """What one data directory has told other nodes, and so must remember."""
+    """What one incarnation has told other nodes, and so must remember."""
 
     votes: dict[int, int] = field(default_factory=dict)  # the candidate, by term
     term: int = 0  # the latest in which it voted or acknowledged
     index: int = 0  # the last entry that it acknowledged in that term
     entry: tuple[int, int | None] = (0, 0)  # the index and term of the last entry that it acknowledged in any term
-    forgotten: str = ""  # what damage or a rollback has broken, until the node has rejoined behind its fence
+    forgotten: str = ""  # what damage or a rollback has broken
 
 
 class RaftInvariants:
@@ -42,7 +43,7 @@ class RaftInvariants:
         self._cluster = cluster
         self._journal = journal
         self._leaders: dict[int, NodeProcess] = {}  # by term
-        self._promises: dict[tuple[int, int], _Promises] = {}  # by node id and incarnation
+        self._promises: dict[tuple[int, int], _Promises] = defaultdict(_Promises)  # by node id and incarnation
         self._committed: dict[int, int] = {}  # the term of each committed entry, by index
         self.commit_index = 0  # the highest of any node
         self._commit_term = 0  # in which that index was first seen committed
@@ -53,20 +54,21 @@ class RaftInvariants:
         raft = process.node.raft
         core = raft.driver.core
         name = f"node {process.node_id}"
-        promises = self._promises.setdefault((process.node_id, raft.identity.incarnation), _Promises())
 
         # A harmless torn write can raise this alarm too. ``check_promises`` detects any real loss.
         raft.alarms.clear(LOG_END_LOST)
-        raft.driver.on_step.append(partial(self._check_step, process, promises))
-        self.check_promises(process.machine, name, HardState(core.term, core.voted_for), core.log.last_index)
+        raft.driver.on_step.append(partial(self._check_step, process))
+        self.check_promises(
+            process.machine, core.incarnation, name, HardState(core.term, core.voted_for), core.log.last_index
+        )
 
-    def check_promises(self, machine: Machine, name: str, state: HardState, last_index: int) -> None:
+    def check_promises(self, machine: Machine, incarnation: int, name: str, state: HardState, last_index: int) -> None:
         """Check that a node recovers every vote and acknowledgement that it has sent to its peers.
 
         ``state`` and ``last_index`` were recovered from the machine's disk. ``name`` names the node in failure
         messages.
         """
-        promises = self._promises.get((machine.node_id, machine.incarnation), _Promises())
+        promises = self._promises.get((machine.node_id, incarnation), _Promises())
 
         def fail(property_name: str, detail: str) -> None:
             if machine.may_have_forgotten:
@@ -91,15 +93,14 @@ class RaftInvariants:
             detail = f"{name} restarts with a log that ends at entry {last_index}, but it had acknowledged {index}"
             fail("log-durability", detail)
 
-    def _check_step(
-        self, process: NodeProcess, promises: _Promises, core: Core, event: Event, effects: Effects
-    ) -> None:
+    def _check_step(self, process: NodeProcess, core: Core, _event: Event, effects: Effects) -> None:
         """Check Raft's invariants after one step of a node, and record the votes and acknowledgements it sends."""
         if process.has_ended:
             return
 
+        promises = self._promises[process.node_id, core.incarnation]
         if promises.forgotten:
-            self._check_fenced(promises, event, effects)
+            self._check_fenced(promises, effects)
         if effects.configuration is not None and len(effects.configuration.voters) == 1:
             self._cluster.had_sole_voter = True
         if core.role == "leader" and self._leaders.get(core.term) is not process:
@@ -138,11 +139,9 @@ class RaftInvariants:
             self.commit_index = entry.index
             self._commit_term = core.term
 
-    def _check_fenced(self, promises: _Promises, event: Event, effects: Effects) -> None:
-        """Check that a node that has lost durable state answers no append or vote request before it rejoins."""
-        if type(event) is Rejoin:
-            promises.forgotten = ""
-        elif any(type(message) in (AppendEntriesResponse, RequestVoteResponse) for message in effects.send):
+    def _check_fenced(self, promises: _Promises, effects: Effects) -> None:
+        """Check that an incarnation that has lost durable state never again answers an append or a vote request."""
+        if any(type(message) in (AppendEntriesResponse, RequestVoteResponse) for message in effects.send):
             self._journal.fail("unfenced", f"{promises.forgotten}, and it answers peers without having been fenced")
 
     def _check_new_leader(self, process: NodeProcess, core: Core) -> None:

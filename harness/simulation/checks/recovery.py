@@ -1,7 +1,7 @@
 """Recovers copies of the nodes' disks with the production code, without disturbing the run.
 
 A missing sync shows only if the power fails soon after it, so there are many more of these trials than power losses.
-Each recovered copy is then damaged: a node must refuse it, start fenced, or recover the same content from it.
+Each recovered copy is then damaged: a node must refuse it, report a loss, or recover the same content from it.
 The operator's tools must then repair the directory, and at the end tell a correct database from a changed one.
 """
 
@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from harness.randomness import substream
 from harness.simulation.checks.raft import RaftInvariants
+from harness.simulation.checks.stored_log import LogState
 from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.supervisor import Supervisor
@@ -28,7 +29,7 @@ from impl.chat.recovery import verify
 from impl.node.data_directory import OpenDirectory, last_index, open_directory
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Persisted
-from impl.raft.messages import Entry
+from impl.raft.messages import Base, Entry, HardState
 from impl.storage.codec import first_sequence_of
 from impl.storage.errors import LogDamaged, SnapshotDamaged, SnapshotNeeded, StorageError
 from impl.storage.identity import IDENTITY_FILE, Identity
@@ -61,7 +62,7 @@ class _Content(NamedTuple):
     """What a node recovers from its data directory."""
 
     identities: object
-    log: object
+    log: LogState
     snapshot: object
     snapshot_payload: bytes
 
@@ -69,16 +70,21 @@ class _Content(NamedTuple):
     def of(cls, opened: OpenDirectory[Any]) -> _Content:
         return cls(
             identities=(opened.identity, opened.directory_id, opened.pins.all),
-            log=(opened.hard_state, opened.base, opened.entries),
+            log=LogState(opened.hard_state, opened.base or Base(), tuple(opened.entries)),
             snapshot=opened.newest,
             snapshot_payload=opened.machine.getvalue(),
         )
 
-    def is_equivalent_to(self, other: _Content) -> bool:
-        if self.snapshot == other.snapshot:
-            return self == other
-        # The log may reach back to an older snapshot, which then takes the place of a damaged one.
-        return self.identities == other.identities and self.log == other.log
+    def is_equivalent_to(self, other: _Content, node_id: int) -> bool:
+        """A damaged snapshot may be gone, and a repaired log may begin at the snapshot."""
+        if self.snapshot == other.snapshot and self.snapshot_payload != other.snapshot_payload:
+            return False
+        spent_vote = HardState(other.log.hard_state.term, node_id)  # rules out a second vote just as well
+        if self.identities != other.identities or self.log.hard_state not in (other.log.hard_state, spent_vote):
+            return False
+        first = max(self.log.base.index, other.log.base.index) + 1
+        last = other.log.last.index
+        return self.log.last.index == last and self.log.between(first, last) == other.log.between(first, last)
 
 
 class RecoveryTrials:
@@ -119,7 +125,10 @@ class RecoveryTrials:
             self._journal.fail("log-durability", f"{name} cannot start: {error}")
             return
 
-        self._raft.check_promises(process.machine, name, opened.hard_state, last_index(opened.base, opened.entries))
+        incarnation = opened.incarnation.stored.current
+        self._raft.check_promises(
+            process.machine, incarnation, name, opened.hard_state, last_index(opened.base, opened.entries)
+        )
         if process.server is not None:
             # A pin records which data directory a peer uses. Pins must be durable too.
             *peer_pins, _own_pin = process.node.raft.peer_verifier.known()
@@ -128,11 +137,12 @@ class RecoveryTrials:
                 peer_id = min(lost_pins).node_id
                 self._journal.fail("pin-durability", f"{name} forgets the data directory of node {peer_id}")
 
-        # With a damaged file, the node must refuse to start, start fenced, or recover the same content.
+        # With a damaged file, the node must refuse to start, report a loss, or recover the same content.
         damage = self._damage(disk, opened)
         try:
             with closing(_open(process, disk)) as damaged:
-                if not damaged.integrity.stored.fenced and not _Content.of(damaged).is_equivalent_to(content):
+                is_reported = damaged.integrity.stored.fenced or damaged.integrity.stored.unrepaired
+                if not is_reported and not _Content.of(damaged).is_equivalent_to(content, process.node_id):
                     self._journal.fail("unnoticed-damage", f"{name} starts with other content if {damage}")
         except (LogDamaged, SnapshotDamaged, SnapshotNeeded):
             self._journal.coverage[REFUSED] += 1
@@ -161,14 +171,14 @@ class RecoveryTrials:
     async def check_verification(self, committed: Sequence[Entry]) -> None:
         """Check the ``verify`` tool, which compares a database with the log, on the leader's database.
 
-        For two seeds in five, the usernames are altered first, and the tool must report exactly that. Otherwise it
+        For one seed in three, the usernames are altered first, and the tool must report exactly that. Otherwise it
         must find no problem.
         """
         machine = self._cluster.machines.get(self._cluster.leader_id())
         if machine is None or machine.process is None:
             return
         process = machine.process
-        is_changed = self._cluster.seed % 5 < 2  # 5 is coprime with the number of themes, so each gets both
+        is_changed = self._cluster.seed % 3 == 1  # 3 is coprime with the number of themes, so each gets both
         scratch_path = self._random.choice((None, machine.database_dir / "verified"))
 
         def compare(_: object) -> list[str]:

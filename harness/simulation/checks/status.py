@@ -5,19 +5,21 @@ from __future__ import annotations
 from collections.abc import Collection
 from itertools import count
 
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from impl.raft import Core
 from impl.raft.events import Effects, Event
 from impl.raft.messages import Configuration
 from impl.runtime.version import version
 from impl.storage.identity import FIRST_INCARNATION
+from impl.storage.incarnation_file import is_same_directory
 
 SAMPLE_STEPS = 40
 """The steps of a core between two samples. Each change of the configuration is sampled too."""
 
 STOPPING_ALARMS = frozenset(
     {"state-diverged", "fenced", "log-diverged", "disk-hung", "state-machine-hung", "files-missing", "superseded"}
+    | {"state-rebuilding"}
 )
 SERVING_ALARMS = frozenset(
     {"state-disputed", "snapshot-lost", "snapshots-differ", "clock-skew", "log-end-lost", "foreign-peer"}
@@ -44,7 +46,6 @@ def _true_fields(process: NodeProcess) -> dict[str, object]:
         "cluster": raft.identity.cluster,
         "node_id": process.node_id,
         "run_id": raft.run_id,
-        "incarnation": raft.identity.incarnation,
         "role": core.role,
         "term": core.term,
         "leader_id": core.leader_id,
@@ -96,13 +97,14 @@ def _possible_memberships(process: NodeProcess) -> Collection[str]:
     reported = raft.peer_verifier.reported
     is_log_older = core.configuration_index < reported.configuration_index
     listed = reported.incarnation if is_log_older else listed_in(core.configuration)
-    if listed == incarnation:
+    if is_same_directory(listed, incarnation):
         return ("voter",) if core.is_voter else ("learner",)
     if not core.log.last_index:
         return ("waiting",)
 
     loss = "superseded" if listed else "removed"
-    if incarnation in (FIRST_INCARNATION, *map(listed_in, core.log.configurations_since(0))):
+    earlier = (FIRST_INCARNATION, *map(listed_in, core.log.configurations_since(0)))
+    if any(is_same_directory(incarnation, other) for other in earlier):
         return (loss,)
     return (loss, "learner")  # a new learner first receives the configurations from before its addition
 
@@ -113,12 +115,16 @@ class Statuses:
     def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
         self._journal = journal
         self._version = version()
+        self._incarnations: dict[tuple[Machine, int], set[int]] = {}  # all that each directory has had
         cluster.on_start.append(self._observe)
 
     def _observe(self, process: NodeProcess) -> None:
         steps = count()
+        incarnations = self._incarnations.setdefault((process.machine, process.machine.incarnation), set())
+        incarnations.add(process.node.raft.identity.incarnation)
 
-        def sample(_core: Core, _event: Event, effects: Effects) -> None:
+        def sample(core: Core, _event: Event, effects: Effects) -> None:
+            incarnations.add(core.incarnation)
             if next(steps) % SAMPLE_STEPS == 0 or effects.configuration is not None:
                 self._check(process)
 
@@ -130,6 +136,7 @@ class Statuses:
 
         status = process.node.raft.status()
         allowed: dict[str, Collection[object]] = {name: (value,) for name, value in _true_fields(process).items()}
+        allowed["incarnation"] = self._incarnations[process.machine, process.machine.incarnation]
         allowed["version"] = (self._version,)
         allowed["refuses_reads"] = _reasons_to_refuse_reads(process)
         allowed["membership"] = _possible_memberships(process)

@@ -41,6 +41,7 @@ from impl.chat.subscriptions.subscriber import ChatPresence, Gap
 from impl.client.client import Client
 from impl.client.credentials import session_of
 from impl.raft import Core
+from impl.storage.incarnation_file import is_same_directory
 from model_checks.conformance.chat_lockstep import to_spec
 from spec.chat import affected_members, chat_of, id_ahead_ms, user_exists
 from spec.chat import subscriptions as spec
@@ -475,7 +476,7 @@ class SubscriptionChecks:
         if process is None or leader is None or process.has_ended or process.signals.has_delivered:
             return False
         member = leader.raft.driver.core.configuration.member(process.node_id)
-        return member is not None and member.incarnation == process.machine.incarnation
+        return member is not None and is_same_directory(member.incarnation, process.machine.incarnation)
 
     # --- timeliness --------------------------------------------------------------------------------------------------
 

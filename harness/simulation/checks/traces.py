@@ -7,7 +7,6 @@ from itertools import groupby
 
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
-from impl.node.tracing import ENDED_BY_FENCE
 from impl.raft.step_record import RecordedEnd
 from model_checks.conformance.traces.reader import TraceFile
 
@@ -73,9 +72,9 @@ class Traces:
             max_records = 1 + len(steps_s)
             min_records = 1 + sum(at_s < steps_s[-1] for at_s in steps_s)
 
-            # Tracing stops early if the file runs out of room or the node is fenced.
+            # Tracing stops early if the file runs out of room.
             is_full = bool(end_reasons) and size_bytes > config.trace_limit_bytes / 8
-            if is_full or ENDED_BY_FENCE in end_reasons:
+            if is_full:
                 min_records = 0
 
             is_in_order = numbers == list(range(len(numbers)))

@@ -6,6 +6,7 @@ is judged by the end of the run, in which every machine must become a member, an
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from copy import copy
@@ -17,6 +18,7 @@ import trio
 
 from harness.simulation.cluster.operators import MAX_MACHINES, OPERATOR_ACTIONS, Actions, Operator, note_action
 from harness.simulation.faults.injection import Injection
+from harness.simulation.runtime.scheduler import wait_out
 from impl.client.connections import open_http
 from impl.client.operator import REQUEST_TIMEOUT_S, Json, OperatorError
 
@@ -36,6 +38,9 @@ MISTAKES = (
 
 ABANDONED = ("replace-disk", "change-role", "transfer", "inspect")
 """The actions that an operator gives up, also chosen by the seed."""
+
+MOVE_RETRY_S = 0.1
+MOVE_ATTEMPT_S = 1.0
 
 STRANGER = MAX_MACHINES + 1
 """The id of no machine."""
@@ -194,6 +199,29 @@ async def _add_dead_node(injection: Injection, operator: Operator) -> None:
         await operator.enroll(machine, injection)
 
 
+async def _move(injection: Injection, operator: Operator) -> None:
+    """Restart a member at another peer address, once the cluster can spare it, and tell the cluster."""
+    machine = injection.target
+    model = injection.cluster.fault_model
+    await wait_out(lambda: not model.can_spare(machine), math.inf)
+    if not operator.is_member(machine):
+        return
+
+    with injection.supervisor.holding(machine):
+        machine.kill()
+        machine.moves += 1
+        note_action(injection, f"moves {injection.target_name} to {machine.peer_address}")
+    injection.count()
+
+    async def announce() -> None:
+        while model.is_moving(machine):
+            await trio.sleep(MOVE_RETRY_S)
+            with suppress(OperatorError), trio.move_on_after(MOVE_ATTEMPT_S):
+                await operator.admin().add(machine.url, learner=True)
+
+    injection.cluster.nursery.start_soon(announce)  # the end of the faults does not cancel it
+
+
 async def _in_turn(
     action: Callable[[Injection, Operator], Awaitable[None]], injection: Injection, operator: Operator
 ) -> None:
@@ -211,9 +239,11 @@ DENSE_ACTIONS: Actions = {
     "wrong-change": partial(_in_turn, _request_wrong_change),
     "abandoned-action": _abandon,
     "dead-joiner": _add_dead_node,
+    "move": _move,
 }
 
-COVERAGE = tuple(f"operator: {kind}" for kind in DENSE_ACTIONS if kind != "dead-joiner")  # that needs a learner
+# A dead joiner needs a learner, and only some cycles have a move.
+COVERAGE = tuple(f"operator: {kind}" for kind in DENSE_ACTIONS if kind not in ("dead-joiner", "move"))
 
 ALL_ACTIONS: Actions = OPERATOR_ACTIONS | DENSE_ACTIONS
 """All actions that a plan can name. General plans draw only ``OPERATOR_ACTIONS``."""

@@ -14,7 +14,7 @@ from harness.randomness import substream
 from harness.simulation.cluster.client_mix import draw_key_value_clients
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.service.plans import draw_embedded, draw_service_plan
-from harness.simulation.themes import aimed, api, connections, disks, general, operations, raft, storage, storm
+from harness.simulation.themes import aimed, api, connections, disks, general, operations, raft, repair, storage, storm
 from harness.simulation.themes.state import draw_database, draw_replicas, draw_rules
 
 THEMES: dict[str, Callable[[int, int], Plan]] = {
@@ -49,6 +49,8 @@ THEMES: dict[str, Callable[[int, int], Plan]] = {
     "tour": api.draw_tour,
     # embedded nodes
     "embedded": draw_embedded,
+    # damage amid all of that
+    "repair": repair.draw_repair,
 }
 """Each function takes the seed and its *turn*: the number of lower seeds that have the same theme."""
 
@@ -61,12 +63,14 @@ PLUGIN_CYCLE = ("calm", "aimed", "mixed", "mixed", "storm", "mixed")
 """Likewise for a plug-in. The other themes need the chat's clients, or hardly use the state machine."""
 
 
-def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str = "") -> Plan:
-    """Return the plan for a seed."""
+def draw_plan(seed: int, *, bug: str = "", state_machine: str = "", service: str = "", theme: str = "") -> Plan:
+    """Return the plan for a seed. With a ``theme``, every seed has that one."""
     if service:
         return replace(draw_service_plan(seed, service), bug=bug)
 
     cycle = PLUGIN_CYCLE if state_machine else CYCLE
+    if theme:
+        cycle = (theme,)
     turn, remainder = divmod(seed, len(cycle))
     theme = cycle[remainder]
     plan = replace(ALL_THEMES[theme](seed, turn), bug=bug, theme=theme)

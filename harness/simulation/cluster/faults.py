@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from harness.simulation.faults import call_errors, database_errors, disks, network, processes, sockets
+from functools import partial
+
+from harness.simulation.faults import call_errors, database_errors, disks, file_damage, network, processes, sockets
 from harness.simulation.faults.injection import FaultKinds
 
 GENERAL_KINDS: FaultKinds = network.KINDS | processes.KINDS | disks.KINDS
@@ -16,5 +18,6 @@ FAULT_KINDS: FaultKinds = {
     **call_errors.KINDS,
     **database_errors.KINDS,
     **sockets.KINDS,
+    "lost-state": partial(file_damage.damage_snapshot, loses_database=True),
 }
 """All faults. Those that are not general need the conditions that a narrow theme sets up."""

@@ -26,9 +26,10 @@ from harness.simulation.call_sites import CallSites
 from harness.simulation.cluster.database_files import lose_unsynced_commits
 from harness.simulation.cluster.databases import NOT_IN_CLUSTERS, Databases
 from harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
+from harness.simulation.cluster.fault_model import FaultModel
 from harness.simulation.cluster.state_machine_process import SimulatedProcess
 from harness.simulation.cluster.tls import client_context, tls_options, use_fixed_size_tickets
-from harness.simulation.disk import SimulatedDisk
+from harness.simulation.disk import SECTOR_TEAR_BYTES, TEAR_BYTES, SimulatedDisk
 from harness.simulation.failing_disk import FailingDisk
 from harness.simulation.runtime.network import LinkConditions, Network
 from harness.simulation.runtime.scheduler import Process, VirtualClock
@@ -43,6 +44,7 @@ from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.identity import FIRST_INCARNATION, Identity
 from impl.storage.initialization import format_directory
+from impl.storage.log_replacement import segment_names
 
 CLUSTER_NAME = "simulated"
 DATA_DIR = Path("/data")
@@ -122,6 +124,8 @@ class Machine:
         self.node_id = node_id
         self.host = node_host(node_id)
         self.url = f"{'https' if cluster.tls else 'http'}://{self.host}:{HTTP_PORT}"
+        self.moves = 0
+        """How often its peer address has changed."""
         self.process: NodeProcess | None = None
         """The running process, which may be paused."""
         self.extra_disk_latency_s = 0.0
@@ -145,6 +149,10 @@ class Machine:
         self.joins = joins
         self.may_have_forgotten = False
         """Whether a fault has damaged the log or a snapshot on this disk, or has rolled it back."""
+        self.may_be_fenced = False
+        """Whether a fault has damaged or finely torn the log on this disk, or has rolled it back."""
+        self.awaits_repair = False
+        """Whether its node has not been in service since the last of all those faults."""
         self.rollbacks = 0
         self.may_diverge = False
         """Whether the other nodes have lost entries that this one has committed."""
@@ -161,12 +169,26 @@ class Machine:
         format_directory(
             self.disk,
             DATA_DIR,
-            Identity(CLUSTER_NAME, self.node_id, incarnation=self.incarnation),
+            Identity(self.cluster.name, self.node_id, incarnation=self.incarnation),
             base,
             segment_bytes=self.cluster.limits.segment_bytes,
             directory_id=f"{self._random.getrandbits(128):032x}",
             has_accounts=not joins,
         )
+
+    @property
+    def peer_port(self) -> int:
+        return PEER_PORT + self.moves
+
+    @property
+    def peer_address(self) -> str:
+        return f"{self.host}:{self.peer_port}"
+
+    def note_damage(self, *, may_fence: bool) -> None:
+        """Record that a fault has damaged the stopped node's log or snapshot, or has rolled it back."""
+        self.may_have_forgotten = True
+        self.may_be_fenced |= may_fence
+        self.awaits_repair = True
 
     def set_clock(self, error_ms: int) -> None:
         """Make the wall clock wrong by this much, also for a running process."""
@@ -189,11 +211,11 @@ class Machine:
         """Return the configuration with which this machine's node starts."""
         members = () if self.joins else self.cluster.initial_members
         values = dict(
-            cluster=CLUSTER_NAME,
+            cluster=self.cluster.name,
             node_id=self.node_id,
             data_dir=DATA_DIR,
             http=f"{self.host}:{HTTP_PORT}",
-            peer=f"{self.host}:{PEER_PORT}",
+            peer=self.peer_address,
             peers={member: f"{node_host(member)}:{PEER_PORT}" for member in members},
             peer_urls={member: self.cluster.machines[member].url for member in members},
             **self.cluster.options,
@@ -312,7 +334,15 @@ class Machine:
         """Cut the power. The disk keeps what was synced and a random part of the rest."""
         self.cluster.network.power_off(self.host)
         self.kill()
-        self.disk = self.disk.crash(self._random)
+
+        tear_bytes = TEAR_BYTES
+        if not all(self.disk.is_durable(DATA_DIR / name) for name in segment_names(self.disk, DATA_DIR)):
+            if self.cluster.fault_model.permits_fine_tear(self):
+                self.may_be_fenced = True
+                self.awaits_repair = True
+            else:
+                tear_bytes = SECTOR_TEAR_BYTES
+        self.disk = self.disk.crash(self._random, tear_bytes)
         lose_unsynced_commits(self.database_dir, self._random)
 
 
@@ -325,6 +355,7 @@ class SimulatedCluster:
     """The machines and the network of a cluster with ``voters`` initial members. Use it inside ``running``."""
 
     nursery: trio.Nursery
+    name = CLUSTER_NAME
     machine_class = Machine
     runs_chat = True
     """Whether the nodes are the chat's. Embedded nodes have only ``raft``, ``config`` and ``status``."""
@@ -369,6 +400,7 @@ class SimulatedCluster:
         self.kills_companion: Callable[[NodeProcess], bool] = lambda _: False
         """Decides whether a separate state-machine process dies before it responds to a request that changes it."""
 
+        self.fault_model = FaultModel(self)
         self.is_stopping = False
         self.had_sole_voter = voters == 1
         """Whether any log has held a configuration in which one node commits alone."""

@@ -61,6 +61,8 @@ class Nemesis:
         self._moments = Moments(cluster, self.supervisor)
         self._liveness = Liveness(cluster, journal)
         self._set_up_operator(plan, cluster, journal)
+        cluster.fault_model.spreads_damage = plan.spreads_damage
+        cluster.on_start.append(cluster.fault_model.observe)
 
     def _set_up_operator(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
         """Create the parts that need the chat's database or its HTTP API."""
@@ -216,13 +218,16 @@ class Nemesis:
 
     async def _check_majority(self) -> None:
         """Break as many nodes as the cluster can tolerate, and check that the remaining voters still serve requests."""
+        if self._cluster.fault_model.impaired():  # a repair changes the voters
+            await self.supervisor.wait_until_undisturbed([*self._cluster.machines])
+            await self._liveness.wait_until_settled(self._members)
+
         random = substream(self._plan.seed, "minority")
         # A pending membership change may still commit, so its voters must keep a quorum too.
         configurations = self._operator.responses.possible_voters()
         broken = self._draw_minority(random, configurations)
         healthy = [node_id for node_id in self._cluster.machines if node_id not in broken]
         await self.supervisor.wait_until_undisturbed(healthy)
-        await self._liveness.wait_for_repairs(self._members)
 
         async with trio.open_nursery() as nursery:
             for node_id in sorted(broken):

@@ -24,6 +24,7 @@ from harness.simulation.faults.injection import Injection
 from impl.cli.backup import BackupDamaged, download
 from impl.cli.members import ClusterAdmin, member_of, members_except, voters_of
 from impl.client.operator import NodeApi, OperatorError
+from impl.storage.incarnation_file import is_same_directory
 
 MAX_MACHINES = 7
 
@@ -48,7 +49,7 @@ class Operator:
     def is_member(self, machine: Machine) -> bool:
         """Return whether the committed configuration lists a machine with its current data directory."""
         member = self.responses.configuration.member(machine.node_id)
-        return member is not None and member.incarnation == machine.incarnation
+        return member is not None and is_same_directory(member.incarnation, machine.incarnation)
 
     def admin(self, injection: Injection | None = None, *, force: bool = False) -> ClusterAdmin:
         """Return a ``ClusterAdmin`` that talks to a running member, chosen with the generator of ``injection``.

@@ -96,6 +96,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     operation_timeout_s: float = 2.5
 
     faults: tuple[Fault, ...] = ()
+    spreads_damage: bool = False
+    """Whether logs and snapshots are damaged and rolled back on any node. Otherwise, only on the first that is hit."""
     loses_history: bool = False
     """Whether a cluster of three voters loses committed entries at the very end, which it must report."""
 
@@ -110,5 +112,7 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     """The size of the cluster that is restored from the service's backup at the end; 0 for none."""
     restored_commands: int = 0
     """How many commands that cluster should get, if more than a few."""
+    repeats_faults: bool = False
+    """Whether that cluster gets the plan's faults and actions, too."""
     hash_seed: int = 0
     """The ``PYTHONHASHSEED`` of a process that repeats the service's commands at the end; 0 for none."""

@@ -19,8 +19,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import product
 
+from msgspec.structs import replace
+
 from harness.simulation.core.invariants import InvariantChecker, Violation
-from harness.simulation.core.member import Member, Partial, PendingRead, Snapshot, content_of, state_of
+from harness.simulation.core.member import DiskCopy, Member, Partial, PendingRead, Snapshot, content_of, state_of
 from impl.raft import Core, Settings, invariants
 from impl.raft.configuration import initial_configuration
 from impl.raft.events import (
@@ -29,6 +31,8 @@ from impl.raft.events import (
     Compact,
     DiskSpace,
     Event,
+    Forgot,
+    Loaded,
     Persisted,
     Propose,
     Read,
@@ -42,8 +46,9 @@ from impl.raft.events import (
     Unreachable,
 )
 from impl.raft.invariants import view, violations
-from impl.raft.messages import NOBODY, Base, InstallSnapshot, Message, NodeId
+from impl.raft.messages import NOBODY, AppendEntriesResponse, Base, HardState, InstallSnapshot, Message, NodeId
 from impl.raft.messages import Member as ListedMember
+from impl.runtime.limits import DEFAULT_LIMITS
 
 LINK_CAPACITY = 64
 """The maximum messages in flight on a directed link; beyond it the oldest is dropped."""
@@ -82,6 +87,10 @@ class Actions(InvariantChecker):
     snapshot_chunk_bytes: int = 1024 * 1024
     lease_ms: int = 0
     priorities: tuple[int, ...] = ()  # of the initial members; later ones get the highest
+    batches_ticks: bool = False  # ``elapse`` delivers quiet ticks only before the next event, as a node does
+    short_leases_ms: dict[NodeId, int] = field(default_factory=dict)  # of the nodes that do not have ``lease_ms``
+    max_uncommitted_bytes: int = DEFAULT_LIMITS.max_uncommitted_bytes
+    max_log_memory_bytes: int = DEFAULT_LIMITS.max_log_memory_bytes
 
     cuts: set[tuple[NodeId, NodeId]] = field(default_factory=set)
     history: deque[Message] = field(default_factory=lambda: deque(maxlen=HISTORY_CAPACITY))
@@ -117,12 +126,14 @@ class Actions(InvariantChecker):
             priority=priority,
             election_ticks=self.election_ticks,
             heartbeat_ticks=self.heartbeat_ticks,
-            lease_ms=self.lease_ms,
+            lease_ms=self.short_leases_ms.get(node_id, self.lease_ms),
             max_entries_per_append=self.max_entries_per_append,
             max_append_bytes=self.max_append_bytes,
             max_in_flight_appends=self.max_in_flight_appends,
             max_in_flight_bytes=self.max_in_flight_bytes,
             max_uncommitted_entries=self.max_uncommitted_entries,
+            max_uncommitted_bytes=self.max_uncommitted_bytes,
+            max_log_memory_bytes=self.max_log_memory_bytes,
             max_pending_reads=self.max_pending_reads,
             snapshot_chunk_bytes=self.snapshot_chunk_bytes,
         )
@@ -157,7 +168,18 @@ class Actions(InvariantChecker):
                 if member.clock_ms - member.ticked_ms >= TICK_MS:
                     member.ticked_ms += TICK_MS
                     if member.up and member.node_id != paused:
-                        self._step(member, Tick(chance.randrange(1 << 16), int(member.clock_ms)))
+                        self._pass_tick(member, chance.randrange(1 << 16))
+
+    def _pass_tick(self, member: Member, entropy: int) -> None:
+        count = member.owed_tick.count + 1 if member.owed_tick else 1
+        member.owed_tick = Tick(entropy, int(member.clock_ms), count)
+        if not self.batches_ticks or count > member.core.quiet_ticks:
+            self._deliver_ticks(member)
+
+    def _deliver_ticks(self, member: Member) -> None:
+        if tick := member.owed_tick:
+            member.owed_tick = None
+            self._step(member, tick)
 
     def propose(self, node_id: NodeId, count: int = 1, size_bytes: int = 0) -> list[Token]:
         """Propose ``count`` entries at a node and return their request ids. Each payload is its id plus padding."""
@@ -197,18 +219,20 @@ class Actions(InvariantChecker):
         voters: Iterable[NodeId],
         learners: Iterable[NodeId] = (),
         expected_index: int | None = None,
+        renewed: NodeId = NOBODY,
     ) -> Token:
         """Ask a node to change the membership, and return the request id.
 
-        Existing members keep the incarnation (disk identity) that the configuration lists; new members get their
-        current one. ``expected_index`` is the log index of the configuration to replace, by default the node's latest.
+        Existing members keep the incarnation (disk identity) that the configuration lists; new members and ``renewed``
+        get their current one. ``expected_index`` is the log index of the configuration to replace, by default the
+        node's latest.
         """
         token = self._ask(node_id)
         core = self.core(node_id)
         voters = sorted(voters)
         members = []
         for member_id in sorted({*voters, *learners}):
-            listed = core.configuration.member(member_id)
+            listed = None if member_id == renewed else core.configuration.member(member_id)
             members.append(listed or ListedMember(member_id, self.members[member_id].incarnation))
 
         expected = core.configuration_index if expected_index is None else expected_index
@@ -233,6 +257,16 @@ class Actions(InvariantChecker):
         config = self.core(node_id).configuration
         return self.reconfigure(node_id, set(config.voters) - {who}, set(config.learners) - {who})
 
+    def readmit(self, node_id: NodeId, who: NodeId) -> Token:
+        """Ask for the next of the three changes that give a node's current incarnation the place of a dead one."""
+        config = self.core(node_id).configuration
+        listed = config.member(who)
+        if listed is None or not self.is_wiped(listed):
+            return self.promote(node_id, who)
+        if who in config.voters:
+            return self.demote(node_id, who)
+        return self.reconfigure(node_id, config.voters, config.learners, renewed=who)
+
     def transfer(self, node_id: NodeId, target: NodeId = NOBODY) -> Token:
         token = self._ask(node_id)
         self.journal.append(("transfer", node_id, target))
@@ -252,15 +286,53 @@ class Actions(InvariantChecker):
         """Erase a node's disk and restart it as a new incarnation, which the cluster treats as a different server."""
         self.journal.append(("wipe", node_id))
         member = self.members[node_id]
-        self.lost_disks[node_id, member.incarnation] = member.disk_entries
-        self.votes = {(term, voter): candidate for (term, voter), candidate in self.votes.items() if voter != node_id}
+        self._retire(member)
 
-        self._next_incarnation += 1
-        new = self._add(node_id, self._next_incarnation, Base())
+        new = self._add(node_id, member.incarnation, Base())
         new.clock_ms = member.clock_ms
         new.ticked_ms = member.ticked_ms
         new.rate = member.rate
         self.reached["wipe"] += 1
+
+    def _retire(self, member: Member) -> None:
+        """End a node's incarnation, and give it the next."""
+        self.lost_disks[member.node_id, member.incarnation] = list(member.disk_entries)
+        self.votes = {(term, voter): vote for (term, voter), vote in self.votes.items() if voter != member.node_id}
+        self._next_incarnation += 1
+        member.incarnation = self._next_incarnation
+        member.rolled_back_to = 0
+
+    def reincarnate(self, node_id: NodeId) -> None:
+        """Tell a running node that it may have forgotten something."""
+        self.journal.append(("reincarnate", node_id))
+        member = self.members[node_id]
+        self._retire(member)
+        self._step(member, Forgot(member.incarnation))
+        self.reached["forgot while running"] += 1
+
+    def forget(self, node_id: NodeId, length: int, hard_state: HardState) -> None:
+        """Leave a crashed node with ``length`` entries and this term and vote. It restarts as a new incarnation."""
+        self.journal.append(("forget", node_id, length, hard_state))
+        member = self.members[node_id]
+        self._retire(member)
+        del member.disk_entries[length:]
+        member.disk_hard_state = hard_state
+        member.applied = min(member.applied, length)
+        self._keep_only_snapshot(member, member.disk_base)
+        self.reached["log damaged"] += 1
+
+    def roll_back(self, copy: DiskCopy) -> None:
+        """Put an older disk into a crashed node. It restarts unaware, and finds out just before its first message."""
+        self.journal.append(("roll_back", copy.node_id, copy.incarnation, copy.hard_state, len(copy.entries)))
+        member = self.members[copy.node_id]
+        self._retire(member)
+        member.rolled_back_to = copy.incarnation
+        member.disk_hard_state = copy.hard_state
+        member.disk_base = copy.base
+        member.disk_entries = list(copy.entries)
+        member.snapshots = dict(copy.snapshots)
+        member.applied = copy.applied
+        self.reached["rollback"] += 1
 
     def lost_members(self) -> set[NodeId]:
         """Return the nodes whose disk was wiped but which some configuration still lists under their old identity."""
@@ -299,6 +371,33 @@ class Actions(InvariantChecker):
         for older in sorted(member.snapshots)[:-2]:  # all but the newest two
             del member.snapshots[older]
         self.reached["compact"] += 1
+
+    def rebase(self, node_id: NodeId, index: int) -> None:
+        """Rewrite a crashed node's log to begin after an applied ``index``, and leave it no snapshot but that one."""
+        self.journal.append(("rebase", node_id, index))
+        member = self.members[node_id]
+        term = self.committed[index - 1].term if index else 0
+        changed_at = max((at for at, _ in self.configurations if at <= index), default=0)
+        member.disk_base = Base(index, term, self.configuration_at(index), changed_at)
+        self._keep_only_snapshot(member, member.disk_base)
+        self.reached["rebase"] += 1
+
+    def _keep_only_snapshot(self, member: Member, base: Base) -> None:
+        member.snapshots = {}
+        if base.index:
+            # The log of a node that joined later may begin without a configuration, but no snapshot does.
+            base = Base(base.index, base.term, self.configuration_at(base.index), base.configuration_index)
+            member.snapshots[base.index] = Snapshot(
+                base, content_of(base, self.states[base.index], self.snapshot_bytes)
+            )
+
+    def report_old_snapshot(self, node_id: NodeId) -> None:
+        """Report a node's oldest snapshot to its core, as if writing it had taken until now."""
+        member = self.members[node_id]
+        index = min(member.snapshots, default=0)
+        if 0 < index <= member.applied:
+            self.journal.append(("report_old_snapshot", node_id, index))
+            self._step(member, Compact(member.snapshots[index].base, index))
 
     def store(self, node_id: NodeId, *, report: bool = True) -> None:
         """Write the node's oldest received snapshot chunk to disk. Notify its Raft core only if ``report`` is set."""
@@ -425,6 +524,7 @@ class Actions(InvariantChecker):
         member.pending.clear()
 
         member.up = False
+        member.owed_tick = None
         if applied is not None:
             member.applied = min(applied, member.applied)
         member.proposals.clear()  # their clients get no response
@@ -453,7 +553,7 @@ class Actions(InvariantChecker):
         newest_index = max(member.snapshots, default=0)
         newest = member.snapshots.get(newest_index)
         member.core = self.core_class(
-            self._settings(node_id, member.incarnation, member.run_id, member.priority),
+            self._settings(node_id, member.stored_incarnation, member.run_id, member.priority),
             member.disk_hard_state,
             tuple(member.disk_entries[base.index :]),
             member.applied,
@@ -496,8 +596,11 @@ class Actions(InvariantChecker):
     def receive(self, message: Message) -> None:
         """Hand a message directly to its target node, bypassing the simulated links. Drop it if the node is down."""
         member = self.members[message.target]
-        if member.up:
-            self._step(member, Receive(message))
+        if not member.up:
+            return
+        if member.rolled_back_to:
+            self.reincarnate(member.node_id)
+        self._step(member, Receive(message))
 
     def repeat(self, message: Message) -> None:
         """Deliver a duplicate of an old message."""
@@ -529,6 +632,7 @@ class Actions(InvariantChecker):
         if not member.up:
             raise ValueError(f"node {member.node_id} is down; call restart() first")
 
+        self._deliver_ticks(member)
         self.clock += 1
         before = member.view or view(member.core)
         self._config_before = member.core.configuration
@@ -562,10 +666,21 @@ class Actions(InvariantChecker):
             self._restore(member, effects.restore)
         self._check_apply(member, effects)
         for message in effects.send:
-            self._send(message)
+            if member.backlog and isinstance(message, AppendEntriesResponse):
+                self._send(replace(message, backlog=member.backlog))
+            else:
+                self._send(message)
         member.to_store.extend(effects.store)
         for request in effects.chunks:
             self._send_chunk(member, request)
+        for peer in effects.load:
+            self._load(member, peer)
+
+    def _load(self, member: Member, peer: NodeId) -> None:
+        """Read the evicted entries that a leader has to send next."""
+        if progress := member.core.progress.get(peer):
+            self.reached["entries loaded"] += 1
+            self._step(member, Loaded(peer, tuple(member.disk_entries[progress.next - 1 :])))
 
     def _send(self, message: Message) -> None:
         self.history.append(message)

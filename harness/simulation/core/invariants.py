@@ -41,7 +41,7 @@ invariants of single members (``impl.raft.invariants``) are checked, too.
 *History.* ``disk_entries`` and ``written_entries`` of a member begin at index 1, even after a compaction: the entries
 up to a base are the committed prefix, which the checker knows. A core that starts gets only what a real disk holds.
 
-*Incarnations.* A member that loses its disk comes back as another incarnation. To the cluster, the old one is down
+*Incarnations.* A member that loses durable state comes back as another incarnation. To the cluster, the old one is down
 forever. ``lost_disks`` keeps the entries that it had made durable, since the cluster may still count its
 acknowledgements.
 """
@@ -341,6 +341,8 @@ class InvariantChecker:
         for named in new.members:
             if named.node_id in old.voters or named.node_id not in new.voters:
                 continue
+            if any(node_id == named.node_id for node_id, _ in self.lost_disks):
+                self.reached["new incarnation promoted"] += 1
             disk = self._disk_of(named.node_id, named.incarnation)
             if needed > 0 and not _agree_at(disk, leader.written_entries, needed):
                 raise Violation("caught_up_before_it_votes", f"node {named.node_id} has {len(disk)} of {needed}")

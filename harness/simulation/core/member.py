@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from impl.raft import Core
-from impl.raft.events import Persist, StoreChunk, Token
+from impl.raft.events import Persist, StoreChunk, Tick, Token
 from impl.raft.invariants import View
 from impl.raft.messages import CONFIGURATION, Base, Entry, HardState, NodeId
 
@@ -44,6 +44,18 @@ class Partial:
     synced: int = 0
 
 
+class DiskCopy(NamedTuple):
+    """What a node's disk held at some time."""
+
+    node_id: NodeId
+    incarnation: int
+    hard_state: HardState
+    base: Base
+    entries: tuple[Entry, ...]
+    snapshots: dict[int, Snapshot]
+    applied: int
+
+
 @dataclass(slots=True)
 class Member:
     """One simulated node: its Raft core, which a restart replaces, and its disk, state machine and open requests."""
@@ -64,6 +76,7 @@ class Member:
     lease_reads: set[Token] = field(default_factory=set)  # the reads that may use the lease
     asked: set[Token] = field(default_factory=set)  # pending reconfigurations and transfers
     incarnation: int = 1
+    rolled_back_to: int = 0  # the earlier incarnation that its disk names, until a peer tells it
     run_id: int = 1
     priority: int = 2
     disk_base: Base = field(default_factory=Base)
@@ -74,13 +87,30 @@ class Member:
     state: bytes = INITIAL_STATE  # the state machine's hash chain
     full: bool = False  # the disk is full, so batches wait
     hung: bool = False  # the disk completes no writes
+    backlog: int = 0  # unapplied entries that its driver reports to the leader
     clock_ms: float = 0.0
     rate: float = 1.0  # clock rate, within the drift bound that leases assume
     ticked_ms: float = 0.0  # when the last tick was due, by that clock
+    owed_tick: Tick | None = None  # the quiet ticks that its core has not been given yet
 
     @property
     def leads(self) -> bool:
         return self.up and self.core.role == "leader"
+
+    @property
+    def stored_incarnation(self) -> int:
+        return self.rolled_back_to or self.incarnation
+
+    def copy_disk(self) -> DiskCopy:
+        return DiskCopy(
+            node_id=self.node_id,
+            incarnation=self.stored_incarnation,
+            hard_state=self.disk_hard_state,
+            base=self.disk_base,
+            entries=tuple(self.disk_entries),
+            snapshots=dict(self.snapshots),
+            applied=self.applied,
+        )
 
 
 def content_of(base: Base, state: bytes, size_bytes: int) -> bytes:

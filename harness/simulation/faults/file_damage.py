@@ -1,7 +1,7 @@
 """Defines the faults that damage a node's log or snapshot, or roll its data directory back.
 
-After each of them the cluster must repair the node unaided, so all ordinary checks apply. The cases in which repair is
-impossible are in ``harness.simulation.checks.lost_history``.
+Each waits until the cluster can spare the node. The cluster must then repair it unaided, so all ordinary checks apply.
+The cases in which that is impossible are in ``checks.lost_history`` and ``workloads.storage.log_guard``.
 """
 
 from __future__ import annotations
@@ -20,12 +20,14 @@ from harness.simulation.disk import SimulatedDisk
 from harness.simulation.faults.damaged_node import aim_at_damaged_node
 from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import wait_out
+from impl.node.integrity.comparison import DIVERGED
 from impl.node.integrity.log_guard import FENCED, LOG_DIVERGED, LOG_END_LOST
+from impl.node.integrity.rebuild import NO_STATE
+from impl.node.integrity.state_marker import UNVERIFIED
 from impl.node.snapshots import SNAPSHOT_LOST
 from impl.runtime import log_events
 from impl.storage.codec import FRAME_MAGIC, first_sequence_of
 from impl.storage.initialization import SNAPSHOTS_FOLDER
-from impl.storage.log_replacement import FOLDER_PREFIX
 from impl.storage.sync_marker import SYNC_MARKER_FILE
 
 
@@ -122,8 +124,9 @@ def explains(process: NodeProcess, message: str, fields: Mapping[str, Any]) -> b
     """Return whether an error that a node has logged is expected after file damage, a rollback or a torn write."""
     machine = process.machine
     if fields.get("alarm") in (FENCED.name, LOG_END_LOST.name):
-        was_repaired = any(name.startswith(FOLDER_PREFIX) for name in machine.disk.list_directory(DATA_DIR))
-        return machine.may_have_forgotten or was_repaired
+        return machine.may_be_fenced
+    if fields.get("alarm") == DIVERGED.name:
+        return machine.may_have_forgotten and fields.get("detail", "").startswith((NO_STATE, UNVERIFIED))
     if fields.get("alarm") == LOG_DIVERGED.name:
         return machine.may_diverge
     is_snapshot_lost = fields.get("alarm") == SNAPSHOT_LOST.name or message == log_events.SNAPSHOT_LOST
@@ -135,19 +138,28 @@ def _is_repairable(injection: Injection) -> bool:
     return injection.target.node_id in injection.cluster.nodes and not injection.cluster.had_sole_voter
 
 
+async def _choose_target(injection: Injection, *, may_fence: bool) -> bool:
+    """Aim a fault, and wait until the cluster can spare its target. Return whether the fault may strike."""
+    model = injection.cluster.fault_model
+    if not model.spreads_damage:
+        aim_at_damaged_node(injection)
+    if may_fence or model.spreads_damage:
+        await wait_out(lambda: not model.can_spare(injection.target), math.inf)
+    return _is_repairable(injection)
+
+
 async def damage_log(injection: Injection) -> None:
     """Crash a node and damage its log, if the other nodes can repair that."""
-    aim_at_damaged_node(injection)
-    target = injection.target
-    random = injection.random
-    if not _is_repairable(injection):
+    if not await _choose_target(injection, may_fence=True):
         return
 
+    target = injection.target
+    random = injection.random
     with injection.supervisor.holding(target):
         crash = random.choice((Machine.kill, Machine.power_off))
         was_disk_full = target.disk.failures > 0
         crash(target)
-        target.may_have_forgotten = True
+        target.note_damage(may_fence=True)
         disk = target.disk
 
         # A node detects an erased log end by its sync marker, which may be stale after a power loss or a full disk.
@@ -165,26 +177,28 @@ async def damage_log(injection: Injection) -> None:
         await injection.sustain(f"{injection.target_name} crashes, and {damage}")
 
 
-async def damage_snapshot(injection: Injection) -> None:
+async def damage_snapshot(injection: Injection, *, loses_database: bool = False) -> None:
     """Kill a node and damage its newest snapshot, if the other nodes can repair that."""
-    aim_at_damaged_node(injection)
-    target = injection.target
-    if not _is_repairable(injection) or not snapshots_of(target.disk):
+    if not await _choose_target(injection, may_fence=False) or not snapshots_of(injection.target.disk):
         return
 
+    target = injection.target
     with injection.supervisor.holding(target):
         target.kill()
-        target.may_have_forgotten = True
+        target.note_damage(may_fence=False)
         damage = damage_file(target.disk, snapshots_of(target.disk)[-1], injection.random, may_remove=True)
+        if loses_database:
+            target.remove_database()
+            damage += ", and its database is lost"
         await injection.sustain(f"{injection.target_name} is killed, and {damage}")
 
 
 async def roll_back(injection: Injection) -> None:
     """Copy a node's files, let the node run on, and then restore the outdated copy."""
-    aim_at_damaged_node(injection)
-    machine = injection.target
-    if not _is_repairable(injection):
+    if not await _choose_target(injection, may_fence=False):
         return
+
+    machine = injection.target
     with injection.supervisor.holding(machine):
         machine.kill()
         copy = DirectoryCopy(machine, injection.random)
@@ -192,23 +206,32 @@ async def roll_back(injection: Injection) -> None:
 
     disk_version = (machine.incarnation, machine.rollbacks)
     await trio.sleep(injection.fault.duration_s)
-    # The other nodes can detect the rollback only if they have recorded a run that is newer than the copy.
-    await wait_out(lambda: not _is_known_to_all(injection), math.inf)
+    await wait_out(lambda: not _may_roll_back(injection), math.inf)
 
     is_same_disk = disk_version == (machine.incarnation, machine.rollbacks)  # not replaced or rolled back meanwhile
     if _is_repairable(injection) and is_same_disk:
         with injection.supervisor.holding(machine):
             copy.restore()
-            machine.may_have_forgotten = True
+            machine.note_damage(may_fence=True)
             machine.rollbacks += 1
             await injection.sustain(f"{injection.target_name} is killed, and its files are rolled back to the copy")
 
 
+def _may_roll_back(injection: Injection) -> bool:
+    """Return whether the cluster can notice and repair a rollback of the target now."""
+    cluster = injection.cluster
+    if any(machine.rollbacks and machine.awaits_repair for machine in cluster.machines.values()):
+        return False  # the target is a witness of that rollback
+    return cluster.fault_model.can_spare(injection.target) and _is_known_to_all(injection)
+
+
 def _is_known_to_all(injection: Injection) -> bool:
-    """Return whether all other nodes are running and have recorded the target's current run."""
+    """Return whether all other nodes are running and have recorded the target's current run and repair."""
     nodes = injection.cluster.nodes
     if len(nodes) < len(injection.cluster.machines):
         return False
     target = nodes.pop(injection.target.node_id).raft
     marks = [node.raft.log_guard.stored.marks.get(injection.target.node_id) for node in nodes.values()]
-    return all(mark is not None and mark.run_id == target.run_id for mark in marks)
+    known = target.log_guard.incarnations
+    current = (target.run_id, known.current, known.reclaims_vote)
+    return all(mark is not None and (mark.run_id, mark.incarnation, mark.reclaims_vote) == current for mark in marks)

@@ -38,7 +38,7 @@ async def _corrupt(injection: Injection) -> None:
     """Flip a bit in what the target next sends to each peer."""
     connections = injection.cluster.network.connections_of(injection.target.host)
     # The first message of TLS is random and not yet protected, so the effect on it would differ between runs.
-    streams = [sock for sock in connections if sock.dialed[1] == PEER_PORT and sock.written_bytes]
+    streams = [sock for sock in connections if sock.dialed[1] >= PEER_PORT and sock.written_bytes]
     if not streams:
         return
 

@@ -15,13 +15,12 @@ from random import Random
 
 import trio
 
-from harness.simulation.cluster.machines import DATA_DIR, Machine, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.faults.damaged_node import aim_at_damaged_node, damaged_node
 from harness.simulation.faults.injection import Injection
 from harness.simulation.runtime.scheduler import POLL_S, wait_out
 from impl.chat.node.data_directory import DATABASE
-from impl.node.integrity.state_marker import UNVERIFIED, read_marker
 from impl.storage.errors import SnapshotDamaged
 from impl.storage.snapshot_file import verify_snapshot
 
@@ -30,7 +29,7 @@ WRONG_ROW = "a row that no entry has written"
 REPAIR_S = 20.0
 """The time in which a healthy cluster must compare its states and rebuild the odd one."""
 
-ALARMS = ("state-diverged", "state-disputed")
+ALARMS = ("state-diverged", "state-disputed", "state-rebuilding")
 
 LOST_VOTERS = {"change-role": 1, "replace-disk": 1, "concurrent-changes": 7, "change-voters": 7, "abandoned-action": 1}
 """The most voters that each operator action takes away."""
@@ -95,7 +94,9 @@ async def damage_running_state(injection: Injection) -> None:
     if injection.cluster.fewest_voters < 2:
         return  # it takes a second voter to detect the damage
 
-    while not _add_wrong_row(injection.target.process):
+    # A peer under repair cannot help to outvote the target.
+    model = injection.cluster.fault_model
+    while model.impaired() - {injection.target.node_id} or not _add_wrong_row(injection.target.process):
         await trio.sleep(POLL_S)
         if injection.cluster.fewest_voters < 2:
             return  # an operator action may have removed voters meanwhile
@@ -140,11 +141,11 @@ def _has_wrong_row(process: NodeProcess | None) -> bool:
 
 
 def explains_alarm(process: NodeProcess, alarm: str) -> bool:
-    """Return whether a damaged file explains an alarm. Only the damaged node may conclude that it has diverged."""
+    """Return whether a wrong row explains an alarm. Only the damaged node may conclude that it has diverged."""
     cluster = process.machine.cluster
-    if alarm == "state-diverged" and process.node_id != damaged_node(cluster):
+    if alarm != "state-disputed" and process.node_id != damaged_node(cluster):
         return False
-    return alarm in ALARMS and (cluster.has_wrong_row or read_marker(process.machine.disk, DATA_DIR) == UNVERIFIED)
+    return alarm in ALARMS and cluster.has_wrong_row
 
 
 class StateDamage:

@@ -24,6 +24,7 @@ from impl.embedded.lifecycle import run_node
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.node import Node
 from impl.node import reasons
+from impl.node.data_directory import check_owner
 from impl.node.service import NotDone, OutcomeUnknown
 
 KEEP_RESPONSE_BYTES = 2**40
@@ -75,6 +76,7 @@ class ServiceMachine(Machine):
         self.disk.put(file, backup)
         restore_node(self.config(), file, self._environment(NodeProcess(self)))
         self.disk = self.disk.crash(self._random)  # a finished restore must be durable
+        self.incarnation = check_owner(self.disk, self.config()).incarnation
 
     async def _serve(self, process: NodeProcess) -> None:
         config = self.config()

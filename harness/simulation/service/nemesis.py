@@ -32,6 +32,9 @@ class ServiceNemesis(Nemesis):
 
     async def settle(self) -> None:
         await self._liveness.wait_until_settled(lambda: self._service_cluster.members)
+        voters = list(self._cluster.fault_model.configuration.voters)
+        if voters != self._service_cluster.members:
+            self._journal.fail("wrong-repair", f"of the members {self._service_cluster.members}, only {voters} vote")
 
     async def run_and_heal(self) -> None:
         """Inject each fault at its time. Then heal them, and wait for the operator and the cluster."""

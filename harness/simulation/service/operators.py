@@ -48,7 +48,7 @@ class ServiceOperator:
         self._files = (Path(f"/backup-{number}") for number in count())
         self._removed = ExitStack()  # keeps replaced machines down
         self.outage = ExitStack()
-        """Keeps a machine down until it is replaced. The end of the faults closes it: a repair may need every voter."""
+        """Keeps a machine down until it is replaced. The end of the faults closes it: a repair may need its vote."""
         self.has_faults = True
         self.problem = ""
         """Why the last call failed."""
@@ -69,6 +69,7 @@ class ServiceOperator:
 
     async def _change(self, call: Callable[[Node], Awaitable[None]], injection: Injection, members: list[int]) -> None:
         """Make a membership change, and wait until the cluster shows these voters."""
+        self._cluster.fault_model.requested_voters = lambda: [members]
         await self._insist(call, injection.random, injection.target.node_id)
         self._cluster.members = sorted(members)
 

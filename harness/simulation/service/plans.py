@@ -26,7 +26,7 @@ SERVICE_FIELDS = (
     *("seed", "theme", "variant", "timing_seed", "duration_s", "voters", "options", "limits", "faults", "bug"),
     *("latency_s", "window_bytes", "split_rate", "disk_latency_s", "clock_errors_ms"),
     *("clients", "rate_per_client", "attempt_timeout_s", "service", "hash_seed", "restored_voters"),
-    "restored_commands",
+    *("restored_commands", "repeats_faults", "spreads_damage"),
 )
 
 SERVICE_OPTIONS = (
@@ -105,7 +105,7 @@ def check_service_plan(plan: Plan) -> None:
     for category, names, known in (
         ("field", changed, SERVICE_FIELDS),
         ("option", list(plan.options), SERVICE_OPTIONS),
-        ("fault kind", [fault.kind for fault in plan.faults], (*SERVICE_FAULTS, *SERVICE_ACTIONS)),
+        ("fault kind", [fault.kind for fault in plan.faults], (*SERVICE_FAULTS, "rollback", *SERVICE_ACTIONS)),
     ):
         for name in names:
             if name not in known:

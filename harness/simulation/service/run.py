@@ -15,6 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from harness.randomness import substream
+from harness.simulation.checks.repairs import AFTER_RESTORE
 from harness.simulation.cluster.machines import NodeProcess
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
@@ -69,12 +70,8 @@ class ServiceSimulation(Simulation):
 
         cluster = self._new_cluster(plan, "first")
         cluster.install(self._commands, service.version)
-        cluster.explanations.append(self._explains)
         self._clients = ServiceClients(plan, cluster, self.journal)
-        self._nemesis = ServiceNemesis(plan, self._clients)
-        self.cluster = cluster
-        self.nemesis = self._nemesis
-        self._observe_nodes(plan, cluster)
+        self._put_under_test(cluster)
 
         history = self._clients.history
         self._simulate(out, history.file)
@@ -84,6 +81,14 @@ class ServiceSimulation(Simulation):
                 check_in_other_process(plan.service, self._commands.reference, plan.hash_seed, self._folder)
         if self.journal.failure is None and model is not None:
             history.check(model, self.journal)
+
+    def _put_under_test(self, cluster: ServiceCluster) -> None:
+        """Give the clients' cluster its nemesis and its checks."""
+        cluster.explanations.append(self._explains)
+        self._nemesis = ServiceNemesis(self.plan, self._clients)
+        self.cluster = cluster
+        self.nemesis = self._nemesis
+        self._observe_nodes(self.plan, cluster)
 
     def _new_cluster(self, plan: Plan, name: str) -> ServiceCluster:
         cluster = new_cluster(ServiceCluster, plan, self.clock, self._folder / name)
@@ -99,15 +104,18 @@ class ServiceSimulation(Simulation):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._clients.run)
                 async with self.cluster.running():
-                    await self._nemesis.settle()
-                    self._clients.resume()
-                    await self._nemesis.run_and_heal()
+                    await self._run_under_faults()
                     await self._serve_without_faults()
                     await self._check_at_rest()
                     backup = await self._last_backup() if self.plan.restored_voters else None
                 if backup is not None:
                     await self._restore(backup)
                 nursery.cancel_scope.cancel()
+
+    async def _run_under_faults(self) -> None:
+        await self._nemesis.settle()
+        self._clients.resume()
+        await self._nemesis.run_and_heal()
 
     async def _serve_without_faults(self, commands: int = 0) -> None:
         """Let the clients make a few more calls, and require that all their calls end."""
@@ -146,9 +154,23 @@ class ServiceSimulation(Simulation):
 
         self._commands.continue_from(backup.last_index)
         self._clients.cluster = cluster
-        async with cluster.running():
-            await self._serve_without_faults(self.plan.restored_commands)
+        if plan.repeats_faults:
+            await self._repeat_faults(cluster)
+        else:
+            async with cluster.running():
+                await self._serve_without_faults(plan.restored_commands)
         self.journal.coverage[coverage.RESTORED] += 1
+
+    async def _repeat_faults(self, cluster: ServiceCluster) -> None:
+        lines = self._logs.lines
+        self._put_under_test(cluster)
+        self._logs.lines = lines
+        with self._logs.capturing():
+            async with cluster.running():
+                await self._run_under_faults()
+                await self._serve_without_faults(self.plan.restored_commands)
+                await self._nemesis.settle()
+        self.journal.cover_if(AFTER_RESTORE, any(machine.may_have_forgotten for machine in cluster.machines.values()))
 
 
 @contextmanager

@@ -2,6 +2,7 @@
 
 from math import gcd
 
+from harness.campaign.simulated.campaign import Campaign
 from harness.simulation.checks.coverage import required_events
 from harness.simulation.cluster.draw import CYCLE, PLUGIN_CYCLE, draw_plan
 from harness.simulation.cluster.http_transport import HTTPX_SEED_PERIOD
@@ -18,3 +19,8 @@ def test_one_cycle_of_a_plugin_plans_every_required_fault_and_moment():
 
 def test_every_theme_gets_both_http_transports():
     assert gcd(HTTPX_SEED_PERIOD, len(CYCLE)) == gcd(HTTPX_SEED_PERIOD, len(PLUGIN_CYCLE)) == 1
+
+
+def test_campaign_of_one_theme_draws_only_that_and_repeats_with_it():
+    assert {draw_plan(seed, theme="repair").theme for seed in range(3)} == {"repair"}
+    assert Campaign(range(3), theme="repair").command(range(3)).endswith("--seeds 0..2 --theme repair")

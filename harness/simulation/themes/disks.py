@@ -88,6 +88,7 @@ def draw_disk_outages(seed: int, turn: int) -> Plan:
         (0.9, [Fault("damaged-log", 0.0, 0.02, hits_peer=True)]),
         (1.0, [Fault("damaged-log", 0.0, 0.02), Fault("crash-in-recovery", 0.01, 0.02, hits_peer=True)]),
         (0.7, [Fault("damaged-snapshot", 0.0, 0.02, hits_peer=True)]),
+        (0.7, [Fault("lost-state", 0.0, 0.02, hits_peer=True)]),
         (1.5, [Fault("rollback", 0.0, 0.3, hits_peer=True)]),
     ]
     random.shuffle(episodes)

@@ -32,6 +32,7 @@ ACTIONS = {
     "wrong-change": (8, 0.03),
     "abandoned-action": (4, 0.4),
     "dead-joiner": (1, 0.8),
+    "concurrent-changes": (2, 0.15),
 }
 """For each action of a ``membership`` plan, how often it is done, and the average time until the next one."""
 

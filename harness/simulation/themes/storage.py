@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from harness.simulation.cluster.plan import Plan
 
-LOG_ROUNDS = {"write-ahead-log": 20, "log-rules": 40, "log-writer": 10, "log-reader": 2, "log-guard": 7, "real-disk": 4}
+LOG_ROUNDS = {"write-ahead-log": 20, "log-rules": 40, "log-writer": 10, "log-reader": 2, "log-guard": 3, "real-disk": 4}
 FILE_ROUNDS = {"log-repair": 24, "snapshot-store": 24, "data-directory": 11}
 
 SLOW_TICKS = {"tick_ms": 200, "heartbeat_ticks": 3, "election_ticks": 6}

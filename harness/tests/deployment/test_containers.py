@@ -207,11 +207,10 @@ def test_two_lost_volumes_make_no_new_cluster_until_the_survivor_is_restored(clu
     assert not engine.is_ready(survivor)
 
     assert [engine.stop(node) for node in cluster.nodes] == [0, 0, 0]
-    cluster.run_once(survivor, f"telegraft backup {DATA}/chat.backup --offline")
+    cluster.run_once(survivor, f"telegraft recover {DATA}/chat.backup")
     backup = {"/srv/survivor": (survivor.mounts[DATA][0], True)}
-    for node in cluster.nodes:
-        cluster.run_once(node, f"mv {DATA}/data {DATA}/data.old")
-        cluster.run_once(node, "telegraft restore /srv/survivor/chat.backup --same-name", **backup)
+    for node in lost:
+        cluster.run_once(node, "telegraft recover /srv/survivor/chat.backup", **backup)
     cluster.start(*cluster.nodes)
     cluster.check_messages(*cluster.nodes)
 

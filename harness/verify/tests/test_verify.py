@@ -72,6 +72,71 @@ def test_sigterm_leaves_the_remaining_checks_unknown(verify, script):
     assert [each["verdict"] for each in json.loads(result.stdout)["checks"]] == ["valid", "unknown", "unknown"]
 
 
+@pytest.mark.long
+def test_a_failure_is_printed_before_the_next_check_starts(verify, script):
+    bad = script("bad", "raise SystemExit('two leaders')")
+    before, _ = verify(stages=[[bad], [script("next", "pass")]]).stderr.split("next: started")
+    assert f"bad is invalid: two leaders\n  repeat: {bad.command}" in before
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("exit_code", "verdict"), [(1, "invalid"), (3, "unknown")])
+def test_fail_fast_leaves_running_and_later_checks_unknown(verify, script, tmp_path, exit_code, verdict):
+    stage = [script("slow", "import time; time.sleep(60)"), script("bad", f"raise SystemExit({exit_code})")]
+    stages = [[script("good", "pass")], [*stage, script("queued", "pass")], [script("later", "pass")]]
+    result = verify("--fail-fast", "--jobs", 2, "--json", "--junit", tmp_path / "junit.xml", stages=stages)
+    record = json.loads(result.stdout)
+    assert result.exit_code == exit_code
+    assert [each["verdict"] for each in record["checks"]] == ["valid", "unknown", verdict, "unknown", "unknown"]
+    assert record["notes"] == [f"Stopped by --fail-fast, because bad is {verdict}."]
+
+    errors = [error.get("message") for error in ElementTree.parse(tmp_path / "junit.xml").iter("error")]
+    assert (errors.count("did not finish"), errors.count("did not start")) == (1, 2)
+
+
+@pytest.mark.long
+def test_only_names_the_omitted_checks_in_every_output(verify, script, tmp_path):
+    junit, markdown = tmp_path / "junit.xml", tmp_path / "summary.md"
+    stages = [[script("a", "pass"), script("b", "raise SystemExit(1)")], [script("c", "pass"), script("d", "pass")]]
+    result = verify("--only", "a,c", "--only", "d", "--json", "--junit", junit, "--markdown", markdown, stages=stages)
+    record = json.loads(result.stdout)
+    assert result.exit_code == 0
+    assert [each["name"] for each in record["checks"]] == ["a", "c", "d"]
+    assert [case.get("name") for case in ElementTree.parse(junit).iter("testcase")] == ["a", "c", "d"]
+    for text in (record["notes"][0], result.stderr, junit.read_text(), markdown.read_text()):
+        assert "--only omitted 1 of 4 checks (b)." in text
+
+
+@pytest.mark.parametrize(
+    ("name", "selected"),
+    [
+        ("edge-cover", ["edge cover"]),
+        ("chat", ["chat rules", "chat rules deep"]),
+        ("lockstep 4", ["lockstep 4 nodes"]),
+        ("trace", ["fault run chat", "trace validation chat"]),
+    ],
+)
+def test_only_matches_leading_words_and_adds_what_a_check_needs(tmp_path, name, selected):
+    plan = checks.select(checks.stages(full=True, seed=1, folder=tmp_path), [name])
+    assert [check.name for stage in plan for check in stage] == selected
+
+
+@pytest.mark.parametrize("names", ["pro", "", "proof,typo"])
+def test_only_with_an_unknown_name_is_a_usage_error_and_leaves_no_valid_report(verify, tmp_path, names):
+    markdown = tmp_path / "summary.md"
+    markdown.write_text("## telegraft verify: valid")
+    result = verify("--only", names, "--markdown", markdown)
+    assert result.exit_code == 2
+    assert "edge cover" in result.stderr
+    assert ": valid" not in markdown.read_text()
+
+
+def test_the_fault_run_is_secured_and_runs_alone_after_the_cheap_checks(tmp_path):
+    cheap, (run,), _ = checks.stages(full=False, seed=1, folder=tmp_path)
+    assert "--secured" in run.command.split()
+    assert checks.lockstep(3, 1) in cheap
+
+
 def test_a_report_that_cannot_be_written_is_a_usage_error(verify, script, tmp_path):
     (tmp_path / "file").touch()
     result = verify("--junit", tmp_path / "file" / "junit.xml", stages=[[script("a", "pass")]])

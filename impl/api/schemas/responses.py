@@ -352,7 +352,7 @@ class Status(Body):
     cluster: str
     node_id: int
     run_id: str = Field(description="Changes at every start of the process.")
-    incarnation: Id = Field(description="The unique id that the data directory got when it was formatted.")
+    incarnation: Id = Field(description="The unique id that the data directory got when it was formatted or repaired.")
     membership: Literal["voter", "learner", "waiting", "removed", "superseded"] = Field(
         description="The node's membership state. `waiting`: not yet added. `superseded`: the cluster knows "
         "another data directory under this node id."

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -20,13 +20,22 @@ import msgspec
 import structlog
 
 from impl.chat.node.startup_check import differences
-from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
+from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild, position_of, replayed, retire
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Connect, Origin, StateDamaged
-from impl.chat.store.snapshots import set_aside
-from impl.node.data_directory import OpenDirectory, last_index, open_directory, term_at
-from impl.node.integrity.log_repair import StoredState
+from impl.chat.store.database import (
+    Connect,
+    Origin,
+    StateDamaged,
+    is_corruption,
+    make_private,
+    open_database,
+    open_read_only,
+)
+from impl.chat.store.snapshots import NEW_SUFFIX, SET_ASIDE_SUFFIX, SnapshotUnusable, remove_database
+from impl.node.data_directory import OpenDirectory, last_index, open_directory, set_damaged_snapshot_aside, term_at
+from impl.node.integrity.copies import StateUnreadable, StoredState
 from impl.node.integrity.state_marker import UNVERIFIED, create_marker
+from impl.raft.log import RaftLog
 from impl.raft.messages import Base, Entry
 from impl.runtime import log_events
 from impl.runtime.config import ConfigError, NodeConfig
@@ -58,17 +67,43 @@ def origin_of(identity: Identity) -> Origin:
     return Origin(identity.cluster, identity.group, identity.incarnation)
 
 
-@contextmanager
-def open_stored_state(database: Path | str, identity: Identity) -> Iterator[StoredState | None]:
-    """Open ``chat.db`` for a repair of the log. Yields None if it is missing, damaged or empty."""
-    with ExitStack() as stack:
-        state = None
-        with suppress(StateDamaged):
-            if applied_in(database, origin_of(identity)):
-                machine = stack.enter_context(closing(ChatStateMachine.open(database, origin_of(identity))))
-                snapshot = stack.enter_context(closing(machine.open_snapshot()))
-                state = StoredState(machine.applied_term, snapshot)
-        yield state
+def stored_databases(database: Path, scratch: Path, identity: Identity) -> list[StoredState]:
+    """Return the states in ``chat.db`` and in the database that was set aside, if they have any.
+
+    Reading one changes neither, and takes space for two copies beside the path ``scratch``.
+    """
+    origin = origin_of(identity)
+    files = (database, database.with_name(database.name + SET_ASIDE_SUFFIX))
+    states = [
+        StoredState(
+            position_of(file, origin), partial(_export, file, origin, scratch), file, is_set_aside=file != database
+        )
+        for file in files
+    ]
+    return [state for state in states if state.position.log_index]
+
+
+def _export(file: Path, origin: Origin, scratch: Path) -> Iterator[bytes]:
+    """Yield a snapshot of a closed database, once that has passed a full check and an import."""
+    copy = scratch.with_name(scratch.name + NEW_SUFFIX)  # opening the file itself could migrate it
+    remove_database(RealDisk(), copy)
+    try:
+        make_private(copy)
+        with open_read_only(file) as source, closing(sqlite3.connect(copy)) as target:
+            source.backup(target)
+        with (
+            closing(ChatStateMachine(open_database(copy, origin), copy, origin)) as machine,
+            machine.open_snapshot(verify=True) as exported,
+            replayed(origin, exported.blocks(), (), exported.applied_index, scratch) as imported,
+            imported.open_snapshot() as verified,
+        ):
+            yield from verified.blocks()
+    except (StateDamaged, SnapshotUnusable, sqlite3.Error) as error:
+        if isinstance(error, sqlite3.Error) and not is_corruption(error):
+            raise
+        raise StateUnreadable(f"{file} is damaged") from error
+    finally:
+        remove_database(RealDisk(), copy)
 
 
 def open_chat_directory(
@@ -97,29 +132,32 @@ def open_chat_directory(
             _start_plugin(machine, config.state_machine)
         return machine
 
-    identity_file = read_identity_file(disk, config.data_dir)
-    opened = open_directory(
-        disk,
-        config,
-        open_machine,
-        lambda identity: applied_in(database, origin_of(identity)),
-        limits,
-        partial(open_stored_state, database),
-    )
+    def stored_index(identity: Identity) -> int:
+        return applied_in(database, origin_of(identity))
 
-    with ExitStack() as on_failure:
-        on_failure.callback(opened.close)
-        if problems := _check_database(disk, config, opened, limits):
+    identity_file = read_identity_file(disk, config.data_dir)
+    find_databases = partial(stored_databases, Path(database), Path(database))
+    was_state_replaced = False
+    while True:  # each further pass follows the removal of a damaged file
+        opened = open_directory(disk, config, open_machine, stored_index, limits, find_databases)
+        with ExitStack() as unless_verified:
+            unless_verified.callback(opened.close)
+            try:
+                problems = [] if was_state_replaced else _check_database(disk, config, opened, limits)
+            except SnapshotDamaged as damage:
+                set_damaged_snapshot_aside(opened.snapshots, damage)
+                continue
+            if not problems:
+                unless_verified.pop_all()
+                break
+
             log.warning("the database is set aside: it differs from the snapshot and the log", problems=problems)
             opened.machine.close()
-            set_aside(RealDisk(), Path(database))
-            blocks = opened.snapshots.open(opened.newest.base) if opened.newest else None
-            machine = open_machine(opened.identity, opened.base or Base(), opened.entries, lambda: blocks)
-            opened = msgspec.structs.replace(opened, machine=machine, was_state_replaced=True)
-        on_failure.pop_all()
+            retire(RealDisk(), Path(database), opened.machine.origin, last_index(opened.base, opened.entries))
+            was_state_replaced = True
 
     opened.snapshots.has_accounts = identity_file is not None and identity_file.has_accounts
-    return opened
+    return msgspec.structs.replace(opened, was_state_replaced=was_state_replaced)
 
 
 def _check_database(
@@ -127,17 +165,15 @@ def _check_database(
 ) -> list[str]:
     """Return the differences between the database and the state that the snapshot and the log produce.
 
-    A damaged snapshot prevents the comparison. Then return no differences, and mark the state as unverified if there
-    are other voters to compare it with.
+    A lost snapshot prevents the comparison. Then return no differences, and mark the state as unverified if there are
+    other voters to compare it with. Raises ``SnapshotDamaged``.
     """
-    try:
+    if not opened.lacks_snapshot:
         return differences(opened, limits.startup_check_bytes)
-    except SnapshotDamaged:
-        assert opened.newest is not None
-        if len(opened.newest.base.configuration.voters) > 1:
-            with suppress(DiskFull):  # the node must still start and vote
-                create_marker(disk, config.data_dir, UNVERIFIED)
-        return []
+    if len(RaftLog(opened.entries, opened.base).configuration.voters) > 1:
+        with suppress(DiskFull):  # the node must still start and vote
+            create_marker(disk, config.data_dir, UNVERIFIED)
+    return []
 
 
 def open_configured(

@@ -417,7 +417,7 @@ NEW_SUFFIX: Final = ".new"
 """The suffix of a database that is being built to replace ``chat.db``."""
 
 SCRATCH_SUFFIX: Final = ".verify"
-"""The infix of ``chat.db.verify.new``, the copy that ``impl.chat.recovery.verify`` builds."""
+"""The infix of ``chat.db.verify.new``, the copy that ``impl.chat.recovery.replayed`` builds."""
 
 SET_ASIDE_SUFFIX: Final = ".set-aside"
 """The suffix under which the last damaged database is kept."""
@@ -545,13 +545,20 @@ def place_database(disk: Disk, new: Path, path: Path) -> None:
         disk.sync_directory(path.parent)
 
 
-def set_aside(disk: Disk, file: Path) -> None:
-    """Rename a closed, damaged database for inspection, replacing any earlier copy, and remove its search index."""
+def set_aside(disk: Disk, file: Path, *, keeps_earlier: bool = False) -> None:
+    """Rename a closed, damaged database for inspection, replacing any earlier copy, and remove its search index.
+
+    With ``keeps_earlier``, the database is removed instead.
+    """
     with disk_operation("setting aside", file):
         for name in disk.list_directory(file.parent):
             if name.startswith(file.name + SEARCH_SUFFIX):
                 with suppress(FileNotFoundError):
                     disk.remove(file.with_name(name))
+
+        if keeps_earlier:
+            remove_database(disk, file)
+            return
 
         aside = file.with_name(file.name + SET_ASIDE_SUFFIX)
         remove_database(disk, aside)

@@ -2,7 +2,7 @@
 
 It uses the startup recovery code but repairs nothing: torn tails and temporary files stay. It holds the directory lock
 unless the file system is read-only or full. Only one log segment and one snapshot block are in memory at a time. For a
-corrupt log, the report covers the part before the corruption.
+corrupt log, the segments are listed up to the corruption, and all intact entries are loaded to find the best copy.
 
 Without write access, the chat database is read without its journal, so the applied index may be lower than at startup.
 """
@@ -13,12 +13,17 @@ import errno
 import sqlite3
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Literal, TypeAlias
 
 import msgspec
 
-from impl.chat.store.database import open_read_only
+from impl.chat.node.data_directory import stored_databases
+from impl.chat.store.database import StateUnusable, open_read_only
+from impl.node.data_directory import FILES_WITH_COPY
+from impl.node.integrity.copies import Inventory
+from impl.node.integrity.state_marker import read_marker
 from impl.raft.messages import Base
 from impl.storage.codec import Record
 from impl.storage.disk import DiskLock, RealDisk
@@ -35,10 +40,11 @@ from impl.storage.errors import (
     StorageFailed,
     disk_operation,
 )
-from impl.storage.identity import IDENTITY_FILE, IDENTITY_FORMAT, Identity, lock_directory, read_identity_file
+from impl.storage.identity import IDENTITY_FORMAT, Identity, lock_directory, read_identity_file
+from impl.storage.incarnation_file import INCARNATION_FILE, IncarnationFile
 from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted, last_quarantine_number
-from impl.storage.integrity_file import IntegrityFile
-from impl.storage.peer_pins import PINS_FILE, Pins
+from impl.storage.integrity_file import INTEGRITY_FILE, IntegrityFile
+from impl.storage.peer_pins import Pins
 from impl.storage.quarantine import NODE_FILE_PREFIXES
 from impl.storage.recovery import Recovery
 from impl.storage.snapshot_file import intact_bytes, read_header, verify_snapshot
@@ -46,6 +52,8 @@ from impl.storage.snapshots import PART_SUFFIX
 from impl.storage.spare_copy import needs_repair
 
 Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted", "in use", "unreadable"]
+
+REPAIR_ADVICE = "Start the node and its peers. If no majority is intact, stop all nodes and run `telegraft recover`."
 
 
 class SegmentReport(msgspec.Struct):
@@ -98,6 +106,8 @@ class Report(msgspec.Struct):
     damaged_offset: int = 0
     snapshots: list[SnapshotReport] = []
     applied_index: int | None = None  # a lower bound; None without a readable database
+    recoverable_index: int | None = None  # in a damaged directory, the last entry of its best copy
+    reached_index: int | None = None  # and the last entry that the node is known to have had
     pins: int = 0  # number of peers with a pinned incarnation
     state_problem: str = ""  # why the database is unreadable, if it is
     state_differences: list[str] | None = None  # between the state and the log; None if not compared
@@ -156,21 +166,24 @@ def examine(directory: Path, *, compare_state: bool = False, program: Path | Non
         report.applied_index, report.state_problem = _applied_index(directory / STATE_FILE)
         if report.applied_index is not None:
             report.needs_sessions = _needs_sessions(directory / STATE_FILE)
-        _examine_log(disk, directory, report)
+        try:
+            _examine_log(disk, directory, report)
+        except LogDamaged as error:
+            report.damaged_file = str(error.file)
+            report.damaged_offset = error.offset
+            report.mark_damaged(str(error))
         _examine_pins(disk, directory, report)
         if compare_state and report.verdict in ("healthy", "torn tail"):
             _compare_state(disk, directory, program, report)
         _examine_spare_copies(disk, directory, report)
+        if report.verdict == "damaged" and report.identity is not None:
+            _examine_copies(disk, directory, report.identity, report)
     except DirectoryInUse as error:
         report.verdict = "in use"
         report.advice = str(error)
     except NotFormatted as error:
         report.verdict = "not formatted"
         report.advice = str(error)
-    except LogDamaged as error:
-        report.damaged_file = str(error.file)
-        report.damaged_offset = error.offset
-        report.mark_damaged(str(error))
     except OrphanedNodeFiles as error:
         report.mark_damaged(str(error))
     except StorageError as error:
@@ -234,13 +247,46 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
             "the end of the log is lost, and with it entries that may have been acknowledged. "
             f"{RECOVERY_ADVICE}"
         )
-    if diverged := IntegrityFile(disk, directory).stored.diverged:
-        report.mark_damaged(
-            f"The log has diverged: {diverged}. It may hold the only copy of acknowledged writes. Save them with "
-            "`telegraft backup FILE --config FILE`; then restore that, or replace the node with --set-aside."
-        )
+    if problem := _recorded_problem(disk, directory, file.identity, report.last_index):
+        report.mark_damaged(problem)
     if report.verdict != "damaged":
         _check_snapshots(directory / SNAPSHOTS_FOLDER, report)
+
+
+def _recorded_problem(disk: RealDisk, directory: Path, identity: Identity, last_index: int) -> str:
+    """Describe what the node itself has found wrong and not yet repaired, or return ""."""
+    integrity_file = IntegrityFile(disk, directory)
+    integrity = integrity_file.stored
+    incarnation = IncarnationFile(disk, directory, identity)
+    if integrity.diverged:
+        return (
+            f"The log has diverged: {integrity.diverged}. It may hold the only copy of acknowledged writes. Save them "
+            "with `telegraft backup FILE --config FILE`; then restore that, or replace the node with --set-aside."
+        )
+    if fenced := integrity.fenced or incarnation.stored.fenced:
+        return f"The node is fenced, because {fenced}. {REPAIR_ADVICE}"
+    if any(landmark.log_index > last_index for landmark in integrity.landmarks):
+        return f"The log has lost committed entries after entry {last_index}. {REPAIR_ADVICE}"
+    if integrity.unrepaired:
+        return (
+            "The end of the log was damaged, so the last writes before that may be lost. Check them, and move "
+            f"{integrity.unrepaired} out of the data directory."
+        )
+    if reason := read_marker(disk, directory):
+        return f"The node is out of service, because {reason}. {REPAIR_ADVICE}"
+    if incarnation.is_lost(integrity.incarnation):
+        return f"The file {INCARNATION_FILE} and its copy are damaged or missing. {REPAIR_ADVICE}"
+    if integrity_file.was_damaged:
+        return f"The file {INTEGRITY_FILE} is damaged. {REPAIR_ADVICE}"
+    return ""
+
+
+def _examine_copies(disk: RealDisk, directory: Path, identity: Identity, report: Report) -> None:
+    database = directory / STATE_FILE
+    with suppress(StateUnusable):  # the report says already that the database cannot be read
+        inventory = Inventory(disk, directory, identity, partial(stored_databases, database, database))
+        report.recoverable_index = inventory.copies()[0].end.log_index
+        report.reached_index = inventory.reached.log_index
 
 
 def _check_snapshots(directory: Path, report: Report) -> None:
@@ -262,19 +308,11 @@ def _check_snapshots(directory: Path, report: Report) -> None:
             )
         return
 
-    missing = f"The log begins after entry {begin}, and no snapshot covers the earlier entries"
-    if damaged is None:
-        advice = f"{missing}. If one was moved away, put it back and run doctor again. If it is gone: {RECOVERY_ADVICE}"
-    elif complete[-1].index >= begin:  # startup reads only its header, unless it needs the state
-        advice = (
-            f"{report.damaged_file}: {damaged.problem}. {missing} intact: leave it where it is, and start the "
-            "node. If chat.db has the state, the node continues from that, and `telegraft backup FILE --cluster "
-            "URL_OF_THIS_NODE` makes it take another one. If it refuses to start, the state is lost here, and the "
-            "node must be replaced: `telegraft doctor --set-aside` keeps the files and prints the steps."
-        )
-    else:
-        advice = f"{report.damaged_file}: {damaged.problem}. {missing}. {RECOVERY_ADVICE}"
-    report.mark_damaged(advice)
+    cause = f"{report.damaged_file}: {damaged.problem}. " if damaged is not None else ""
+    report.mark_damaged(
+        f"{cause}The log begins after entry {begin}, and no snapshot covers the earlier entries. If one was moved "
+        "away, put it back. Otherwise start the node: it takes another from chat.db, or fetches a peer's."
+    )
 
 
 def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
@@ -296,7 +334,7 @@ def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
 
 def _examine_spare_copies(disk: RealDisk, directory: Path, report: Report) -> None:
     """Report a file that only its spare copy could replace, unless other damage was found."""
-    for file in (directory / IDENTITY_FILE, directory / PINS_FILE):
+    for file in (directory / name for name in FILES_WITH_COPY):
         if report.verdict in ("healthy", "torn tail") and needs_repair(disk, file):
             report.damaged_file = str(file)
             report.mark_damaged(f"{file} is damaged or missing. Start the node: it restores the file from its copy.")

@@ -88,6 +88,8 @@ def _state_lines(report: Report) -> Iterator[str]:
             f"  snapshot {snapshot.name}: entry {snapshot.index}, term {snapshot.term}, {snapshot.size_bytes:,} bytes, "
             f"{state}"
         )
+    if report.recoverable_index is not None:
+        yield f"  best copy: up to entry {report.recoverable_index} of at least {report.reached_index}"
     if report.pins:
         yield f"  pins: records the directories of {report.pins} peers"
 

@@ -13,7 +13,7 @@ from impl.chat.recovery import verify
 from impl.chat.store.database import Origin, open_read_only
 from impl.chat.store.logical_state import UnusableEntry, progress_of
 from impl.chat.store.snapshots import SnapshotUnusable
-from impl.node.integrity.stored_log import StoredLog
+from impl.node.integrity.copies import Inventory
 from impl.plugin.process import ProcessFailed, running_plugin
 from impl.storage.disk import Disk
 from impl.storage.identity import Identity
@@ -30,7 +30,7 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
     ``program`` is the state-machine plug-in, if any. The caller must hold the directory lock. Raises ``NotComparable``,
     and ``StorageError`` for an unreadable log.
     """
-    log = StoredLog(disk, directory, identity)
+    inventory = Inventory(disk, directory, identity)
     database = directory / STATE_FILE
     if not database.exists():
         raise NotComparable("there is no chat.db: the next start rebuilds it from snapshot and log")
@@ -38,11 +38,13 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
     try:
         with open_read_only(database) as ours, running_plugin(program) as plugin:
             applied_index = progress_of(ours).applied_index
-            if applied_index < log.base_index:
+            copies = (copy for copy in inventory.copies() if copy.end == inventory.reached)
+            copy = next((copy for copy in copies if copy.state.position.log_index <= applied_index), None)
+            if copy is None:
                 raise NotComparable(
-                    f"chat.db has entries applied up to {applied_index}, and the log begins only after "
-                    f"{log.base_index}: the next start rebuilds the state from the newest snapshot"
+                    f"chat.db has entries applied up to {applied_index}, and the log begins only after that: the next "
+                    "start rebuilds the state from the newest snapshot"
                 )
-            return verify(ours, origin, *log.up_to(applied_index), database, plugin)
+            return verify(ours, origin, copy.state.read(), copy.entries(), database, plugin)
     except (UnusableEntry, SnapshotUnusable, ProcessFailed, ValueError, sqlite3.Error, OSError) as error:
         raise NotComparable(str(error)) from error

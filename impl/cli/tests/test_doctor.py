@@ -324,12 +324,12 @@ def test_a_damaged_snapshot_that_the_log_needs_is_not_to_be_moved_away(directory
     if older:
         add_snapshot(directory, 19)
     flip(snapshot)
-    words = ["log begins after entry 20", "leave it where it is", "--set-aside"]
+    words = ["log begins after entry 20", "start the node: it takes another"]
     doctor(directory, 1, *words, never=["ove this one file away"])
     flip(snapshot)
     doctor(directory, 0)
     flip(snapshot, 20)
-    doctor(directory, 1, "A starting node repairs its log")  # the snapshot cannot even say what it is
+    doctor(directory, 1, *words)  # the snapshot cannot even say what it is
     snapshot.rename(directory / "elsewhere")
     doctor(directory, 1, "no snapshot covers the earlier entries", "put it back")
     assert main(directory, aside=True) == 0

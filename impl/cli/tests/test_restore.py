@@ -18,28 +18,22 @@ from impl.cli import certificates
 from impl.cli.backup import CannotSave, save
 from impl.cli.init import format_node
 from impl.cli.restore import CannotRestore, main, restore
+from impl.cli.tests.stopped_nodes import MEMBERS, config, entry, stopped_follower, users_in
 from impl.node.disk_io import ThreadPool
 from impl.node.environment import Environment
 from impl.node.peer_verification import PeerVerifier
 from impl.node.restore import members_of
 from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base, Entry, HardState
-from impl.runtime.config import ConfigError, NodeConfig
+from impl.raft.messages import Base, Entry
+from impl.runtime.config import ConfigError
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, LogDamaged, StorageError
 from impl.storage.identity import Identity, note_accounts, read_identity
-from impl.storage.initialization import format_directory
 from impl.storage.peer_pins import Pins
 from impl.storage.snapshots import SnapshotStore
 from impl.transport.framing import WIRE_VERSION, Hello
 from impl.transport.peer_tls import peer_security
 from impl.transport.tcp import NotAdmitted
-
-MEMBERS = (1, 2, 3)
-
-
-def entry(index, name):
-    return Entry(index, 3, encode_command(CreateUser(f"t-{name}", name, proposed_id=index << 22)))
 
 
 @pytest.fixture
@@ -54,17 +48,6 @@ def backup(tmp_path):
     machine.export_snapshot(writer.write)
     machine.close()
     return writer.finish().path
-
-
-def config(tmp_path, node_id, cluster="after"):
-    return NodeConfig(
-        cluster=cluster,
-        node_id=node_id,
-        data_dir=tmp_path / f"new-{node_id}",
-        http="127.0.0.1:1",
-        peer="127.0.0.1:2",
-        peers=dict.fromkeys(MEMBERS, "127.0.0.1:2"),
-    )
 
 
 @pytest.mark.long
@@ -303,24 +286,6 @@ def test_a_name_unfit_for_certificates_is_refused_unless_a_plaintext_cluster_has
         peer_security(with_tls(old, tmp_path))
 
 
-def stopped_follower(tmp_path, cluster="old", *, stored=5, applied=2):
-    at = config(tmp_path, 1, cluster)
-    format_directory(RealDisk(), at.data_dir, Identity(cluster, 1), Base(configuration=initial_configuration(MEMBERS)))
-    entries = [entry(index, f"user-{index}") for index in range(1, 6)]
-    with closing(open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)) as opened:
-        opened.wal.append(HardState(3), entries[:stored])
-        opened.wal.sync()
-        opened.machine.apply(entries[:applied])
-    return at
-
-
-def users_in(tmp_path, backup):
-    at = config(tmp_path / "inspected", 1)
-    restore(at, backup)
-    with closing(open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)) as opened:
-        return opened.machine.progress.users
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("database", ["intact", "damaged"])
 def test_an_offline_backup_holds_the_whole_log_and_changes_no_file(tmp_path, database):
@@ -349,7 +314,7 @@ def test_an_offline_backup_uses_a_received_snapshot_that_is_ahead_of_the_log(tmp
 def test_offline_backup_uses_the_database_where_the_log_has_lost_entries(tmp_path, capsys):
     save(stopped_follower(tmp_path, stored=0, applied=2), tmp_path / "saved")
     assert users_in(tmp_path, tmp_path / "saved") == 2
-    assert "the last writes may be missing" in capsys.readouterr().err
+    assert "Any writes after entry 2 are lost" in capsys.readouterr().err
 
 
 @pytest.mark.long

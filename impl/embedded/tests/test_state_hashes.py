@@ -2,10 +2,12 @@
 
 import json
 import shutil
+from unittest.mock import Mock
 
 import pytest
 import trio
 
+from impl.embedded.state_hashes import StateHashes
 from impl.embedded.tests.clusters import PATIENCE_S, Journal, alone, retried, running
 
 pytestmark = pytest.mark.long
@@ -105,3 +107,14 @@ async def test_deferred_hash_alerts_all_nodes_and_a_backup_accepts_the_state(tmp
             await node.wait_for_status(lambda status: "replay-differs" in status.alarms, timeout_s=PATIENCE_S)
         await retried(nodes[0].backup, tmp_path / "backup")
         await nodes[0].wait_for_status(lambda status: not status.alarms, timeout_s=PATIENCE_S)
+
+
+def test_freeze_during_a_hash_postpones_the_next_by_a_bounded_time(mock_clock, monkeypatch):
+    monkeypatch.setattr("impl.embedded.state_hashes.MAX_DEFERRED_PAUSE_S", 1)
+    replica = Mock(has_unhashed_commands=True, snapshot_bytes=1, hash_state=lambda: mock_clock.jump(100))
+    hashes = StateHashes(Mock(machine=replica, alarms=()), mock_clock.current_time)
+    hashes._timed_hash(replica)
+    assert not hashes.is_due()
+
+    mock_clock.jump(30)
+    assert hashes.is_due()

@@ -12,7 +12,7 @@ from typing import Unpack
 
 import trio
 
-from impl.embedded.backup import backup_directory, restore
+from impl.embedded.backup import backup_directory, recover, restore
 from impl.embedded.config import Options, configure
 from impl.embedded.lifecycle import run_node
 from impl.embedded.machine import (
@@ -29,6 +29,7 @@ from impl.embedded.node import MAX_REQUEST_ID_BYTES, Node
 from impl.embedded.records import SET_ASIDE_FILE
 from impl.embedded.values import MAX_VALUE_BYTES
 from impl.node.environment import Environment
+from impl.node.integrity.offline_backup import Recovered
 from impl.node.restore import CannotRestore
 from impl.node.service import BackupView, ClusterView, MemberView, NotDone, OutcomeUnknown
 from impl.node.service import Consistency as Consistency
@@ -52,6 +53,7 @@ __all__ = [
     "NotDone",
     "Options",
     "OutcomeUnknown",
+    "Recovered",
     "Refused",
     "ReplayMismatch",
     "ResultError",
@@ -60,6 +62,7 @@ __all__ = [
     "StorageError",
     "backup_directory",
     "open_node",
+    "recover",
     "restore",
 ]
 

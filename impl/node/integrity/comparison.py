@@ -9,7 +9,7 @@ digest to the leader, which passes the digests on. Each member then draws its ow
 Other rounds are *full*: they also verify what snapshots omit, such as indexes.
 
 *Pace.* The pause after a full round is a multiple of the time that an export has taken, which bounds the share of the
-time spent on them whatever the size of the state.
+time spent on them. An export also seems slow if the process was frozen, so a long pause needs several slow rounds.
 
 No comparison takes place while a member runs an earlier release.
 """
@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import hashlib
 import math
+from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -33,6 +34,7 @@ from impl.node.applier import Applier
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
 from impl.node.environment import Environment
+from impl.node.integrity.log_guard import FENCED
 from impl.node.integrity.tally import TRUSTED, Reading, Round, Tally
 from impl.node.member_versions import MemberVersions
 from impl.node.service import ComparisonResult, ComparisonView, LastComparison, NotDone
@@ -56,6 +58,13 @@ MIN_PAUSE_RATIO = 20
 """The same before a round for a node that has started, and before failed work is repeated."""
 
 MIN_PAUSE_S = 1.0
+
+MAX_WAIT_S = 3600.0
+"""The longest pause or timeout that is derived from the duration of exports."""
+
+MAX_OUTLIER_WAIT_S = 300.0
+PACE_ROUNDS = 5
+"""A wait is longer than that only if this many full rounds in a row were slow enough for it."""
 
 MAX_BACKOFF_S = 60.0
 """The longer a cluster is idle, the longer it pauses, up to this."""
@@ -163,7 +172,8 @@ class Comparisons:
 
         self._peer_delay_s = 0.0  # how long after this node's reading a majority last agreed
         self._export_s = 0.0  # the longest export since, and including, the last full round
-        self._full_round_ended_s = -math.inf  # when that round ended
+        self._full_exports_s = deque([0.0], maxlen=PACE_ROUNDS)  # the exports of the last full rounds
+        self._full_round_ended_s = -math.inf  # when the last one ended
         self._full_round_index = 0
         self._idle_since_s = 0.0  # when the first round at that index ended
         self._started_s = math.inf
@@ -183,30 +193,35 @@ class Comparisons:
 
     @property
     def must_abstain(self) -> bool:
-        """Whether this node must stay out of comparisons, because an alarm other than ``DIVERGED`` stops service.
+        """Whether this node must stay out of comparisons, because of an alarm that stops service.
 
-        If its log is in doubt or its files are gone, its state proves nothing, and may be the only copy of some writes.
+        If its log has diverged or its files are gone, its state proves nothing, and may be the only copy of writes.
         """
-        return any(kind != DIVERGED for kind in self.alarms.all_blocking())
+        return any(kind not in (DIVERGED, FENCED) for kind in self.alarms.all_blocking())
 
     @property
     def peer_timeout_s(self) -> float:
         """How long to wait for a peer to export its state."""
-        return MIN_PEER_TIMEOUT_S + PEER_TIMEOUT_RATIO * self._export_s + 2 * self._peer_delay_s
+        return MIN_PEER_TIMEOUT_S + self._wait_s(PEER_TIMEOUT_RATIO) + 2 * self._peer_delay_s
 
     @property
     def min_pause_s(self) -> float:
         """How long to wait before repeating work that makes all members export their states."""
-        return max(MIN_PAUSE_S, MIN_PAUSE_RATIO * self._export_s)
+        return max(MIN_PAUSE_S, self._wait_s(MIN_PAUSE_RATIO))
 
     @property
     def _interval_s(self) -> float:
         """The pause between periodic rounds. It is longer if nothing was written since the last one."""
-        interval_s = max(self.environment.limits.comparison_period_s, PAUSE_RATIO * self._export_s)
+        interval_s = max(self.environment.limits.comparison_period_s, self._wait_s(PAUSE_RATIO))
         if self.driver.core.commit_index > self._full_round_index:
             return interval_s
         idle_s = self._full_round_ended_s - self._idle_since_s
-        return max(interval_s, IDLE_PAUSE_RATIO * self._export_s, min(idle_s, MAX_BACKOFF_S))
+        return max(interval_s, self._wait_s(IDLE_PAUSE_RATIO), min(idle_s, MAX_BACKOFF_S))
+
+    def _wait_s(self, ratio: int) -> float:
+        """Return a bounded multiple of the duration of an export."""
+        limit_s = max(MAX_OUTLIER_WAIT_S, ratio * min(self._full_exports_s))
+        return min(ratio * self._export_s, limit_s, MAX_WAIT_S)
 
     def note_export(self, duration_s: float) -> None:
         """Adapt the pace to the duration of an export: the state may have grown since the last full round."""
@@ -469,6 +484,7 @@ class Comparisons:
             reading = await self.run_blocking(self._digest, part, part.state, write)
             if part.round.is_full and reading.digest is not None:
                 self._export_s = 0.0  # the state may have shrunk
+                self._full_exports_s.append(part.duration_s)
             self.note_export(part.duration_s)
             if write is None:
                 self._counters.seconds += part.duration_s

@@ -5,8 +5,8 @@ the stored mark, so a node learns that its directory was rolled back before it g
 leader also tells a member that rejects entries which it had acknowledged. ``impl.node.integrity.log_repair`` notices
 damage.
 
-*Fencing.* Such a node is out of service, and collects the reports with which its core rejoins (``impl.raft.fence``).
-The fence is stored before the first report is requested, and stays until the core lifts it.
+*Fencing.* Such a node goes out of service and takes a new incarnation. It handles no Raft message until that is stored.
+``impl.node.integrity.rejoin`` lifts the fence.
 
 *Diverging.* If a leader contradicts this node's history (``impl.raft.divergence``), this node may have the only copy of
 acknowledged writes. It is then fenced for good: it never rejoins, so its log and its state stay as they are.
@@ -17,6 +17,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from contextlib import suppress
+from random import Random
 from typing import TypeVar
 
 import msgspec
@@ -29,10 +30,11 @@ from impl.node.driver import Driver
 from impl.raft.configuration import all_voters
 from impl.raft.divergence import Landmark, Landmarks, conflict, contradiction
 from impl.raft.events import Forgot
-from impl.raft.fence import LogReport, awaited_voters, is_alone, rejoin_event
 from impl.raft.messages import NOBODY, AppendEntries, HardState, InstallSnapshot, Message, NodeId
-from impl.runtime.event_loop import current_time
+from impl.raft.quorum import has_quorum
+from impl.runtime.event_loop import Wakeup, current_time
 from impl.storage.errors import DiskFull, StorageFailed
+from impl.storage.incarnation_file import IncarnationFile, is_same_directory
 from impl.storage.integrity_file import Integrity, IntegrityFile, Mark
 from impl.transport.framing import Hello
 
@@ -45,12 +47,11 @@ LOG_REPORT_KIND = 116
 MARK_PERIOD_S = 1.0
 """How often a mark that has changed is sent and stored. The first mark of a process is not delayed."""
 
-FENCED_PERIOD_S = 0.1
-"""How often a fenced node asks for reports, and looks whether the fence is lifted."""
-
 FENCED = AlarmKind("fenced", stops_service=True)
 LOG_DIVERGED = AlarmKind("log-diverged", stops_service=True)
 LOG_END_LOST = AlarmKind("log-end-lost", stops_service=False)
+
+WAITING = "It waits for the leader to repair it (docs/log_repair.md)"
 
 T = TypeVar("T")
 
@@ -75,6 +76,8 @@ class LogGuard:
     def __init__(
         self,
         file: IntegrityFile,
+        incarnation_file: IncarnationFile,
+        entropy: Random,
         run_id: str,
         driver: Driver,
         alarms: Alarms,
@@ -82,6 +85,8 @@ class LogGuard:
         run_blocking: RunBlocking,
     ) -> None:
         self._file = file
+        self._incarnation_file = incarnation_file
+        self._entropy = entropy
         self._driver = driver
         core = driver.core
         self._core = core
@@ -94,39 +99,32 @@ class LogGuard:
             MARK_KIND: self._receive_mark,
             LOSS_KIND: self._receive_loss,
             LOG_REQUEST_KIND: self._receive_request,
-            LOG_REPORT_KIND: self._receive_report,
         }
 
         stored = file.stored
-        self._at_start = Mark(core.settings.incarnation, run_id, stored.runs, core.term, core.log.last_index)
+        self._at_start = Mark(core.incarnation, run_id, stored.runs, core.term, core.log.last_index)
         self._runs = stored.runs + 1  # the starts of this node, including this one
         self._peer_marks = dict(stored.marks)
         self._sent_marks: dict[NodeId, Mark | None] = {}  # the last to each peer whose handshake was checked
         self._conflicts: dict[NodeId, str] = {}  # the peers with another history
 
-        # A landmark is the checksum of a committed entry, so one beyond the end of the log proves a loss.
-        kept = [landmark for landmark in stored.landmarks if landmark.log_index <= core.log.last_index]
-        has_lost_entries = len(kept) < len(stored.landmarks)
-        self.landmarks = Landmarks(kept)
+        self.landmarks = Landmarks(stored.landmarks)
         self.landmarks.committed(core.log.slice(1, core.commit_index))
 
         # The core starts from the applied index, which is far behind if the state is kept in memory.
-        in_log = [landmark.log_index for landmark in kept if core.log.matches(landmark.log_index, landmark.term)]
+        in_log = [index for index, term, _ in stored.landmarks if core.log.matches(index, term)]
         self._committed_index = max(in_log, default=0)
 
-        self._fence_reason = ""  # empty unless the node is fenced
-        self._fence_count = 0  # in this process
-        self._has_rejoined = False
-        self._shared_index = stored.shared_index  # of the last configuration that is known to have other voters
-        self._reports: dict[NodeId, LogReport] = {}
+        self.incarnations = incarnation_file.stored
+        """What the incarnation file should hold."""
+        self._is_listed = not self.incarnations.fenced  # whether a leader has been seen to count this incarnation
+        self._incarnations_stored = Wakeup()
+        self._last_sender: NodeId = NOBODY  # of an append or a snapshot
         self._divergence = ""  # how a peer has contradicted this node's history
 
         if stored.diverged:
             self._diverge(stored.diverged)
-        elif stored.fenced:
-            self._fence(stored.fenced)
-        elif has_lost_entries:
-            self._fence("its log had lost committed entries")
+        self.report(WAITING)
         if stored.unrepaired:
             alarms.activate(
                 LOG_END_LOST,
@@ -139,32 +137,26 @@ class LogGuard:
         return self._file.stored
 
     async def run(self) -> None:
-        """Background task: keep the integrity file current, send progress marks, and help a fenced node rejoin.
-
-        Raises ``StorageFailed`` if the file cannot be written.
-        """
+        """Background task: keep both files current, and send progress marks. Raises ``StorageFailed``."""
         while True:
             self._wake = trio.Event()
-            if self._has_rejoined and self._core.fence is None:
-                self._fence_reason = ""
+            if self.incarnations != self._incarnation_file.stored:
+                await self._try_to_store(self._incarnation_file.save, self.incarnations)
+                self._incarnations_stored.notify()
             integrity = self._to_store()
-            if integrity != self.stored:
-                await self._try_to_store(integrity)
+            if integrity != self.stored or self._file.was_damaged:
+                await self._try_to_store(self._file.save, integrity)
 
             # Act only on a change that is stored, so that a crash cannot undo it.
-            if self._fence_reason and self.stored.fenced:
-                self._request_reports()
-            elif not self._fence_reason and not self.stored.fenced:
+            if not self.incarnations.fenced and not self._incarnation_file.stored.fenced:
                 self._alarms.clear(FENCED)
-                self._send_marks()
+            self._send_marks()
+            await self._wake.wait()
 
-            with trio.move_on_after(FENCED_PERIOD_S if self._fence_reason else math.inf):
-                await self._wake.wait()
-
-    async def _try_to_store(self, integrity: Integrity) -> None:
-        """Write the integrity file. If the disk is full or the directory is gone, leave it to a later attempt."""
+    async def _try_to_store(self, save: Callable[[T], None], content: T) -> None:
+        """Write a file. If the disk is full or the directory is gone, leave it to a later attempt."""
         try:
-            await self._run_blocking(self._file.save, integrity)
+            await self._run_blocking(save, content)
         except DiskFull:
             pass
         except StorageFailed as failure:
@@ -186,16 +178,19 @@ class LogGuard:
         for peer, progress in self._core.progress.items():
             if progress.has_lost:
                 self._notify(peer, LOSS_KIND, msgspec.msgpack.encode(self._core.term))
-        if self._to_store() != self.stored:
+        if self._to_store() != self.stored or self.incarnations != self._incarnation_file.stored:
             self._wake.set()
 
     def _to_store(self) -> Integrity:
         """Return what the integrity file should hold now."""
-        integrity = replace(self.stored, fenced=self._fence_reason, diverged=self._divergence)
-        if self._fence_reason:
-            integrity = replace(integrity, shared_index=self._shared_index)
-        else:
-            integrity = replace(integrity, damaged_end=(0, 0), shared_index=0)
+        if not self._is_incarnation_stored:
+            return self.stored  # a later count of starts would hide the rollback from the next process
+
+        integrity = replace(self.stored, diverged=self._divergence)
+        if self.incarnations.retired:
+            integrity = replace(integrity, incarnation=self.incarnations.current)
+        if not self.incarnations.fenced:
+            integrity = replace(integrity, damaged_end=(0, 0))
         if self._sent_marks or self.stored.landmarks:  # a node without peers writes nothing
             integrity = replace(integrity, landmarks=self.landmarks.all(), marks=dict(self._peer_marks))
         # Count this start only once a peer has connected. Otherwise a rolled-back node could hide the rollback by
@@ -220,15 +215,19 @@ class LogGuard:
         """
         peer = hello.source
         self._conflicts.pop(peer, None)
+        self._check_incarnation(hello.expects)
         history = _decode(hello.history, _History)
         if history is None:  # the peer runs an earlier release, which sends no history
             self._sent_marks.pop(peer, None)
             return
 
         if problem := conflict(self.landmarks.all(), history.landmarks):
-            self._conflicts[peer] = problem
-        if history.mark is not None and history.mark.incarnation == self._at_start.incarnation:
+            self._conflicts[peer] = problem  # a fence would come too late, and that peer could not help to end it
+        elif history.mark is not None:
+            self._check_incarnation(history.mark.incarnation)
             self._check_mark(peer, history.mark)
+            if self.incarnations.fenced and history.mark.reclaims_vote:  # it was rolled back in the midst of a repair
+                self.reclaim_vote()
         if hello.lineage is not None and hello.lineage.voters != (self._core.node_id,):
             self._check_growth(peer, hello.configuration_index)
 
@@ -241,134 +240,148 @@ class LogGuard:
         ``index`` is the log index of a committed configuration with other voters, which ``peer`` has reported.
         """
         core = self._core
-        self._shared_index = max(self._shared_index, index)
-        is_sole_voter = core.is_voter and len(all_voters(core.configuration)) == 1
+        is_sole_voter = all_voters(core.configuration) == {core.node_id}
         if not is_sole_voter or index <= core.configuration_index or self._divergence:
             return
         if peer in self._conflicts:
             self._diverge(f"this node has led alone, but node {peer} knows more voters: {self._conflicts[peer]}")
-        else:
+        elif not self.incarnations.fenced:
             self._fence(f"node {peer} knows more voters")
+
+    def _check_incarnation(self, incarnation: int) -> None:
+        """Fence this node if a peer knows an incarnation of its directory that the directory itself does not."""
+        known = self.incarnations
+        if is_same_directory(incarnation, known.current) and incarnation not in (known.current, *known.retired):
+            self._fence("its data directory is from before an earlier repair", incarnation)
 
     def _check_mark(self, peer: NodeId, mark: Mark) -> None:
         """Fence this node if it is behind ``mark``, the progress that it once reported to ``peer``."""
+        if mark.incarnation != self.incarnations.current:
+            return
+
         start = self._at_start
         if mark.run_id == start.run_id:  # a virtual machine can be rolled back with its memory
             is_rolled_back = mark.term > self._core.term or mark.index > self._core.log.last_index
         else:
             self._runs = max(self._runs, mark.runs + 1)
-            started_behind_mark = mark.runs > start.runs or mark.term > start.term or mark.index > start.index
-            # If this process has been fenced before, that fence already covers what was lost before it started.
-            is_rolled_back = started_behind_mark and not self._fence_count
+            has_lost_count = start.term > 0 and not start.runs  # with the integrity file, which holds no promise
+            has_missed_runs = mark.runs > start.runs and not has_lost_count
+            is_rolled_back = has_missed_runs or mark.term > start.term or mark.index > start.index
         if is_rolled_back:
             self._fence(f"its data directory is older than node {peer} has seen it")
 
     def _send_marks(self) -> None:
         """Send this node's durable progress (its mark) to each peer that has not been sent the current one."""
         core = self._core
-        if self._fence_reason or self.stored.runs != self._runs:
+        if not self._is_incarnation_stored or self.stored.runs != self._runs:
             return  # a new mark would overwrite the evidence of a rollback
 
         # A mark claims only what a crash cannot undo, or the crash would look like a rollback.
         is_term_durable = core.durability.holds(HardState(core.term, core.voted_for))
         term = core.term if is_term_durable else self._at_start.term
-        mark = replace(self._at_start, runs=self._runs, term=term, index=core.released_index)
+        mark = Mark(
+            self.incarnations.current,
+            self._at_start.run_id,
+            self._runs,
+            term,
+            core.released_index,
+            self.incarnations.reclaims_vote,
+        )
         for peer, sent in self._sent_marks.items():
             if sent != mark:
                 self._sent_marks[peer] = mark
                 self._notify(peer, MARK_KIND, msgspec.msgpack.encode(mark))
 
     def _receive_mark(self, source: NodeId, body: bytes) -> None:
-        """Remember a peer's progress mark. The first mark after the peer has started is stored without delay."""
+        """Remember a peer's progress mark. Only a change of its term or index is stored with a delay."""
         mark = _decode(body, Mark)
         if mark is None:
             return
-        if source not in self._peer_marks or self._peer_marks[source].run_id != mark.run_id:
+        known = self._peer_marks.get(source)
+        if known is None or replace(known, term=mark.term, index=mark.index) != mark:
             self._wake.set()
         self._peer_marks[source] = mark
 
     def _receive_loss(self, source: NodeId, body: bytes) -> None:
         """Fence this node, because the leader reports that it lacks entries that it had acknowledged."""
-        if _decode(body, int) == self._core.term:  # a notice from an earlier term may predate the repair
+        # Any other notice may be about a retired incarnation.
+        if self._is_listed and _decode(body, int) == self._core.term:
             self._fence(f"it lacks entries that it had acknowledged to node {source}")
 
     # --- fencing -----------------------------------------------------------------------------------------------------
 
-    def _fence(self, reason: str) -> None:
-        """Take the node out of service and make its core stop voting, until it has rejoined."""
-        if self._fence_reason or self._divergence:
-            return
-        self._fence_reason = reason
-        self._fence_count += 1
-        self._has_rejoined = False
-        self._reports = {}
-        self._driver.post(Forgot())
-        self._update_fence_alarm()
+    def _fence(self, reason: str, *forgotten: int) -> None:
+        """Take the node out of service, and retire its incarnation and any ``forgotten`` one."""
+        if not self._divergence:
+            self._renew(reason, *forgotten)
+            self.report(WAITING)
+
+    def _renew(self, reason: str, *forgotten: int) -> None:
+        self.incarnations = self.incarnations.renewed(reason, self._entropy, forgotten)
+        self._is_listed = False
+        self._driver.post(Forgot(self.incarnations.current))
         self._wake.set()
 
-    def _update_fence_alarm(self) -> None:
-        awaited = ", ".join(map(str, awaited_voters(self._own_report(), self._reports.values())))
-        if awaited:
-            remedy = f"It waits for every other voter to run this release and answer; missing: {awaited}"
-        else:
-            remedy = "It waits for a leader with a complete log to repair it (docs/log_repair.md)"
-        self._alarms.activate(FENCED, f"the node may have forgotten votes or entries: {self._fence_reason}. {remedy}")
+    @property
+    def _is_incarnation_stored(self) -> bool:
+        return self.incarnations.current == self._incarnation_file.stored.current
 
     @property
-    def _fence_id(self) -> bytes:
-        """A unique id of the current fence. Peers echo it, so that replies to an earlier fence can be ignored."""
-        return f"{self._at_start.run_id}-{self._fence_count}".encode()
+    def may_rejoin(self) -> bool:
+        """Whether the node is fenced, has stored all about that, and has the cluster's history."""
+        is_stored = self.incarnations == self._incarnation_file.stored
+        return bool(self.incarnations.fenced) and is_stored and not self._divergence
 
     @property
-    def _needs_reports(self) -> bool:
-        """Whether this node is fenced and should keep asking its peers where their logs end."""
-        if not self._fence_reason:
-            return False
-        # Without a leader, the best log may have lost an unsynced end since its report. Under a leader, new reports
-        # would keep raising the floor that this node is catching up to.
-        return not self._has_rejoined or self._core.leader_id == NOBODY
+    def leader_id(self) -> NodeId:
+        """The leader, or else the last node that acted as one.
 
-    def _request_reports(self) -> None:
-        if self._needs_reports:
-            for peer in self._sent_marks:
-                self._notify(peer, LOG_REQUEST_KIND, self._fence_id)
-            self._try_to_rejoin()
+        A fenced node may be in a later term than the leader, and cannot make it step down, because it does not count.
+        """
+        return self._core.leader_id or self._last_sender
 
-    def _own_report(self) -> LogReport:
-        """Return a report of this node's log for a fenced node. A diverged log is reported as empty."""
-        core = self._core
-        position = (0, 0) if self._divergence else (core.log.last_term, core.log.last_index)
-        return LogReport(
-            core.node_id, core.settings.incarnation, core.term, position, core.configuration, self.stored.damaged_end
-        )
+    async def until_may_rejoin(self) -> None:
+        while not self.may_rejoin:
+            await self._incarnations_stored.wait()
+
+    def report(self, remedy: str) -> None:
+        """Raise or update the alarm of a fenced node."""
+        reason = self.incarnations.fenced
+        if reason and not self._divergence:
+            self._alarms.activate(FENCED, f"the node may have forgotten votes or entries: {reason}. {remedy}")
+
+    def note_listed(self, incarnation: int) -> None:
+        """Record the incarnation that the leader lists for this directory."""
+        self._check_incarnation(incarnation)
+        self._is_listed = incarnation == self.incarnations.current
+
+    def reclaim_vote(self) -> None:
+        """Record that the fence lasts until the node is a voter again."""
+        self.incarnations = replace(self.incarnations, reclaims_vote=True)
+        self._wake.set()
+
+    def lift_fence(self) -> None:
+        self.incarnations = replace(self.incarnations, fenced="", reclaims_vote=False)
+        self._is_listed = True
+        self._wake.set()
 
     def _receive_request(self, source: NodeId, request: bytes) -> None:
-        self._notify(source, LOG_REPORT_KIND, msgspec.msgpack.encode((request, self._own_report())))
+        """Tell a fenced node of version 0.5.0 where this log ends. It rejoins once all other voters have done so.
 
-    def _receive_report(self, source: NodeId, body: bytes) -> None:
-        """Record a peer's report of where its log ends, and rejoin the cluster if enough peers have reported."""
-        answer = _decode(body, tuple[bytes, LogReport])
-        if answer is None:
+        Its rules hold only for one forgetful node among fixed members, so it gets no answer otherwise.
+        """
+        core = self._core
+        committed_index = max(core.commit_index, self._committed_index)
+        if self.incarnations.fenced or core.configuration.joint or core.configuration_index > committed_index:
             return
-        request, report = answer
-        if request != self._fence_id or not self._needs_reports:
-            return
-
-        if source in self._conflicts:  # this node can never get the entries of another history
-            report = replace(report, position=(0, 0))
-        self._reports[source] = report
-        self._try_to_rejoin()
-
-    def _try_to_rejoin(self) -> None:
-        """Let the core rejoin if the reports that have arrived are sufficient."""
-        self._update_fence_alarm()
-        own_report = self._own_report()
-        if self._core.configuration_index < self._shared_index and is_alone(own_report, self._reports.values()):
-            return  # no report names the forgotten voters yet
-        event = rejoin_event(own_report, self._reports.values())
-        if event is not None and self._core.fence is not None:  # ``Forgot`` may still be queued
-            self._driver.take(event)
-            self._has_rejoined = True
+        report = {
+            "node_id": core.node_id,
+            "incarnation": core.incarnation,
+            "term": core.term,
+            "position": (core.log.last_term, core.log.last_index),
+            "configuration": core.configuration,
+        }
+        self._notify(source, LOG_REPORT_KIND, msgspec.msgpack.encode((request, report)))
 
     # --- diverging ---------------------------------------------------------------------------------------------------
 
@@ -377,33 +390,34 @@ class LogGuard:
 
         If the message shows that the current leader's history contradicts this node's, also fence the node for good.
         """
-        if self._divergence:
+        if self._divergence or not self._is_incarnation_stored:
             return False
         # Only messages that change the log can contradict this node's history.
         if type(message) is not AppendEntries and type(message) is not InstallSnapshot:
             return message.source not in self._conflicts
 
         core = self._core
-        if core.fence is not None and core.fence.floor is None:
-            return False  # without the voters' reports, a fenced node cannot tell whether that leader is current
-
+        self._last_sender = message.source
         if message.source in self._conflicts:
             problem = self._conflicts[message.source]
         else:
             problem = contradiction(core, message, self._committed_index)
-        if problem and message.term >= core.term:  # a deposed leader is only ignored
+
+        # A deposed leader is only ignored. But this node's later term deposes nobody if a quorum has another history.
+        if problem and (message.term >= core.term or has_quorum(core.configuration, set(self._conflicts))):
             self._diverge(f"the leader, node {message.source}, has another history: {problem}")
         return not problem
 
     def _diverge(self, reason: str) -> None:
         """Fence the node for good, which preserves its log and its state."""
         self._divergence = reason
-        self._fence_reason = ""
-        self._driver.post(Forgot())
+        if self._is_listed or self._core.is_voter:
+            self._renew(reason)
         self._alarms.activate(
             LOG_DIVERGED,
             f"{reason}. A data directory was probably rolled back, and this node may have the only copy of "
             "acknowledged writes. Stop it and save them (telegraft backup --config); then restore that backup, or "
             "replace this node",
         )
+        self._alarms.clear(FENCED)
         self._wake.set()

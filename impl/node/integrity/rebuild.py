@@ -7,17 +7,19 @@ there. It serves again once a comparison has confirmed the result. Any step may 
 A state that differs only in its hint may be right, so it stays in service. But the node then stores the majority's
 snapshots instead of its own: if the state is wrong, it does not spread, and a restart repairs it.
 
+A node that has lost both its snapshot and its state gets them back in the same way, from any peer.
+
 Raft is not involved: the node keeps its log and its vote, and goes on replicating.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
 import structlog
@@ -33,7 +35,6 @@ from impl.node.integrity.state_marker import DIFFERED, UNVERIFIED, create_marker
 from impl.node.integrity.tally import TRUSTED
 from impl.node.service import NotDone
 from impl.node.snapshot_transfer import SnapshotTransfers
-from impl.node.snapshots import Snapshotter
 from impl.raft.messages import Base, NodeId
 from impl.runtime import log_events
 from impl.runtime.event_loop import Wakeup
@@ -49,6 +50,12 @@ CHUNK_KIND = 107
 RESEND_S = 1.0
 """The time after which a chunk is requested again."""
 
+POLL_S = 0.05
+
+NO_STATE = (
+    "its snapshot and its state are lost, and it waits for a peer's. If no peer has one, put the snapshot back, or "
+    "stop all nodes and run `telegraft recover`, or recover() if they are embedded (docs/recovery.md)"
+)
 
 REMEDY = "it serves again once a majority has confirmed or replaced the state. Check its disk and memory"
 
@@ -61,6 +68,7 @@ class _Fetch(msgspec.Struct, frozen=True, array_like=True):
 
     index: int
     offset: int
+    accepts_stored: bool = False  # the newest snapshot will do, even if no majority can confirm it again
 
 
 class _Chunk(msgspec.Struct, frozen=True, array_like=True):
@@ -68,6 +76,20 @@ class _Chunk(msgspec.Struct, frozen=True, array_like=True):
     offset: int
     data: bytes
     total_bytes: int
+
+
+class Snapshots(Protocol):
+    """The parts of ``impl.node.snapshots.Snapshotter`` that a rebuild uses."""
+
+    newest: Snapshot | None
+
+    def may_send(self, base: Base) -> bool: ...
+    def held(self, snapshot: Snapshot) -> AbstractContextManager[None]: ...
+    def adopt(self, snapshot: Snapshot, *, is_confirmed: bool) -> None: ...
+    async def confirmed(self, index: int) -> Snapshot | None: ...
+    async def read(self, snapshot: Snapshot, offset: int, limit_bytes: int, *, reverify: bool = False) -> bytes: ...
+    async def copy_from(self, other: SnapshotStore, base: Base) -> Snapshot: ...
+    async def remove_older(self) -> None: ...
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -79,7 +101,7 @@ class Rebuilder:
     driver: Driver
     applier: Applier[Any]
     comparisons: Comparisons
-    snapshotter: Snapshotter
+    snapshotter: Snapshots
     transfers: SnapshotTransfers
     alarms: Alarms
     environment: Environment
@@ -96,8 +118,16 @@ class Rebuilder:
         self._fetches: dict[NodeId, _Fetch] = {}
         self._has_fetches = Wakeup()
         self._reason = read_marker(self.environment.disk, self.data_dir)
-        if self._reason is not None:
+        if self._lacks_state:
+            self.alarms.activate(DIVERGED, NO_STATE)
+            self._has_diverged.notify()
+        elif self._reason is not None:
             self.leave_service(self._reason)
+
+    @property
+    def _lacks_state(self) -> bool:
+        """Whether neither the state nor a snapshot reaches the start of the log."""
+        return self.snapshotter.newest is None and self.applier.applied_index < self.driver.core.log.base.index
 
     # --- on the node that has diverged -------------------------------------------------------------------------------
 
@@ -158,6 +188,13 @@ class Rebuilder:
 
     async def _try_to_return(self, attempt: int) -> None:
         """Rebuild the state if it is known to differ, and return to service if a new comparison confirms it."""
+        peers = self.driver.core.peers
+        if self._lacks_state and peers:
+            await self.driver.leader_known.wait()
+            await self._rebuild(peers[attempt % len(peers)], 0)
+        if self._lacks_state:
+            return
+
         evidence = self._evidence
         if evidence is not None:
             await self.run_blocking(create_marker, self.environment.disk, self.data_dir, DIFFERED)
@@ -189,7 +226,7 @@ class Rebuilder:
         if snapshot is None:
             return
         with self.snapshotter.held(snapshot):
-            self.snapshotter.adopt(snapshot, is_confirmed=True)
+            self.snapshotter.adopt(snapshot, is_confirmed=not self._lacks_state)
             await self.applier.rebuild(snapshot.base)
         log.warning(log_events.STATE_REBUILT_FROM_PEER, peer=source, index=snapshot.base.index)
 
@@ -209,11 +246,14 @@ class Rebuilder:
         if base is None:
             return None
 
-        # The snapshot is usable only once this node has applied the same entry. An empty job waits for that.
+        # The snapshot is usable only once this node has got as far. Without a state, it applies nothing.
+        def has_reached() -> bool:
+            return base.index <= (core.released_index if self._lacks_state else self.applier.applied_index)
+
         with trio.move_on_after(self.comparisons.peer_timeout_s):
-            wait_until_applied = self.applier.schedule(lambda _: None, lambda _: None, base.index)
-            await wait_until_applied()
-        if self.applier.applied_index < base.index or core.log.term_at(base.index) != base.term:
+            while not has_reached():  # noqa: ASYNC110 - no event marks the release of an entry
+                await trio.sleep(POLL_S)
+        if not has_reached() or core.log.term_at(base.index) != base.term:
             return None
         if self.comparisons.must_abstain:
             return None
@@ -226,7 +266,7 @@ class Rebuilder:
 
     async def _fetch(self, source: NodeId, index: int) -> Base | None:
         """Download a snapshot at ``index`` or later from ``source``. Return its log position, or None on failure."""
-        request = _Fetch(index, 0)
+        request = _Fetch(index, 0, self._lacks_state)
         deadline = trio.current_time() + self.comparisons.peer_timeout_s
         while trio.current_time() < deadline:
             self.notify(source, FETCH_KIND, msgspec.msgpack.encode(request))
@@ -241,7 +281,7 @@ class Rebuilder:
                 return chunk.base
             if not stored.bytes:
                 return None  # it arrived damaged
-            request = _Fetch(chunk.base.index, stored.bytes)
+            request = _Fetch(chunk.base.index, stored.bytes, request.accepts_stored)
             deadline = trio.current_time() + self.comparisons.peer_timeout_s
         return None
 
@@ -277,7 +317,9 @@ class Rebuilder:
 
     async def _serve(self, peer: NodeId, request: _Fetch) -> None:
         """Send ``peer`` the requested chunk of a confirmed snapshot, or the first chunk if there is a newer one."""
-        snapshot = await self.snapshotter.confirmed(request.index)
+        snapshot = self.snapshotter.newest if request.accepts_stored else None
+        if snapshot is None or snapshot.base.index < request.index or not self.snapshotter.may_send(snapshot.base):
+            snapshot = await self.snapshotter.confirmed(request.index)
         if snapshot is None:
             return
 

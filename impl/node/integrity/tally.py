@@ -12,7 +12,7 @@ from impl.raft.messages import Configuration, NodeId
 from impl.raft.quorum import has_quorum
 
 TRUSTED: tuple[ComparisonResult, ...] = ("confirmed", "alone")
-"""The results after which a snapshot of the state may replace the log."""
+"""The results after which a node may serve its state and take a snapshot, which it verifies itself if it is alone."""
 
 
 class Round(msgspec.Struct, frozen=True, array_like=True):

@@ -99,12 +99,12 @@ def test_a_node_opens_no_directory_but_its_own(owner, error, words):
 
 
 @pytest.mark.parametrize("base", [Base(1, 1, GROUP, 0), Base(50, 3, GROUP, 0)])
-def test_node_without_the_snapshot_before_its_log_starts_empty_and_fenced(base):
+def test_node_without_the_snapshot_before_its_log_keeps_that_log(base):
     disk = SimulatedDisk()
     format_directory(disk, DIRECTORY, IDENTITY, base, segment_bytes=4096)
     opened = open_chat_directory(disk, CONFIG, ":memory:")
     opened.close()
-    assert (opened.base, opened.integrity.stored.fenced) == (Base(0, 0, GROUP), "its snapshot was missing")
+    assert (opened.base, opened.integrity.stored.fenced, opened.lacks_snapshot) == (base, "", True)
 
 
 def test_sole_voter_without_the_snapshot_before_its_log_does_not_start():

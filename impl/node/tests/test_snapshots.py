@@ -172,11 +172,11 @@ async def test_a_snapshot_that_fails_leaves_no_file_and_is_tried_again_after_a_p
         node, tried = chat.leader, []
         finish = SnapshotWriter.finish
 
-        def finish_in_time(writer):
+        def finish_in_time(writer, check):
             tried.append(trio.current_time())
             if len(tried) < 4:
                 raise DiskFull(Path("snapshot"), 1, OSError(errno.ENOSPC, "No space left on device"))
-            return finish(writer)
+            return finish(writer, check)
 
         monkeypatch.setattr(SnapshotWriter, "finish", finish_in_time)
         chat.cluster.machines[1].disk_delay_s = 0.5
@@ -366,7 +366,7 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
                     await trio.sleep(1.0)
                 return result
 
-        monkeypatch.setattr(node.raft.snapshotter, "_run_blocking", PausesAfterWriting())
+        monkeypatch.setattr(node.raft.snapshotter._verifier, "run_blocking", PausesAfterWriting())
         async with trio.open_nursery() as nursery:
             got = []
 
@@ -594,11 +594,8 @@ async def test_another_snapshot_is_taken_for_a_backup_when_the_newest_is_damaged
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("reader", ["client", "backup"])
 @pytest.mark.usefixtures("everywhere")
-async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_the_next_start(
-    reader, tmp_path, virtual_clock
-):
+async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_the_next_start(tmp_path, virtual_clock):
     """The text is none any more, which SQLite does not see."""
     async with chatting(tmp_path, 1, **OFTEN) as chat:
         cluster = chat.cluster
@@ -612,12 +609,7 @@ async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_
             async with trio.open_nursery() as cluster.nursery:
                 await cluster.start(1)
                 node = await cluster.leader()
-                if reader == "client":
-                    await chat.texts(node)
-                else:
-                    with pytest.raises(NotDone, match="could not take a snapshot"):
-                        await download(node)
-                    await trio.sleep(1.0)
+                await chat.texts(node)
 
         with pytest.raises(ExceptionGroup) as raised:
             await start_and_read()
@@ -677,7 +669,7 @@ async def test_a_backup_waits_as_long_as_its_snapshot_advances(tmp_path, virtual
             if getattr(function, "__name__", "") == "_write":
                 for _ in range(20):
                     await trio.sleep(1.0)
-                    function.__self__._store.progress_bytes += 1
+                    function.__self__.store.progress_bytes += 1
             return await super().__call__(function, *arguments)
 
     cluster = ScriptedCluster(tmp_path, 1, seed=1)

@@ -1,7 +1,8 @@
 """Real threads that cannot start at first."""
 
+import os
 import threading
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 import trio
@@ -59,3 +60,13 @@ async def test_canceled_wait_for_a_thread_outlasts_the_call_that_has_started_it(
 
     worker.close()
     assert is_waiting
+
+
+async def test_worker_that_cannot_report_a_result_fails_this_call_and_later_ones(monkeypatch):
+    monkeypatch.setattr("impl.node.worker_thread.os", Mock(wraps=os, write=Mock(side_effect=MemoryError)))
+    worker = WorkerThread("test", cancel_timeout_s=0)
+    for _ in range(2):
+        with trio.fail_after(10), pytest.raises(RuntimeError, match="'test' has failed") as raised:
+            await worker(int)
+        assert isinstance(raised.value.__cause__, MemoryError)
+    worker.close()

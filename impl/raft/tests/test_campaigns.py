@@ -2,7 +2,7 @@
 
 A failure says how to replay it with every action and state printed::
 
-    .venv/bin/python -m harness.campaign.raft_core SEED --nodes N --kind faults|partial|membership|leases
+    .venv/bin/python -m harness.campaign.raft_core SEED --nodes N --kind KIND
 """
 
 from __future__ import annotations
@@ -109,6 +109,12 @@ def test_membership_campaigns_pass(nodes: int) -> None:
 @OF_ANY_SIZE
 def test_membership_campaigns_pass_from_other_sizes(nodes: int, seeds: int) -> None:
     run("membership", nodes, range(seeds), "change completed")
+
+
+@THREE_OR_FIVE
+def test_forgetting_campaigns_pass(nodes: int) -> None:
+    losses = ("log damaged", "rollback", "forgot while running", "rebase", "majority forgot")
+    run("forgetting", nodes, range(6), *losses, "new incarnation promoted")
 
 
 @THREE_OR_FIVE

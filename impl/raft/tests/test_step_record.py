@@ -52,7 +52,7 @@ def step(core=None, event=None, effects=None):
 @pytest.mark.parametrize(
     ("event", "json"),
     [
-        (Tick(7, 50), {}),
+        (Tick(7, 50, 3), {"now_ms": 50, "count": 3}),
         (Read((7, 8), True, 50), {"tokens": [7, 8], "lease": True, "now_ms": 50}),
         (Persisted(3), {"sequence": 3}),
         (Unreachable(2), {"peer": 2}),
@@ -215,6 +215,7 @@ def test_a_trace_begins_with_what_was_on_the_disk():
             "votes": [1],
         },
         "aside": {"heard": [1, 2, 4]},
+        "timing": [core.settings.election_ticks, core.settings.heartbeat_ticks, core.settings.lease_ms],
     }
     ends = [json.loads(line) for line in (encoder.step(core, Tick(0), Effects()), encoder.end("enough"))]
     assert [record["seq"] for record in ends] == [1, 2]

@@ -510,3 +510,16 @@ async def test_bulk_work_pauses_only_after_a_long_turn_and_for_a_bounded_time(
     monkeypatch.setattr(event_loop, "current_time", iter([0.0, turn_s]).__next__)
     await event_loop.give_way(-age_s)
     assert slept_s == pauses_s
+
+
+async def test_task_whose_wakeup_failed_can_still_be_cancelled(quick, monkeypatch):
+    wakeup = Wakeup()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(wakeup.wait)
+        await wait_all_tasks_blocked()
+        with monkeypatch.context() as broken:
+            broken.setattr(event_loop._current_loop(), "woken_last", None)
+            with pytest.raises(AttributeError):
+                wakeup.notify()
+        nursery.cancel_scope.cancel()
+    assert not wakeup.is_awaited

@@ -6,6 +6,7 @@ from impl.raft.messages import Base, Entry, HardState
 from impl.storage.disk import RealDisk
 from impl.storage.log_replacement import segment_names
 from impl.storage.salvage import Salvage
+from impl.storage.spans import Position, longest_log
 from impl.storage.tests.crash_checks import IDENTITY
 from impl.storage.wal import Wal
 
@@ -26,4 +27,5 @@ def test_later_segment_header_links_entries_to_a_base_whose_frame_is_lost(tmp_pa
         content = (tmp_path / name).read_bytes()
         assert lost in content
         (tmp_path / name).write_bytes(content.replace(lost, bytes(len(lost))))
-    assert Salvage(disk, tmp_path, names, IDENTITY).entries_after(base, is_sole_voter=False) == [intact]
+    (span,) = longest_log(Position.of(base), Salvage(disk, tmp_path, names, IDENTITY).spans(), is_strict=True)
+    assert span.read(span.first, span.last) == [intact]

@@ -30,7 +30,7 @@ from spec.raft.server_actions import RULES
 from spec.raft.state import Configuration
 
 CLOCKS = {"LeaseRead", "Tick"}
-"""Actions that are about clocks, which lockstep does not see."""
+"""Actions of the model's clocks. A core's clock is compared with the obligations instead."""
 
 CRASH_BEFORE_REPORT = {"Store"}
 """A crash just after a snapshot is stored is too rare in random runs, so it has its own test."""
@@ -61,7 +61,7 @@ def missing(found: Counter[str], *besides: set[str]) -> set[str]:
 @pytest.mark.long
 def test_campaigns_refine_the_specification() -> None:
     found = taken("membership", 3, [1])
-    for kind, nodes in zip(LOCKSTEP_CAMPAIGNS, (2, 3, 5, 3), strict=True):
+    for kind, nodes in zip(LOCKSTEP_CAMPAIGNS, (2, 3, 5, 3, 3, 3, 3), strict=True):
         found += taken(kind, nodes, [0])
     for seed in range(2, 2 + MORE):
         if missing(found, CRASH_BEFORE_REPORT):
@@ -98,6 +98,28 @@ def test_a_crash_after_storing_a_snapshot_refines_the_specification() -> None:
     world.restart(3)
     assert world.lockstep.taken["Store"] == 1
     assert world.lockstep.server(3).snapshot_index == 6
+
+
+def test_installing_an_older_snapshot_keeps_a_newer_one_from_before_a_crash() -> None:
+    world = LockstepWorld(3)
+    world.elect(1)
+    world.isolate(3)
+    chunks = []
+    for _ in range(2):
+        world.propose(1)
+        world.settle()
+        world.compact(1)
+        world.send_snapshot(1, 3)
+        chunks.append(world.history[-1])
+    world.repeat(chunks[1])
+    world.store(3, report=False)
+    world.crash(3)
+    world.restart(3)
+
+    world.repeat(chunks[0])
+    world.store(3)
+
+    assert (world.lockstep.server(3).base_index, world.lockstep.server(3).snapshot_index) == (2, 3)
 
 
 def restart_from_the_snapshot(world, *, keeps_log):
@@ -166,12 +188,11 @@ def test_more_campaigns_refine_the_specification(kind: str, nodes: int) -> None:
 
 
 class LockstepMachine(ClusterMachine):
-    """The state machine of the core, in a world with the specification. No disk is lost."""
+    """The state machine of the core, in a world with the specification."""
 
     world_class: type[World] = LockstepWorld
     seen: ClassVar[Counter[str]] = Counter()
     taken: ClassVar[Counter[str]]
-    wipe = None  # type: ignore[assignment]
 
     def teardown(self) -> None:
         super().teardown()

@@ -10,7 +10,7 @@ records, so a trace may be larger than memory.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -38,7 +38,15 @@ REPLAY_FILE = "replay.txt"
 
 NO_TRACES = "no *.jsonl files here or in traces/; record some with --trace"
 
-PLAIN_EVENTS = (events.Persisted, events.Read, events.Unreachable, events.Transfer, events.DiskSpace, events.Loaded)
+PLAIN_EVENTS = (
+    events.Persisted,
+    events.Read,
+    events.Unreachable,
+    events.Transfer,
+    events.DiskSpace,
+    events.Loaded,
+    events.Forgot,
+)
 
 EVENTS: dict[str, type[Any]] = {event.__name__: event for event in PLAIN_EVENTS}
 """Events that are recorded field by field."""
@@ -199,7 +207,7 @@ def _event(raw: Any) -> Event:
     name = raw["type"]
     match name:
         case "Tick":
-            return events.Tick(0)
+            return events.Tick(0, convert(raw.get("now_ms", 0), int), convert(raw.get("count", 1), int))
         case "Receive":
             return events.Receive(_message(raw["message"]))
         case "Propose":
@@ -247,7 +255,7 @@ def _effects(raw: dict[str, Any]) -> Effects:
 class NodeTrace:
     """A cursor over the records of one node."""
 
-    def __init__(self, file: TraceFile, node: NodeId, records: int) -> None:
+    def __init__(self, file: TraceFile, node: NodeId, records: int, rollbacks: Collection[int] = ()) -> None:
         self.file = file
         self.node = node
         self.records = records
@@ -255,7 +263,7 @@ class NodeTrace:
         self.ended = ""  # why tracing stopped before the node did
         self.failure: NotRefined | None = None
         self.problem = ""  # why the next record is out of sequence
-        self.lost_disk = False  # the node restarted with a different data directory
+        self.rollbacks = rollbacks  # the lines of the starts that may be from an older disk
         self._lines = iter(file)
         self._life = ""
         self._seq = -1
@@ -286,6 +294,33 @@ class NodeTrace:
         if self.next is not None:
             yield self.next
         yield from self._lines
+
+
+class _Rollbacks:
+    """Finds the starts of a node after which it received no message until it was another incarnation.
+
+    Only these may have lost durable state. Any other start that did is reported where it is, not at its next message.
+    """
+
+    def __init__(self) -> None:
+        self.lines: set[int] = set()
+        self._undecided: list[int] = []
+        self._incarnation = FIRST_INCARNATION
+
+    def note(self, line: Line) -> None:
+        match line.body:
+            case StepRecord(event=events.Receive()):
+                self._undecided.clear()
+            case StepRecord(event=events.Forgot(incarnation)):
+                self._continue_as(incarnation)
+            case StartRecord(start=start):
+                self._continue_as(start.incarnation)
+                self._undecided.append(line.number)
+
+    def _continue_as(self, incarnation: int) -> None:
+        if incarnation != self._incarnation:
+            self.lines.update(self._undecided)
+        self._incarnation = incarnation
 
 
 @dataclass(slots=True)
@@ -343,9 +378,11 @@ def scan_files(paths: Sequence[Path]) -> Scan:
         file = TraceFile(path)
         count = 0
         node = 0
+        rollbacks = _Rollbacks()
         for line in file:
             _check_owner(line, node)
             node = line.node
+            rollbacks.note(line)
             max_node_id = max(max_node_id, node, *_members_in(line.body))
             if isinstance(line.body, StartRecord):
                 lives += 1
@@ -362,7 +399,7 @@ def scan_files(paths: Sequence[Path]) -> Scan:
         if any(other.node == node for other in nodes):
             raise InvalidTraceFile(f"{path}: there is another trace of node {node}")
         if count:
-            nodes.append(NodeTrace(file, node, count))
+            nodes.append(NodeTrace(file, node, count, rollbacks.lines))
 
     _check_one_cluster(clusters, initial_members)
     for node in sorted(set().union(*initial_members) & set(without_voters)):

@@ -26,7 +26,9 @@ from typing import Literal, NamedTuple
 from impl.raft import events
 from impl.raft.messages import InstallSnapshot, Message, NodeId, ReadIndex, ReadIndexResponse, RequestVote
 from impl.raft.step_record import RecordedEnd
+from model_checks.conformance import refinement_mapping
 from model_checks.conformance.lockstep import Lockstep, NotRefined, chunk_message
+from model_checks.conformance.recovery import is_new_incarnation
 from model_checks.conformance.traces.reader import (
     Line,
     NodeTrace,
@@ -38,6 +40,7 @@ from model_checks.conformance.traces.reader import (
     scan_files,
 )
 from model_checks.conformance.traces.truncation import Gap, durable_term, is_ahead_of_trace
+from spec.raft.rules import configuration_index, stable_index
 from spec.raft.state import Action
 
 
@@ -81,8 +84,9 @@ def candidates(lockstep: Lockstep, node: NodeId, body: StepRecord) -> Iterator[A
         case events.Read():
             yield Action("ReadRequest", node)
         case events.Reconfigure(_, _, members, voters):
-            learners = {member.node_id for member in members} - set(voters)
-            yield Action("Reconfigure", node, (tuple(sorted(voters)), tuple(sorted(learners))))
+            yield Action("Reconfigure", node, refinement_mapping.change(members, voters))
+        case events.Forgot(incarnation):
+            yield Action("Reincarnate", node, (incarnation,))
         case events.Compact(snapshot, up_to):
             index = max(snapshot.index, server.snapshot_index)
             yield Action("Compact", node, (index, max(up_to, server.base_index)))
@@ -243,9 +247,10 @@ class Search:
 
     def __init__(self, scan: Scan, on_progress: Callable[[int, int], None], seed: int) -> None:
         self.scan = scan
-        self.lockstep = Lockstep(scan.max_node_id, scan.initial_members, global_check_spacing=GLOBAL_CHECK_SPACING)
+        self.lockstep = Lockstep(
+            scan.max_node_id, scan.initial_members, global_check_spacing=GLOBAL_CHECK_SPACING, is_recorded=True
+        )
         self.read_index_messages: set[Message] = set()  # sent, and not in the specification
-        self.incarnations: dict[NodeId, int] = {}
         self.gaps: dict[NodeId, list[Gap]] = {trace.node: [] for trace in scan.nodes}  # those passed so far
         self.records = sum(trace.records for trace in scan.nodes)
         self.explained = 0
@@ -286,16 +291,27 @@ class Search:
         body = line.body
         node = trace.node
         if isinstance(body, StartRecord):
-            incarnation = self.incarnations.setdefault(node, body.start.incarnation)
-            if incarnation != body.start.incarnation:
-                trace.lost_disk = True
-                trace.problem = "it has lost its data directory: a wiped node cannot be validated"
-                raise NotRefined(node, "start", trace.problem)
-            self.gaps[node].append(Gap(durable_term(self.lockstep.server(node)), body.hard_state.term))
-            self.lockstep.restarted(node, body.hard_state, body.entries, body.after, body.hidden)
+            gap = Gap(durable_term(self.lockstep.server(node)))
+            if not self._may_have_forgotten(trace, line, body):
+                gap = gap._replace(term_after=body.hard_state.term)
+            self.gaps[node].append(gap)
+
+            self.lockstep.restarted(
+                node,
+                body.hard_state,
+                body.entries,
+                body.after,
+                body.hidden,
+                body.start.timing,
+                incarnation=body.start.incarnation,
+                may_be_rolled_back=line.number in trace.rollbacks,
+            )
         elif isinstance(body, StepRecord):
             self.lockstep.step(node, body.event, body.effects, body.after, body.hidden)
             self.read_index_messages.update(sent for sent in body.effects.send if isinstance(sent, UNSPECIFIED))
+
+    def _may_have_forgotten(self, trace: NodeTrace, line: Line, body: StartRecord) -> bool:
+        return line.number in trace.rollbacks or is_new_incarnation(self.lockstep, trace.node, body.start.incarnation)
 
     def awaited(self, body: StepRecord) -> Message | None:
         """Return the message that a recorded step receives if no validated record has sent it yet, otherwise None."""
@@ -368,11 +384,11 @@ class Search:
                 stop.where = line.where
                 stop.record = describe_record(line)
             if trace.problem:
-                stop.kind = StopKind.BLIND if trace.lost_disk else StopKind.WRONG
+                stop.kind = StopKind.WRONG
                 stop.problem = trace.problem
-            elif trace.failure is not None and self._restarts_ahead(trace):
+            elif trace.failure is not None and (doubt := self._doubt_about_start(trace, trace.failure)):
                 stop.kind = StopKind.BLIND
-                stop.problem = f"it restarts with unrecorded state ({trace.failure.problem}); {MAY_BE_TRUNCATED}"
+                stop.problem = doubt
             elif trace.failure is not None:
                 stop.kind = StopKind.WRONG
                 stop.problem = trace.failure.problem
@@ -388,11 +404,20 @@ class Search:
             self._allow_for_truncation(stops, awaited_by_node)
         return stops
 
-    def _restarts_ahead(self, trace: NodeTrace) -> bool:
-        """Return whether a node's next record is a start with a state that missing steps could have produced."""
-        if trace.next is None or not isinstance(trace.next.body, StartRecord):
-            return False
-        return is_ahead_of_trace(trace.next.body.after, self.lockstep.server(trace.node))
+    def _doubt_about_start(self, trace: NodeTrace, failure: NotRefined) -> str:
+        """If a node's failed record is a start that need not be a bug, return why. Otherwise return ""."""
+        line = trace.next
+        if line is None or not isinstance(line.body, StartRecord):
+            return ""
+
+        server = self.lockstep.server(trace.node)
+        if self._may_have_forgotten(trace, line, line.body) or is_ahead_of_trace(line.body.after, server):
+            return f"it restarts with unrecorded state ({failure.problem}); {MAY_BE_TRUNCATED}"
+
+        is_alone = self.scan.initial_members == (trace.node,) and not configuration_index(server.log)
+        if is_alone and line.body.after.last_index < stable_index(server.disk):
+            return "it has no peers and has lost the end of its log; that is a bug unless the log was damaged"
+        return ""
 
     def _allow_for_truncation(self, stops: list[Stop], awaited_by_node: dict[NodeId, Message]) -> None:
         """Withdraw the blame from each node whose awaited message may have been sent in a missing record."""

@@ -24,6 +24,7 @@ from model_checks.counterexamples.notation import (
 )
 from model_checks.counterexamples.tests import lock
 from model_checks.counterexamples.tests.lock import Ask, Give, Request, Token, Use
+from spec.raft.state import Configuration
 
 
 class Role(Enum):
@@ -259,3 +260,8 @@ def test_digests_distinguish_lists_of_texts() -> None:
     assert digest_of("ab", "c") != digest_of("a", "bc")
     assert digest_of("a") == digest_of("a")
     assert digest_of("\ud800")
+
+
+def test_text_that_released_paths_digest_shows_incarnations_only_where_they_are_set():
+    assert text_of(Configuration((1,))) == "Configuration(voters=(1,), outgoing=(), learners=())"
+    assert text_of(Configuration((1,), incarnations=((1, 2),))).endswith("incarnations=((1, 2),))")

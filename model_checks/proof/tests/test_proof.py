@@ -43,7 +43,7 @@ def test_removing_any_guard_gives_a_short_counterexample(obligations, monkeypatc
             monkeypatch.undo()
             assert not counterexample.is_confirmed()
             refuted.append(guard)
-    assert len(refuted) == 30
+    assert len(refuted) == 33
 
 
 def fails_within(scope, obligation):

@@ -28,6 +28,8 @@ BUGS = {bug.name: bug for bug in SPECIFICATION_BUGS}
         ("changes the voters at once", "append"),
         ("reads without an entry of its term", "start_round"),
         ("reads without asking a quorum", "serve_reads"),
+        ("a forgetful server keeps its incarnation", "advance_term"),
+        ("counts the vote of any incarnation", "become_leader"),
     ],
 )
 def test_injected_bug_fails_a_guard_of_the_protocol(name, action):
@@ -39,6 +41,15 @@ def test_injected_bug_fails_a_guard_of_the_protocol(name, action):
         result = check_model(constants)
     assert result.verdict == "invalid"
     assert result.problem.startswith(f"{action} requires")
+
+
+@pytest.mark.long
+def test_vote_for_a_dead_incarnation_elects_its_successor_only_by_inheritance(monkeypatch):
+    model = PROFILES["inherited-vote"].ci
+    assert check_model(model).verdict == "valid"
+
+    monkeypatch.setattr(actions, "inherit_vote", lambda *arguments: None)
+    assert check_model(model).problem.startswith("become_leader requires")
 
 
 def run(*options):

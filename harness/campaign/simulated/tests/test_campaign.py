@@ -145,7 +145,8 @@ def test_a_default_campaign_that_runs_out_of_time_names_the_seeds_of_verify(simu
     command = simulate("").record["reason"].partition("ran out first; without a limit: ")[2]
     assert command == "telegraft harness simulate --seeds 1..60"
     # verify shows that the first half of these seeds reaches every required event.
-    assert "simulation 1..30" in [check.name for check in checks.stages(full=False, seed=5, folder=tmp_path)[1]]
+    stages = checks.stages(full=False, seed=5, folder=tmp_path)
+    assert "simulation 1..30" in [check.name for stage in stages for check in stage]
 
 
 def test_progress_is_plain_lines_without_a_terminal(simulate, monkeypatch):

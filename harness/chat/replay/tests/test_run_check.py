@@ -447,3 +447,13 @@ def test_run_folder_holds_no_password_hash_token_or_code(tmp_path):
     files = [path for path in tmp_path.rglob("*") if path.is_file()]
     assert {path.name for path in files} == {LOG_FILE, REQUESTS_FILE, "history.jsonl", "params.json"}
     assert not [secret for secret in secrets for path in files if secret in path.read_text()]
+
+
+@pytest.mark.long
+def test_node_that_is_not_a_member_may_refuse_to_describe_the_cluster(folder):
+    def ask_waiting_node(_log, requests):
+        refusal = {"type": "urn:telegraft:problem:change-refused", "status": 409, "reason": "no-place"}
+        requests[READ_AGAIN] |= {"target": "/v1/cluster", "status": 409, "response": refusal}
+
+    forge(folder, ask_waiting_node)
+    assert checked(folder).verdict == "valid"

@@ -4,10 +4,13 @@ import re
 from typing import get_args
 
 import pytest
+import trio
 
 from harness.chat.replay import specified_log
 from harness.chat.replay.tests.recorded_service import checked, play_scenarios, record
 from harness.chat.run import coverage_rows
+from harness.chat.workloads.api_calls import ALL_CALLS
+from harness.chat.workloads.scenarios import Scenarios
 from impl.api.endpoints import webhooks
 from impl.chat.rules import accounts, admission, chats, reset_codes
 from impl.chat.store import reactions
@@ -26,12 +29,35 @@ def test_every_command_and_query_of_the_specification_is_accepted_and_checked(tm
 
 
 @pytest.mark.long
-def test_run_without_logins_checks_all_but_the_bootstrap(tmp_path):
+def test_run_without_logins_checks_all_but_the_bootstrap_and_administration(tmp_path):
     record(tmp_path, play_scenarios)
-    coverage = checked(tmp_path).coverage
+    result = checked(tmp_path)
+    coverage = result.coverage
+    assert f"to {len(coverage) - 6} of {len(coverage)} commands and queries" in result.reason
     assert all(row.ok for row in coverage_rows(coverage, is_secured=False))
     unmet = [row.advice for row in coverage_rows(coverage, is_secured=True) if not row.ok]
-    assert unmet == ["not checked: AskForSessions, OfferClaim"]
+    assert unmet == [
+        "never accepted: AskForSessions, ClaimAdministration, IssueResetCode, OfferClaim, "
+        "RedeemResetCode, SetRegistration"
+    ]
+
+
+@pytest.mark.long
+def test_command_that_is_rejected_during_the_faults_is_accepted_after_them(tmp_path, monkeypatch):
+    async def play(run):
+        scenarios = Scenarios(run.service, 0, needs_login=True)
+        await scenarios.set_up()
+        with monkeypatch.context() as faults, trio.move_on_after(6):
+            faults.setitem(ALL_CALLS, "reset_with_code", ALL_CALLS["guess_code"])
+            await scenarios.run()
+        await scenarios.finish()
+
+    monkeypatch.setattr("harness.chat.workloads.scenarios.RANDOM_CALL_SHARE", 0)  # some need subscriptions
+    record(tmp_path, play, needs_login=True)
+    result = checked(tmp_path)
+    assert result.verdict == "valid", result.reason
+    counts = result.coverage["RedeemResetCode"]
+    assert counts["checked"] > counts["rejected"]
 
 
 @pytest.mark.long

@@ -47,7 +47,13 @@ class ApplierCheck:
         """Observe the applier of a whole node."""
         core = watch.core
         applier = watch.raft.applier
-        check = cls(watch, applier, lambda: core.durability.disk_full or core.released_index < core.log.base.index)
+
+        def is_blocked() -> bool:
+            lacks_state = watch.raft.snapshotter.newest is None and applier.applied_index < core.log.base.index
+            return lacks_state or core.durability.disk_full or core.released_index < core.log.base.index
+
+        check = cls(watch, applier, is_blocked)
+        check._released_index = core.released_index  # ahead of the applier if the state is lost
 
         def release(entries: Sequence[Entry]) -> None:
             is_awaited = core.role == "leader" or watch.has_subscribers()

@@ -13,13 +13,13 @@ from msgspec import structs
 
 from harness.simulation.checks.node.watch import NodeWatch, Original, intercept
 from harness.simulation.core.contract import CoreContract
-from harness.simulation.core.contract.leadership import HUNG_DISK, NO_QUORUM
 from harness.simulation.core.invariants import Violation
 from impl.node.driver import EffectHandlers
 from impl.raft import CheckedCore, Core
 from impl.raft.events import Effects, Event, Tick
 from impl.raft.messages import NOBODY, AppendEntries, AppendEntriesResponse, InstallSnapshotResponse, Message
 from impl.runtime.checksum import crc32c
+from spec.raft.obligations.leadership import HUNG_DISK, NO_QUORUM
 
 COVERAGE = tuple(f"leader stepped down because {cause}" for cause in (HUNG_DISK, NO_QUORUM))
 
@@ -116,8 +116,8 @@ class DriverCheck:
         except Violation as violation:
             watch.journal.fail_internally(violation.invariant, violation.detail, *watch.node_ids)
 
-        if self._contract.leadership.step_downs:
-            cause = self._contract.leadership.step_downs.pop()
+        if self._contract.step_downs:
+            cause = self._contract.step_downs.pop()
             watch.journal.coverage[f"leader stepped down because {cause}"] += 1
             watch.journal.note("internal", f"{watch.name} steps down because {cause}", watch.core.node_id)
 

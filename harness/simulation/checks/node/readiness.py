@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 
 from harness.simulation.checks.node.watch import NodeWatch, Original, intercept
+from impl.node.integrity.log_guard import FENCED
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Receive, Tick, Transfer
 from impl.raft.messages import AppendEntries, InstallSnapshot
@@ -31,8 +32,9 @@ class ReadinessCheck:
             intercept(watch.raft, "hand_over", self._hand_over)
 
     def _cannot_serve(self) -> bool:
-        raft = self._watch.raft
-        return raft.alarms.blocking is not None or self._catch_up.applied_index < self._watch.core.log.evicted
+        """A fence does not count: it ends with a promotion, for which the node must be ready."""
+        is_stopped = any(kind != FENCED for kind in self._watch.raft.alarms.all_blocking())
+        return is_stopped or self._catch_up.applied_index < self._watch.core.log.evicted
 
     def _on_step(self, core: Core, event: Event, _effects: Effects) -> None:
         self._check_resignation(core, event)
@@ -112,6 +114,7 @@ class ReadinessCheck:
     async def _hand_over(self, original: Original, timeout_s: float) -> None:
         watch = self._watch
         is_rebuilding = watch.raft.applier.applied_index < self._catch_up.applied_index
-        if not (watch.process.signals.has_delivered or self._cannot_serve() or is_rebuilding):
+        is_out_of_service = self._cannot_serve() or FENCED in watch.raft.alarms
+        if not (watch.process.signals.has_delivered or is_out_of_service or is_rebuilding):
             watch.fail("needless-step-down", "hands over its leadership, although it can serve and is not stopping")
         await original(timeout_s)

@@ -99,11 +99,13 @@ class ForwardingCheck:
             watch.fail("needless-refusal", f"ends the wait for a leader as {summary(outcome)}, or too early")
         return unwrap(outcome)
 
-    async def _ask(self, original: Original, kind: RequestKind[Any, Any], request: Any, deadline: float) -> Any:
-        attempt = _Attempt("a forwarded request", deadline=deadline)
+    async def _ask(
+        self, original: Original, kind: RequestKind[Any, Any], request: Any, deadline: float, leader_id: NodeId = 0
+    ) -> Any:
+        attempt = _Attempt("a forwarded request", deadline=deadline, leader_id=leader_id)
         try:
             with attempt:
-                outcome = await outcome_within(_ATTEMPT, attempt, original(kind, request, deadline))
+                outcome = await outcome_within(_ATTEMPT, attempt, original(kind, request, deadline, leader_id))
         finally:
             self._attempts.pop(attempt.token, None)
         if attempt.token:
@@ -139,10 +141,11 @@ class ForwardingCheck:
         self._forwarded += 1
         self._attempts[message.request] = attempt
         attempt.token = message.request
+        leader_id = watch.core.leader_id or attempt.leader_id
         attempt.leader_id = message.target
 
         remaining_ms = max(attempt.deadline - watch.clock.now, 0) * 1000
-        if message.target != watch.core.leader_id or message.target == message.source:
+        if message.target != leader_id or message.target == message.source:
             watch.fail("wrong-forward", f"forwards to node {message.target}, but its leader is {watch.core.leader_id}")
         if abs(message.timeout_ms - remaining_ms) > 1.001:
             watch.fail("wrong-forward", f"gives the leader {message.timeout_ms} ms of the remaining {remaining_ms:.0f}")

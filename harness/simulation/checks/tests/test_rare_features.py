@@ -61,10 +61,11 @@ def test_a_wrong_verification_is_found(seed, problems):
 
 
 def test_a_repair_that_changes_a_file_is_found(monkeypatch):
-    def overwrite(original, disk, directory, names, folder):
-        original(disk, directory, names, folder)
+    def overwrite(original, disk, directory):
+        folder = original(disk, directory)
         disk.open_file(folder / "identity").write(0, b"overwritten")
+        return folder
 
     # A node repairs most damage by itself, so it takes many trials until a directory is refused.
     monkeypatch.setattr("harness.simulation.checks.recovery.TRIAL_RATE", 1)
-    assert outcome_with(wrap(quarantine, "_move", overwrite)).failure.property == "wrong-repair"
+    assert outcome_with(wrap(quarantine, "move_aside", overwrite)).failure.property == "wrong-repair"

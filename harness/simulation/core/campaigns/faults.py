@@ -19,6 +19,7 @@ import random
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from itertools import permutations
+from typing import Any
 
 from harness.simulation.core.invariants import Violation
 from harness.simulation.core.world import World
@@ -84,6 +85,11 @@ class ActionWeights:
     diverge: float = 0.0  # let an isolated leader and its successor append different entries
     overtaking_snapshot: float = 0.0  # let a snapshot reach a follower before the news that its entries are committed
     purge: float = 0.0  # let a successor's snapshot replace the uncommitted entries of an isolated leader
+    forget: float = 0.0  # let a node continue as a new incarnation, usually with less than it had
+    copy_disk: float = 0.0  # keep a disk's contents for a later rollback
+    rebase: float = 0.0  # restart a node with another snapshot and log base
+    readmit: float = 0.0  # take a step toward replacing a dead incarnation
+    calm: float = 0.0  # heal all links, and let replacements proceed for a few ticks
 
 
 def draw_weights(rng: random.Random) -> ActionWeights:
@@ -148,21 +154,24 @@ class Campaign:
         self.rng = random.Random(seed * 8 + nodes)
         self.verbose = verbose
         self.weights = draw_weights(self.rng)
-        self.world = self.world_class(
-            nodes,
-            core_class,
-            election_ticks=self.election_ticks(),
-            heartbeat_ticks=1,
-            max_entries_per_append=self.rng.choice([1, 2, 5, 256]),
-            max_append_bytes=self.rng.choice([40, 512 * 1024]),
-            max_in_flight_appends=self.rng.choice([1, 3, 64]),
-            max_uncommitted_entries=self.rng.choice([6, 4096]),
-            max_in_flight_bytes=self.rng.choice([40, 8 * 1024 * 1024]),
-            snapshot_chunk_bytes=self.rng.choice([10, 30, 1024]),
-            lease_ms=self.lease_ms(),
-            priorities=tuple(self.rng.choice([1, 2, 2]) for _ in range(nodes)),
-        )
+        options: dict[str, Any] = {
+            "election_ticks": self.election_ticks(),
+            "heartbeat_ticks": 1,
+            "max_entries_per_append": self.rng.choice([1, 2, 5, 256]),
+            "max_append_bytes": self.rng.choice([40, 512 * 1024]),
+            "max_in_flight_appends": self.rng.choice([1, 3, 64]),
+            "max_uncommitted_entries": self.rng.choice([6, 4096]),
+            "max_in_flight_bytes": self.rng.choice([40, 8 * 1024 * 1024]),
+            "snapshot_chunk_bytes": self.rng.choice([10, 30, 1024]),
+            "lease_ms": self.lease_ms(),
+            "priorities": tuple(self.rng.choice([1, 2, 2]) for _ in range(nodes)),
+        }
+        self.world = self.world_class(nodes, core_class, **options | self.limits())
         self.leader_ticks = 0
+
+    def limits(self) -> dict[str, Any]:
+        """Return the options of the world that this kind of campaign sets in its own way."""
+        return {}
 
     def election_ticks(self) -> int:
         return self.rng.choice([3, 4, 6])
@@ -176,12 +185,8 @@ class Campaign:
         Raises ``Violation`` if an invariant fails, with the replay command attached as a note.
         """
         world = self.world
-        actions = self.actions()
-        enabled = {name: weight for name, weight in asdict(self.weights).items() if weight > 0}
         try:
-            for name in self.rng.choices(list(enabled), list(enabled.values()), k=self.steps):
-                actions[name]()
-                self._print_journal()
+            self.perform_actions()
             self.demand_progress()
         except Violation as violation:
             self._print_journal()
@@ -192,6 +197,13 @@ class Campaign:
                 violation.add_note("last actions:" + "".join(f"\n    {action}" for action in world.journal[-12:]))
             raise
         return world
+
+    def perform_actions(self) -> None:
+        actions = self.actions()
+        enabled = {name: weight for name, weight in asdict(self.weights).items() if weight > 0}
+        for name in self.rng.choices(list(enabled), list(enabled.values()), k=self.steps):
+            actions[name]()
+            self._print_journal()
 
     def demand_progress(self) -> None:
         timeout = self.world.election_ticks * 2

@@ -1,7 +1,8 @@
 """Checks one Raft core against its own inputs: it does nothing without a cause, and everything when it is due.
 
 The invariants of a cluster notice a wrong step only once it has done harm, and a late one not at all. These rules need
-nothing but the events and effects of one core, so they hold for bare cores and for whole nodes alike.
+nothing but the events and effects of one core, so they hold for bare cores and for whole nodes alike. Deadlines,
+bounds and causes are those of ``spec.raft.obligations``.
 """
 
 from __future__ import annotations
@@ -10,12 +11,24 @@ from typing import Any
 
 from harness.simulation.core.contract.elections import ElectionRules
 from harness.simulation.core.contract.history import History
-from harness.simulation.core.contract.leadership import LeadershipRules
 from harness.simulation.core.contract.reads import ReadRules
-from harness.simulation.core.contract.refusals import check_refusals
+from harness.simulation.core.contract.refusals import RequestRules
 from harness.simulation.core.contract.replication import ReplicationRules
+from harness.simulation.core.contract.snapshots import ChunkRules
 from impl.raft import Core
-from impl.raft.events import Effects, Event
+from impl.raft.events import Effects, Event, Tick
+from impl.raft.messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    InstallSnapshotResponse,
+    Message,
+    ReadIndex,
+    ReadIndexResponse,
+)
+from impl.raft.observation import hidden_state, observed
+from model_checks.conformance import refinement_mapping
+from model_checks.conformance.timing_check import TimedStep, TimingCheck
+from spec.raft.obligations import Breach, check_label, check_sleep
 
 
 class CoreContract:
@@ -24,21 +37,70 @@ class CoreContract:
     def __init__(self, core: Core) -> None:
         self._history = History(core)
         self._elections = ElectionRules(self._history)
-        self.leadership = LeadershipRules(self._history)
+        self._timing = TimingCheck(core.node_id, self._history.timing, observed(core))
         self._replication = ReplicationRules(self._history)
+        self._chunks = ChunkRules(self._history)
         self._reads = ReadRules(self._history)
+        self._requests = RequestRules(self._history)
+        self._configuration = refinement_mapping.configuration(core.log.configuration)
+        self._quiet_ticks = core.quiet_ticks
+        self.step_downs: list[str] = []
+        """The cause of each time that the leader stepped down within its term."""
 
     def check(self, event: Event, effects: Effects) -> None:
         """Check the step that the core has just taken. Raises ``Violation``."""
         history = self._history
         history.begin_step(event, effects)
-        self._elections.check(event, effects)
-        if history.was_leader:
-            self.leadership.check(event, effects)
-        self._replication.check(event, effects)
-        self._reads.check(event, effects)
-        check_refusals(history, event, effects)
+        try:
+            self._elections.check(event, effects)
+            self._check_timing(event, effects)
+            self._replication.check(event, effects)
+            self._chunks.check(event, effects)
+            self._reads.check(event, effects)
+            self._requests.check(event, effects)
+            self._check_sleep(event, effects)
+            for message in effects.send:
+                self._check_labels(message)
+        except Breach as breach:
+            raise history.violation(breach.name, str(breach)) from breach
         history.end_step()
+
+    def _check_labels(self, message: Message) -> None:
+        """Check the fields that the messages of the specification lack."""
+        core = self._history.core
+        check_label("group", message.group, core.settings.group)
+        if type(message) is AppendEntries:
+            check_label("checksum", message.prev_log_checksum, None)
+        elif type(message) is AppendEntriesResponse or type(message) is InstallSnapshotResponse:
+            check_label("backlog", message.backlog, 0)
+        elif type(message) is ReadIndex:
+            check_label("run id", message.run_id, core.settings.run_id)
+        elif type(message) is ReadIndexResponse and message.granted:
+            check_label("incarnation", message.incarnation, self._history.incarnation)
+
+    def _check_sleep(self, event: Event, effects: Effects) -> None:
+        core = self._history.core
+        if type(event) is Tick:
+            acts = bool(effects.send or effects.chunks or effects.refused) or core.leader_id != self._history.leader_id
+            check_sleep(event.count, self._quiet_ticks, acts=acts)
+        self._quiet_ticks = core.quiet_ticks
+
+    def _check_timing(self, event: Event, effects: Effects) -> None:
+        history = self._history
+        core = history.core
+        if core.log.configuration is not history.configuration:
+            self._configuration = refinement_mapping.configuration(core.log.configuration)
+        step = TimedStep(
+            event=event,
+            message=history.message,
+            effects=effects,
+            after=observed(core),
+            hidden=hidden_state(core),
+            configuration=self._configuration,
+            configuration_index=core.log.configuration_index,
+        )
+        if cause := self._timing.check(step):
+            self.step_downs.append(cause)
 
 
 class ContractCore(Core):

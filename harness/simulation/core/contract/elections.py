@@ -6,7 +6,7 @@ import math
 
 from harness.simulation.core.contract.history import History
 from harness.simulation.core.invariants import is_quorum
-from impl.raft.events import Effects, Event, Rejoin, Tick
+from impl.raft.events import Effects, Event, Tick
 from impl.raft.messages import (
     NOBODY,
     AppendEntries,
@@ -19,6 +19,9 @@ from impl.raft.messages import (
     TimeoutNow,
 )
 from impl.raft.settings import MAX_PRIORITY
+from model_checks.conformance import refinement_mapping
+from spec.raft.obligations.elections import check_candidacy, check_timer
+from spec.raft.rules import replaced_members
 
 CARRY_A_TERM = (AppendEntries, AppendEntriesResponse, InstallSnapshot, InstallSnapshotResponse, RequestVoteResponse)
 """The messages whose term a receiver always adopts."""
@@ -41,6 +44,10 @@ class ElectionRules:
         if isinstance(message, CARRY_A_TERM):
             term = max(term, message.term)
 
+        if effects.configuration is not None:
+            old = refinement_mapping.configuration(history.configuration)
+            self._supporters -= replaced_members(old, refinement_mapping.configuration(effects.configuration))
+
         must_stand = False
         if type(event) is Tick:
             must_stand = not history.was_leader and self._check_timer()
@@ -56,11 +63,9 @@ class ElectionRules:
         elif type(message) is RequestVoteResponse:
             must_stand = self._count_vote(message)
         elif type(message) is TimeoutNow:
-            must_stand = (message.term, message.source) == (term, history.leader_id) and self._is_eligible()
-        elif type(event) is Rejoin and history.fence is not None and history.fence.floor is None:
-            term = max(term, event.term) + 1
-            self._heard_leader_at = history.ticks
-            self._timer_reset_at = history.ticks
+            is_called = (message.term, message.source) == (term, history.leader_id)
+            must_stand = core.term > term
+            check_candidacy(is_called=is_called, is_eligible=self._is_eligible(), stands=must_stand)
 
         if must_stand:
             term += 1
@@ -80,11 +85,14 @@ class ElectionRules:
     def _is_eligible(self) -> bool:
         """Return whether the node can write, and is a voter in a configuration that may still be in force."""
         core = self._core
-        if self._history.is_disk_full or self._history.fence is not None:
+        if self._history.is_disk_full:
             return False
+        latest = core.log.configuration.member(core.node_id)
+        if latest is not None and latest.incarnation != self._history.incarnation:
+            return False  # its place belongs to another incarnation
         for configuration in core.log.configurations_since(core.commit_index):
             member = configuration.member(core.node_id)
-            is_listed = member is not None and member.incarnation == core.settings.incarnation
+            is_listed = member is not None and member.incarnation == self._history.incarnation
             if is_listed and core.node_id in (*configuration.voters, *configuration.outgoing):
                 return True
         return False
@@ -109,22 +117,16 @@ class ElectionRules:
             self._timer_reset_at = history.ticks  # its requests for votes have not left yet
 
         waited = history.ticks - self._timer_reset_at
-        shortest = (1 + MAX_PRIORITY - settings.priority) * settings.election_ticks
-        has_restarted = core.ticks_since_contact != waited
-        if waited < shortest:
-            if has_restarted or core.leader_id != history.leader_id:
-                detail = f"times out or restarts its timer after {waited} ticks; its timeout is at least {shortest}"
-                raise history.violation("election-timer", detail)
+        stands = core.ticks_since_contact != waited
+        has_fired = stands or core.leader_id != history.leader_id
+        is_eligible = settings.priority > 0 and self._is_eligible()
+        has_work = is_eligible or core.leader_id != NOBODY
+        rank = MAX_PRIORITY - settings.priority
+        check_timer(waited, settings.election_ticks, rank, has_fired=has_fired, has_work=has_work)
+        check_candidacy(is_called=has_fired, is_eligible=is_eligible, stands=stands)
+        if not stands:
             return False
 
-        should_stand = settings.priority > 0 and self._is_eligible()
-        if not has_restarted:
-            if waited >= shortest + settings.election_ticks and (should_stand or core.leader_id != NOBODY):
-                raise history.violation("election-timer", f"has heard no leader for {waited} ticks, but does nothing")
-            return False
-
-        if not should_stand:
-            raise history.violation("needless-election", "stands for election, although it must not lead")
         self._begin_attempt()
         return is_quorum(history.configuration, self._supporters)
 
@@ -176,3 +178,5 @@ class ElectionRules:
         is_durable = history.durable_state.term == self._core.term
         if history.role != "candidate" or not is_durable or not is_quorum(history.configuration, self._supporters):
             raise history.violation("election-safety", "leads without the durable votes of a quorum")
+        for voter in self._supporters & history.peers.keys():
+            history.peers[voter].answered_at = history.ticks

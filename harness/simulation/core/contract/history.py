@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from harness.simulation.core.invariants import Violation, is_quorum
 from impl.raft import Core
-from impl.raft.events import DiskSpace, Effects, Event, Persist, Persisted, Receive, Tick
+from impl.raft.events import DiskSpace, Effects, Event, Forgot, Persist, Persisted, Receive, Tick, Unreachable
 from impl.raft.messages import (
     NO_ROUND,
     NOBODY,
@@ -17,12 +17,16 @@ from impl.raft.messages import (
     Configuration,
     HardState,
     InstallSnapshotResponse,
+    Member,
     Message,
     NodeId,
     ReadIndexResponse,
-    RequestVote,
     RequestVoteResponse,
 )
+from spec.raft.obligations import Timing
+from spec.raft.obligations.flow_control import Bound, Window
+from spec.raft.obligations.snapshots import ChunkStream
+from spec.raft.obligations.transfers import FollowerStatus
 
 RESPONSES = (AppendEntriesResponse, InstallSnapshotResponse, RequestVoteResponse, ReadIndexResponse)
 
@@ -32,13 +36,14 @@ class Peer:
     """The traffic between a leader and one member in one term. Times are in ticks."""
 
     incarnation: int
-    append_at: int
-    previous_index: int = 0  # of that append
-    chunk_at: int = 0
+    window: Window
+    chunks: ChunkStream
+    previous_index: int = 0  # of the latest append
+    is_loading: bool = False  # its next entries were requested from the disk
+    is_reachable: bool = True
     answered_at: float = -math.inf
     acknowledged: int = 0
     round: int = NO_ROUND
-    lease_ms: int = 0
     backlog: int = 0
 
 
@@ -47,20 +52,17 @@ class History:
 
     def __init__(self, core: Core) -> None:
         self.core = core
+        self.timing = Timing(core.settings.election_ticks, core.settings.heartbeat_ticks, core.settings.lease_ms)
         self.ticks = 0
+        self.incarnation = core.settings.incarnation
         self.message: Message | None = None
         """The message of the current step, unless the core must ignore it."""
         self.peers: dict[NodeId, Peer] = {}
-        self.configured_at = 0
-        """When the leader was elected, or its configuration last changed."""
-        self.transfer_at = 0
-        """When the current leadership transfer began."""
 
         self.unsynced: deque[tuple[Persist, int]] = deque()  # each with the last index that it makes durable
         self.durable_state = HardState(core.term, core.voted_for)
         self.durable_index = core.log.last_index
         self.is_disk_full = False
-        self.stalled_ticks = 0
         self._remember_state()
 
     def _remember_state(self) -> None:
@@ -72,8 +74,8 @@ class History:
         self.leader_id = core.leader_id
         self.commit_index = core.commit_index
         self.last_index = core.log.last_index
+        self.configuration_index = core.log.configuration_index
         self.configuration = core.log.configuration
-        self.fence = core.fence
         self.transferring_to = core.leader.transferring_to if core.leader else NOBODY
 
     def violation(self, name: str, detail: str) -> Violation:
@@ -88,9 +90,12 @@ class History:
             agreeing.append(self.core.node_id)
         return is_quorum(configuration or self.core.log.configuration, agreeing)
 
-    def has_responsive_voter(self) -> bool:
-        since = self.ticks - self.core.settings.election_ticks
-        return any(self.peers[voter].answered_at > since for voter in self.configuration.voters if voter in self.peers)
+    def status(self, node_id: NodeId) -> FollowerStatus:
+        peer = self.peers.get(node_id)
+        if peer is None:
+            return FollowerStatus(math.inf, self.last_index, backlog=0, is_reachable=False)
+        missing_entries = self.last_index - peer.acknowledged
+        return FollowerStatus(self.ticks - peer.answered_at, missing_entries, peer.backlog, peer.is_reachable)
 
     def begin_step(self, event: Event, effects: Effects) -> None:
         """Record the event and the write of the step that the core has just taken."""
@@ -99,12 +104,14 @@ class History:
             self._receive(event.message)
         elif type(event) is Tick:
             self.ticks += event.count
-            is_stalled = self.unsynced and not self.is_disk_full
-            self.stalled_ticks = self.stalled_ticks + event.count if is_stalled else 0
         elif type(event) is Persisted:
             self._sync(event.sequence)
         elif type(event) is DiskSpace:
             self.is_disk_full = event.full
+        elif type(event) is Forgot:
+            self.incarnation = event.incarnation
+        elif type(event) is Unreachable and event.peer in self.peers:
+            self.peers[event.peer].is_reachable = False
 
         if effects.persist is not None:
             self._write(effects.persist)
@@ -117,23 +124,22 @@ class History:
             self.peers.clear()
         elif len(leader.progress) < len(self.peers):
             self.peers = {node_id: self.peers[node_id] for node_id in leader.progress}
-        if not self.transferring_to:
-            self.transfer_at = self.ticks
         self._remember_state()
 
     def _add_peers(self) -> None:
-        self.configured_at = self.ticks
         for member in self.core.log.configuration.members:
             known = self.peers.get(member.node_id)
             if member.node_id != self.core.node_id and (known is None or known.incarnation != member.incarnation):
-                self.peers[member.node_id] = Peer(member.incarnation, append_at=self.ticks)
+                self.peers[member.node_id] = self._new_peer(member)
+
+    def _new_peer(self, member: Member) -> Peer:
+        settings = self.core.settings
+        append = Bound(settings.max_entries_per_append, settings.max_append_bytes)
+        window = Bound(settings.max_in_flight_appends, settings.max_in_flight_bytes)
+        chunks = ChunkStream(member.node_id, settings.election_ticks, settings.snapshot_chunk_bytes)
+        return Peer(member.incarnation, Window(member.node_id, append, window), chunks)
 
     def _must_ignore(self, message: Message) -> bool:
-        if self.fence is not None:
-            if self.fence.floor is None:
-                return True
-            if type(message) is RequestVote:
-                return (message.last_log_term, message.last_log_index) < self.fence.floor
         if isinstance(message, RESPONSES):
             sender = self.peers.get(message.source) or self.configuration.member(message.source)
             return sender is None or sender.incarnation != message.incarnation
@@ -150,15 +156,14 @@ class History:
 
         peer = self.peers[message.source]
         peer.answered_at = self.ticks
+        peer.is_reachable = True
         peer.backlog = message.backlog
         peer.round = max(peer.round, message.round)
         if isinstance(message, InstallSnapshotResponse):
             if message.done:
                 peer.acknowledged = max(peer.acknowledged, min(message.index, self.last_index))
-        elif message.round != NO_ROUND:
-            peer.lease_ms = message.lease_ms
-            if message.success:
-                peer.acknowledged = max(peer.acknowledged, message.index)
+        elif message.success:
+            peer.acknowledged = max(peer.acknowledged, message.index)
 
     def _write(self, batch: Persist) -> None:
         last_index = self.core.log.last_index
@@ -172,4 +177,3 @@ class History:
         while self.unsynced and self.unsynced[0][0].sequence <= sequence:
             batch, self.durable_index = self.unsynced.popleft()
             self.durable_state = batch.hard_state or self.durable_state
-            self.stalled_ticks = 0

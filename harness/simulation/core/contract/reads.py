@@ -3,24 +3,23 @@
 from __future__ import annotations
 
 from harness.simulation.core.contract.history import History
-from impl.raft.events import Effects, Event, Read, Refused, Tick, Token
+from impl.raft.events import Effects, Event, Read, Token
 from impl.raft.leader import Leader
-from impl.raft.messages import NO_ROUND, NOBODY, ReadIndex, ReadIndexResponse, TimeoutNow
+from impl.raft.messages import NO_ROUND, NOBODY, ReadIndex, ReadIndexResponse
+from spec.raft.obligations import refusals
 
 
 class ReadRules:
     def __init__(self, history: History) -> None:
         self._history = history
         self._core = history.core
-        self._now_ms = 0
 
         # For each waiting read, the last round or request that began before it, and so cannot confirm it.
         self._local: dict[Token, int] = {}
         self._remote: dict[tuple[int, int, int], list[int]] = {}  # by follower, run id and request; with duplicates
 
-        self._round_starts_ms: list[int] = []  # of this term's rounds
+        self._round = NO_ROUND  # the latest of this term
         self._reconfigured_round = NO_ROUND  # the last that may have begun under another configuration
-        self._has_handed_over = False
 
         self._context = 0  # of the last request to the leader
         self._asked_at: int | None = None  # while that request is unanswered
@@ -29,32 +28,25 @@ class ReadRules:
         history = self._history
         leader = self._core.leader
         message = history.message
-        if type(event) is Tick or type(event) is Read:
-            self._now_ms = max(self._now_ms, event.now_ms)
         if type(event) is Read:
-            last = len(self._round_starts_ms) if history.was_leader else self._context
+            last = self._round if history.was_leader else self._context
             self._local |= dict.fromkeys(event.tokens, last)
         elif type(message) is ReadIndex:
             key = (message.source, message.run_id, message.context)
-            self._remote.setdefault(key, []).append(len(self._round_starts_ms))
+            self._remote.setdefault(key, []).append(self._round)
 
         if leader is not None:
             self._note_rounds(leader, effects)
         if self._local or self._remote or effects.reads:
             self._check_answers(event, effects)
-            self._check_waiting(event)
+            self._check_waiting()
 
     def _note_rounds(self, leader: Leader, effects: Effects) -> None:
         if not self._history.was_leader:
-            self._round_starts_ms = []
             self._reconfigured_round = NO_ROUND
-            self._has_handed_over = False
-        while len(self._round_starts_ms) < leader.round:
-            self._round_starts_ms.append(self._now_ms)
+        self._round = leader.round
         if effects.configuration is not None:
             self._reconfigured_round = leader.round
-        if leader.transferring_to and any(type(message) is TimeoutNow for message in effects.send):
-            self._has_handed_over = True
 
     def _count_waiting(self) -> int:
         return len(self._local) + sum(map(len, self._remote.values()))
@@ -65,22 +57,11 @@ class ReadRules:
     def _is_confirmed(self, number: int) -> bool:
         return self._history.has_quorum(lambda peer: peer.round >= number)
 
-    def _has_lease(self, lease_ms: int, after_round: int) -> bool:
-        """Return whether a quorum has answered a later round that began less than ``lease_ms`` ago."""
-        if self._has_handed_over or not self._has_own_commit():
-            return False
-        for number in range(len(self._round_starts_ms), after_round, -1):
-            if self._now_ms - self._round_starts_ms[number - 1] >= lease_ms:
-                break
-            if self._is_confirmed(number):
-                return True
-        return False
-
     def _check_answers(self, event: Event, effects: Effects) -> None:
         history = self._history
         for refused in effects.refused:
             if refused.token in self._local:
-                self._check_refusal(refused)
+                self._causes().check([refused.reason])
                 del self._local[refused.token]
 
         for ready in effects.reads:
@@ -89,7 +70,7 @@ class ReadRules:
             last = self._local.pop(ready.token)
             if not history.was_leader:
                 self._check_relayed(last, ready.index)
-            elif not (type(event) is Read and event.lease and self._has_lease(self._core.settings.lease_ms, NO_ROUND)):
+            elif not (type(event) is Read and event.lease and ready.token in event.tokens):  # else a lease serves it
                 self._check_confirmed(last, ready.index)
 
         if self._leaders_answer() is not None or not self._local:
@@ -135,8 +116,8 @@ class ReadRules:
             self._check_confirmed(rounds.pop(0), response.index)
         else:
             is_deposed = self._core.leader is None or (history.message and history.message.term > history.term)
-            if not is_deposed and self._count_waiting() <= self._core.settings.max_pending_reads:
-                raise history.violation("needless-refusal", f"refuses node {response.target} a read index")
+            if not is_deposed:
+                self._causes().check(["overloaded"])
             rounds.pop()
         if not rounds:
             del self._remote[key]
@@ -144,39 +125,34 @@ class ReadRules:
     def _has_timed_out(self) -> bool:
         return self._asked_at is not None and self._history.ticks - self._asked_at >= self._core.settings.election_ticks
 
-    def _check_refusal(self, refused: Refused) -> None:
+    def _causes(self) -> refusals.Causes:
         history = self._history
         answer = self._leaders_answer()
-        causes = {
-            "not-leader": history.leader_id == NOBODY or (answer is not None and not answer.granted),
-            "lost-leadership": history.leader_id != self._core.leader_id,
-            "overloaded": self._count_waiting() > self._core.settings.max_pending_reads,
-            "read-timeout": self._has_timed_out(),
-        }
-        if not causes.get(refused.reason):
-            raise history.violation("needless-refusal", f"refuses a read as {refused.reason} without that cause")
+        return refusals.of_read(
+            has_leader=history.leader_id != NOBODY,
+            is_denied=answer is not None and not answer.granted,
+            has_changed_leader=history.leader_id != self._core.leader_id,
+            fits=self._count_waiting() <= self._core.settings.max_pending_reads,
+            has_timed_out=self._has_timed_out(),
+        )
 
-    def _check_waiting(self, event: Event) -> None:
+    def _check_waiting(self) -> None:
         """Check that the reads that remain have something to wait for."""
         history = self._history
         core = self._core
         waiting = self._count_waiting()
         counted = core.leader.reads.pending if core.leader else core.follower.pending_reads
-        if counted != waiting or waiting > core.settings.max_pending_reads:
-            detail = f"holds {counted} reads, while {waiting} are unanswered"
-            raise history.violation("stalled-read", f"{detail} and its limit is {core.settings.max_pending_reads}")
+        if counted != waiting:
+            raise history.violation("stalled-read", f"holds {counted} reads, while {waiting} are unanswered")
         if not waiting:
             return
 
+        self._causes().check((), is_accepted=True)
         if core.leader is None:
-            if self._asked_at is None or self._has_timed_out() or core.leader_id != history.leader_id:
+            if self._asked_at is None:
                 raise history.violation("stalled-read", "keeps reads waiting without a current request to its leader")
             return
 
         latest = core.leader.round
         if self._has_own_commit() and latest > self._reconfigured_round and self._is_confirmed(latest):
             raise history.violation("stalled-read", "keeps reads waiting, although a quorum has answered every round")
-        if type(event) is Read and event.lease and event.tokens[0] in self._local:
-            leases_ms = [peer.lease_ms for peer in history.peers.values() if peer.round]
-            if self._has_lease(min([core.settings.lease_ms, *leases_ms]), self._reconfigured_round):
-                raise history.violation("stalled-read", "keeps a lease read waiting, although it has a lease")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from harness.simulation.core.contract.history import History
 from harness.simulation.core.invariants import claims_of
 from impl.raft.durability import MAX_HELD_MESSAGES
-from impl.raft.events import Effects, Event, Loaded, Unreachable
+from impl.raft.events import Effects, Event, Forgot, Loaded, Unreachable
 from impl.raft.leader import Leader
 from impl.raft.messages import (
     AppendEntries,
@@ -16,6 +16,8 @@ from impl.raft.messages import (
     RequestVote,
     RequestVoteResponse,
 )
+from spec.raft.obligations import flow_control
+from spec.raft.obligations.flow_control import Hint
 
 PROMISES = (AppendEntriesResponse, InstallSnapshotResponse, RequestVote, RequestVoteResponse)
 
@@ -26,22 +28,28 @@ class ReplicationRules:
         self._core = history.core
         self._unanswered = 0  # appends, since all writes were last durable
         self._may_have_dropped = False  # responses, because too many waited for the disk
-        self._hints: dict[tuple[int, int], set[int | None]] = {}  # for appends that did not match, by term and index
+        self._hints: dict[tuple[int, int], set[Hint | None]] = {}  # of rejected appends, by term and index
 
     def check(self, event: Event, effects: Effects) -> None:
         history = self._history
         core = self._core
         message = history.message
+        if type(event) is Forgot:
+            self._unanswered = 0  # the old incarnation owes nothing
         if type(message) is AppendEntries:
             self._unanswered += 1
             if message.term == core.term:
                 self._check_append(message, effects)
         elif history.was_leader:
             self._check_commit()
-            if core.leader is not None:
-                self._check_progress(core.leader, event)
         if core.leader is not None:
-            self._check_backtracking(core.leader, effects)
+            self._check_backtracking(core.leader)
+            self._check_windows(event, effects)
+            self._check_progress(core.leader, event)
+        for node_id in effects.load:
+            peer = history.peers.get(node_id)
+            lacks_evicted_entries = peer is not None and peer.acknowledged < core.log.evicted
+            flow_control.check_load(node_id, lacks_evicted_entries=lacks_evicted_entries)
 
         for sent in effects.send:
             if isinstance(sent, PROMISES):
@@ -49,6 +57,9 @@ class ReplicationRules:
         if effects.apply and effects.apply[-1].index > min(history.durable_index, core.commit_index):
             detail = f"applies entry {effects.apply[-1].index} before it is both committed and synced"
             raise history.violation("unsynced-promise", detail)
+        if effects.apply:
+            applied_bytes = core.log.bytes_between(core.log.evicted + 1, effects.apply[0].index - 1)
+            flow_control.check_memory(applied_bytes, core.settings.max_log_memory_bytes)
         if effects.store and effects.store[0].base.index <= core.commit_index:
             raise history.violation("wrong-replication", "stores a snapshot of entries that it has committed")
 
@@ -83,36 +94,35 @@ class ReplicationRules:
                 self._check_rejection(message)
 
     def _check_rejection(self, rejection: AppendEntriesResponse) -> None:
-        hint = rejection.hint_index
-        right_hints = self._hints.get((rejection.term, rejection.index))
-        if right_hints is None:
-            detail = f"rejects an append after entry {rejection.index}, which matches its log"
-            raise self._history.violation("wrong-replication", detail)
-        if hint not in right_hints and None not in right_hints:
-            detail = f"proposes to continue after entry {hint}, which is not the last at which the logs can agree"
-            raise self._history.violation("wrong-replication", detail)
+        right_hints = self._hints.get((rejection.term, rejection.index), set())
+        flow_control.check_rejection(rejection.index, Hint(rejection.hint_index, rejection.hint_term), right_hints)
 
-    def _last_possible_match(self, append: AppendEntries) -> int | None:
-        log = self._core.log
-        for index in range(min(append.prev_log_index, log.last_index), log.base.index - 1, -1):
-            if (log.term_at(index) or 0) <= append.prev_log_term:
-                return index
-        return None
-
-    def _check_backtracking(self, leader: Leader, effects: Effects) -> None:
-        """Check that a leader whose latest append is rejected goes back as far as the follower proposes."""
+    def _check_backtracking(self, leader: Leader) -> None:
         history = self._history
         answer = history.message
-        if type(answer) is AppendEntriesResponse and not answer.success and answer.term == history.term:
-            peer = history.peers[answer.source]
-            is_current = answer.index == peer.previous_index > peer.acknowledged
-            highest = max(answer.hint_index, peer.acknowledged, self._core.log.base.index)
-            if is_current and leader.progress[answer.source].next > highest + 1:
-                detail = f"does not go back to entry {highest} after a rejection by node {answer.source}"
-                raise history.violation("stalled-replication", detail)
+        if type(answer) is not AppendEntriesResponse or answer.success or answer.term != history.term:
+            return
+        peer = history.peers[answer.source]
+        peer.window.reset()
+        if answer.index == peer.previous_index > peer.acknowledged:
+            next_index = leader.progress[answer.source].next
+            lowest_index = max(peer.acknowledged, self._core.log.base.index)
+            flow_control.check_backtracking(answer.source, next_index, answer.hint_index, lowest_index)
+
+    def _check_windows(self, event: Event, effects: Effects) -> None:
+        peers = self._history.peers
+        if type(event) is Unreachable and event.peer in peers:
+            peers[event.peer].window.reset()
         for sent in effects.send:
-            if type(sent) is AppendEntries:
-                history.peers[sent.target].previous_index = sent.prev_log_index
+            if type(sent) is not AppendEntries:
+                continue
+            peer = peers[sent.target]
+            peer.previous_index = sent.prev_log_index
+            if sent.entries:
+                peer.is_loading = False
+                peer.window.send(sent.prev_log_index, [len(entry.payload) for entry in sent.entries], peer.acknowledged)
+        for node_id in peers.keys() & effects.load:
+            peers[node_id].is_loading = True
 
     def _check_append(self, append: AppendEntries, effects: Effects) -> None:
         history = self._history
@@ -121,7 +131,9 @@ class ReplicationRules:
         previous = append.prev_log_index
         is_match = previous < log.base.index or log.term_at(previous) == append.prev_log_term
         if not is_match:
-            self._hints.setdefault((append.term, previous), set()).add(self._last_possible_match(append))
+            indexes = range(log.base.index, min(previous, log.last_index) + 1)
+            hint = flow_control.last_possible_match(indexes, log.term_at, append.prev_log_term)
+            self._hints.setdefault((append.term, previous), set()).add(hint)
 
         verified = previous + len(append.entries) if is_match else 0
         expected = max(history.commit_index, min(append.leader_commit, verified))
@@ -163,25 +175,20 @@ class ReplicationRules:
         history = self._history
         log = self._core.log
         for node_id, progress in leader.progress.items():
-            acknowledged = history.peers[node_id].acknowledged
+            peer = history.peers[node_id]
+            acknowledged = peer.acknowledged
             if progress.match != acknowledged:
                 detail = f"counts {progress.match} entries for node {node_id}, which has acknowledged {acknowledged}"
                 raise history.violation("wrong-replication", detail)
-            if not progress.replicating:
-                continue
-
             if type(event) is Unreachable and event.peer == node_id:
-                raise history.violation("wrong-replication", f"keeps pipelining to node {node_id} after a loss")
-            if not log.base.index < progress.next <= log.last_index:
+                peer.window.check_loss(is_pipelining=progress.replicating)
+            if not progress.replicating or not log.base.index < progress.next <= log.last_index:
                 continue
 
             # Each append in flight has at least one unacknowledged entry.
             sizes = progress.in_flight_sizes[: progress.next - 1 - acknowledged]
-            settings = self._core.settings
-            has_room = len(sizes) < settings.max_in_flight_appends and sum(sizes) < settings.max_in_flight_bytes
-            if has_room and self._has_entry_at_hand(node_id, progress.next, event):
-                detail = f"does not send entry {progress.next} to node {node_id}, although its window has room"
-                raise history.violation("stalled-replication", detail)
+            is_loading = peer.is_loading and not self._has_entry_at_hand(node_id, progress.next, event)
+            peer.window.check_unsent(progress.next, sizes, is_loading=is_loading)
 
     def _has_entry_at_hand(self, node_id: int, index: int, event: Event) -> bool:
         log = self._core.log

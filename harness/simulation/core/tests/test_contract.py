@@ -2,11 +2,13 @@
 
 import pytest
 
+from harness.campaign.raft_core import CAMPAIGNS
+from harness.campaign.raft_core.__main__ import run_all
 from harness.simulation.core.contract import ContractCore
 from harness.simulation.core.invariants import Violation
 from harness.simulation.core.world import World
 from model_checks.mutants import injected
-from model_checks.mutants.core import BUGS, RESPONSE_BUGS
+from model_checks.mutants.core import BUGS, OBLIGATION_BUGS, RESPONSE_BUGS
 
 
 def lead_one_term():
@@ -27,6 +29,18 @@ def test_correct_core_keeps_its_contract():
     assert lead_one_term().core(1).role != "leader"
 
 
+def test_read_may_keep_waiting_when_an_earlier_request_is_denied():
+    world = World(3, ContractCore)
+    world.elect(1)
+    world.read(2)
+    world.read(2)
+    world.crash(1)
+    world.restart(1)
+    world.deliver_all(2, 1)
+    world.deliver_all(1, 2)
+    assert world.core(2).follower.pending_reads == 1
+
+
 @pytest.mark.parametrize(
     ("bug", "rule"),
     [
@@ -42,3 +56,25 @@ def test_correct_core_keeps_its_contract():
 def test_injected_bug_violates_its_rule(bug, rule):
     with injected((BUGS | RESPONSE_BUGS)[bug]), pytest.raises(Violation, match=f"^{rule}:"):
         lead_one_term()
+
+
+BREACHES = {
+    "lease-after-failed-transfer": ("leadership", "wrong-lease"),
+    "lease-from-the-response": ("leadership", "wrong-lease"),
+    "lease-from-a-learner": ("leadership", "wrong-lease"),
+    "promise-ends-with-the-term": ("leadership", "wrong-vote"),
+    "check-quorum-counts-learners": ("leadership", "leader-timer"),
+    "check-quorum-of-new-voters": ("leadership", "leader-timer"),
+    "successor-with-the-shortest-log": ("leadership", "wrong-transfer"),
+    "offset-of-another-snapshot": ("snapshots", "wrong-snapshot"),
+    "snapshot-switched-midway": ("snapshots", "wrong-snapshot"),
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", OBLIGATION_BUGS)
+def test_campaign_calls_a_breach_of_an_obligation_invalid_within_ten_seeds(bug):
+    kind, rule = BREACHES[bug]
+    with injected(OBLIGATION_BUGS[bug]):
+        record = run_all([CAMPAIGNS[kind]], range(1, 11), 3, verbose=False, core_class=ContractCore)
+    assert (record["verdict"], record["reason"].partition(":")[0]) == ("invalid", rule)

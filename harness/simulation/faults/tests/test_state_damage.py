@@ -38,6 +38,7 @@ def test_flipped_bits_of_a_stopped_node_are_never_served():
     assert outcome.faults["flipped-database"] == 3
 
 
-def test_without_comparisons_the_damage_spreads(monkeypatch):
+def test_without_comparisons_and_replays_the_damage_spreads(monkeypatch):
     monkeypatch.setattr("impl.node.integrity.comparison.Comparisons.is_possible", False)
+    monkeypatch.setattr("impl.node.integrity.snapshot_verifier.SnapshotVerifier.can_verify", False)
     assert run_plan(LEADER_DAMAGED).failure.property == "damage-spread"

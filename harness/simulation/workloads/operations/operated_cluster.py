@@ -26,7 +26,6 @@ from harness.simulation.checks.membership import observe_membership
 from harness.simulation.checks.status import Statuses
 from harness.simulation.cluster.http_transport import SmallTransport
 from harness.simulation.cluster.machines import (
-    CLUSTER_NAME,
     DATA_DIR,
     SIMULATED_LIMITS,
     Machine,
@@ -114,9 +113,6 @@ class OperatedMachine(Machine):
         assert self.process is not None
         return self.process.node
 
-    def config(self) -> NodeConfig:
-        return super().config().model_copy(update={"cluster": self.cluster.name})
-
     async def _serve(self, process: NodeProcess) -> None:
         release = self.release
 
@@ -141,11 +137,9 @@ class OperatedMachine(Machine):
         if level != "info":
             self.cluster.journal.note("internal", f"{self} logs: {text}", self.node_id)
 
-        # A power loss can tear the last write of the log, which a node cannot always tell from damage.
-        explained = ("alarm raised fenced", "alarm raised log-end-lost") if self.may_have_forgotten else ()
         if fields.get("exc_info"):
             self.cluster.journal.fail("exception", f"{self} logs: {text}", traceback=traceback.format_exc())
-        elif level == "error" and not text.startswith((*explained, *self.cluster.expected_errors)):
+        elif level == "error" and not text.startswith(tuple(self.cluster.expected_errors)):
             self.cluster.journal.fail("logged-error", f"{self} logs: {text}")
 
     def logged(self, message: str) -> list[dict[str, Any]]:
@@ -155,10 +149,6 @@ class OperatedMachine(Machine):
         super().kill()
         for scope in self._calls:
             scope.cancel()
-
-    def power_off(self) -> None:
-        super().power_off()
-        self.may_have_forgotten = True
 
     async def call(self, function: Callable[[ChatNode], Awaitable[T]]) -> T | NotDone | OutcomeUnknown:
         """Call the node as its HTTP server would, and return the result or the error."""
@@ -295,7 +285,6 @@ class OperatedCluster(SimulatedCluster):
         self.nursery = workload.cluster.nursery
         self.journal = workload.journal
         self.random = workload.random
-        self.name = CLUSTER_NAME
         self.operator = Process(self.clock, client_host(0))
         self.operator.network = self.network
         self.expected_errors: list[str] = []

@@ -18,12 +18,12 @@ from harness.simulation.workloads.workload import Workload
 from impl.node.tracing import Trace
 from impl.raft import Core, Settings
 from impl.raft.configuration import initial_configuration
-from impl.raft.events import Event, Forgot, Tick
+from impl.raft.events import Tick
 from impl.raft.messages import Base, HardState
 from impl.raft.step_record import RecordedEnd
 from model_checks.conformance.traces.reader import InvalidTraceFile, TraceFile
 
-ENDINGS = ("exit", "limit", "full disk", "full disk", "write error", "fence")
+ENDINGS = ("exit", "limit", "full disk", "full disk", "write error")
 STEPS = 12
 
 
@@ -57,10 +57,8 @@ def _record(path: Path, life: str, ending: str, random: Random, limit_bytes: int
     trace.start(core, "traced", HardState(), base, [])
 
     for number in range(STEPS):
-        event: Event = Tick(0)
-        if number == STEPS // 2 and ending == "fence":
-            event = Forgot()
-        elif number == STEPS // 2 and ending in ("full disk", "write error"):
+        event = Tick(0)
+        if number == STEPS // 2 and ending in ("full disk", "write error"):
             trace.flush()
             writer.capacity_bytes = path.stat().st_size + random.choice((0, 20, END_MARKER_BYTES))
         trace.step(core, event, core.step(event))

@@ -405,11 +405,11 @@ class _SoleVoter(ChatVoter):
         await self.start_again(is_rebuilt=False)
         await self.stop()
 
-        self.steps.note("the snapshot is damaged")
+        self.steps.note("the snapshot is damaged, but the log is complete and reveals that row")
         self.limits = limits
         snapshot = snapshots_of(self.disk)[-1]
         self.disk.flip_bit(snapshot, self.disk.file_size(snapshot) // 2, 0)
-        await self.start_again(is_rebuilt=False)
+        await self.start_again(is_rebuilt=True)
 
 
 async def _require_not_done(reason: str, request: Callable[[], Awaitable[object]]) -> None:

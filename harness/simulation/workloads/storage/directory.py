@@ -294,7 +294,8 @@ class _DirectoryRound:
             rig.disk.put(DIRECTORY / name, files[name][:-2])
             del self._expected["integrity"]
             self._reopen()
-            require(self._opened.integrity.stored.fenced, "a damaged integrity file may have lost a fence unnoticed")
+            require(self._opened.integrity.was_damaged, "a damaged integrity file passes for intact")
+            require(not self._opened.integrity.stored.fenced, "a node whose log was never damaged is fenced")
             self._expected["integrity"] = Integrity(formats.INTEGRITY)
             self._opened.integrity.save(self._expected["integrity"])
         elif name in files and files[name] == files.get(f"{name}.copy"):

@@ -28,10 +28,10 @@ _ROUNDS: dict[str, Callable[[Rig], Awaitable[None] | None]] = {
     "real-disk": real_disk.run_round,
     "log-writer": log_writer.run_round,
     "log-reader": log_reader.run_round,
-    "log-guard": log_guard.run_round,
 }
 
 KINDS: WorkloadKinds = {name: partial(run_rounds, name, run_round) for name, run_round in _ROUNDS.items()}
+KINDS[log_guard.NAME] = log_guard.run
 
 COVERAGE = (
     "storage: crash",

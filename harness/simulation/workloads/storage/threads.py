@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 from contextvars import copy_context
 from itertools import count
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import trio
 
@@ -23,8 +24,8 @@ LATENCY_S = 0.0005
 """The longest time until a call begins, and again until its end is noticed."""
 
 
-class _WouldBlock(Exception):
-    pass
+class _WouldBlock(BaseException):
+    """Passes through the worker, whose handlers ``installed`` narrows to ordinary exceptions."""
 
 
 class Threads:
@@ -45,12 +46,15 @@ class Threads:
     @contextmanager
     def installed(self) -> Iterator[None]:
         """Simulated nodes have workers of another class, so the block may await."""
-        with substituted(
-            worker_thread,
-            os=SimpleNamespace(pipe=self._pipe, read=self._read, write=self._write, close=self.descriptors.remove),
-            threading=SimpleNamespace(Thread=self._new_thread),
-            SimpleQueue=self._new_queue,
-            Readable=lambda descriptor, **_: SimpleNamespace(wait=lambda: self._wait_readable(descriptor)),
+        with (
+            patch.dict(vars(worker_thread), BaseException=Exception),
+            substituted(
+                worker_thread,
+                os=SimpleNamespace(pipe=self._pipe, read=self._read, write=self._write, close=self.descriptors.remove),
+                threading=SimpleNamespace(Thread=self._new_thread),
+                SimpleQueue=self._new_queue,
+                Readable=lambda descriptor, **_: SimpleNamespace(wait=lambda: self._wait_readable(descriptor)),
+            ),
         ):
             try:
                 yield
@@ -114,9 +118,10 @@ class Threads:
 
         self._rig.clock.call_at(self._later_s(), deliver)
 
-    def _read(self, descriptor: int, size_bytes: int) -> None:
+    def _read(self, descriptor: int, size_bytes: int) -> bytes:
         require(self._unread[descriptor], "the event loop blocks on an empty pipe")
         self._unread[descriptor] = max(self._unread[descriptor] - size_bytes, 0)
+        return b"."
 
     async def _wait_readable(self, descriptor: int) -> None:
         if self._unread[descriptor]:

@@ -331,3 +331,23 @@ async def test_old_versions_of_tls_are_refused(version, for_whom, tmp_path):
             context.set_ciphers("ALL:@SECLEVEL=0")
         server, client, _ = pair(server, client)
         assert await talk(server, client) == (b"tea" if who in for_whom else None)
+
+
+@pytest.mark.parametrize("first_request", [b"", b"tea"])
+async def test_tickets_are_sent_at_once_unless_a_response_will_carry_them(tmp_path, first_request):
+    made = files_of_node(tmp_path, 1)
+    server, client, _ = pair(for_clients(made), for_peers(made, name(1)).dialing, socket_pair)
+    async with server, client:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(server.receive)
+            client.tls.handshake(b"")
+            while not client.tls.is_established:
+                await client.send(b"")
+                client.tls.handshake(await client._receive_raw())
+            await client.send(first_request)
+            await wait_all_tasks_blocked()
+            nursery.cancel_scope.cancel()
+
+        assert client.receive_now() is None
+        assert client.tls._tls.version() == "TLSv1.3"
+        assert client.tls._tls.session.has_ticket == (not first_request)

@@ -58,7 +58,8 @@ def test_most_edges_in_reach_are_covered(reports: list[Report]) -> None:
 
 @pytest.mark.long
 def test_all_actions_of_a_core_are_taken(reports: list[Report]) -> None:
-    assert set(never_taken(reports)) == {"LeaseRead", "Tick", "Store"}
+    losses = {"Forget", "Reincarnate", "Rebase"}  # these are faults, which lockstep covers
+    assert set(never_taken(reports)) == {"LeaseRead", "Tick", "Store", *losses}
     whole = next(report for report in reports if report.model.name == "elections-of-3")
     assert whole.covered == whole.edges
     assert whole.reached_states == whole.states

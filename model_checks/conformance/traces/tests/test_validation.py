@@ -22,7 +22,7 @@ from model_checks.conformance.traces.tests.corruption import (
 from model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful, recorded
 from model_checks.conformance.traces.validation import Result, StopKind, validate
 from model_checks.mutants import injected
-from model_checks.mutants.core import BUGS
+from model_checks.mutants.core import BUGS, OBLIGATION_BUGS
 
 pytestmark = pytest.mark.long
 
@@ -72,13 +72,10 @@ def step_like(trace: Recorded, wanted: Callable[[Record], Any]) -> Record:
 # --- what happened ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("kind", ["faults", "partial", "membership", "leases"])
+@pytest.mark.parametrize("kind", ["faults", "partial", "membership", "leases", "forgetting"])
 @pytest.mark.parametrize("nodes", [3])
 def test_traces_of_real_cores_are_valid(kind: str, nodes: int, tmp_path: Path) -> None:
-    for seed in range(1, 10):
-        world, _ = recorded(kind, seed, nodes)
-        if not world.reached["wipe"]:  # a node that lost its disk cannot be followed
-            break
+    world, _ = recorded(kind, 1, nodes)
     result = validate(world.write(tmp_path))
     assert result.verdict == "valid", result.why
     assert result.explained == result.records > 100
@@ -459,7 +456,7 @@ def test_a_node_with_unrecorded_state_is_unknown(trace: Recorded, tmp_path: Path
     assert "starts with unrecorded state" in result.why
 
 
-def test_a_node_that_lost_its_disk_is_unknown(tmp_path: Path) -> None:
+def test_a_node_that_lost_its_disk_is_followed(tmp_path: Path) -> None:
 
     def wiped(seed: int) -> RecordedWorld | None:
         world, _ = recorded("membership", seed, 3)
@@ -467,8 +464,7 @@ def test_a_node_that_lost_its_disk_is_unknown(tmp_path: Path) -> None:
 
     world = first_found(seeds_from(0), wiped)
     result = validate(world.write(tmp_path))
-    assert result.verdict == "unknown"
-    assert "lost its data directory" in result.why
+    assert result.verdict == "valid", result.why
 
 
 # --- injected bugs ---------------------------------------------------------------------------------------------------
@@ -483,6 +479,37 @@ def test_an_injected_bug_shows_in_a_trace(name: str, tmp_path: Path) -> None:
         return validate(world.write(tmp_path)).verdict == "invalid" or None
 
     assert first_found(seeds_from(0), shown)
+
+
+def lease_read_after_a_failed_transfer() -> Recorded:
+    world = RecordedWorld(3, lease_ms=500)
+    world.elect(1)
+    world.read(1, lease=True)
+    world.transfer(1, 2)
+    world.drop_all(1, 2)
+    world.tick_all(world.election_ticks + world.heartbeat_ticks)
+    world.read(1, lease=True)
+    return loaded(world.lines)
+
+
+def test_a_read_without_a_lease_shows_in_a_trace(tmp_path: Path) -> None:
+    assert judged(lease_read_after_a_failed_transfer(), tmp_path).verdict == "valid"
+    with injected(OBLIGATION_BUGS["lease-after-failed-transfer"]):
+        result = judged(lease_read_after_a_failed_transfer(), tmp_path)
+    assert result.verdict == "invalid"
+    assert "serves a lease read after it has asked another server to take over" in result.why
+
+
+def test_a_trace_without_clocks_is_valid(tmp_path: Path) -> None:
+    """Releases up to 0.5.0 record neither time nor the target of a transfer."""
+    trace = lease_read_after_a_failed_transfer()
+    for records in trace.values():
+        del records[0]["timing"]
+        for record in records[1:]:
+            record["aside"].pop("transferring_to", None)
+            if record["event"]["type"] == "Tick":
+                record["event"] = {"type": "Tick"}
+    assert judged(trace, tmp_path).verdict == "valid"
 
 
 # --- what a driver finishes after a crash ----------------------------------------------------------------------------

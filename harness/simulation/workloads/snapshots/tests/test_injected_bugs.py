@@ -11,6 +11,7 @@ from harness.simulation.cluster.validation import check_plan
 from harness.simulation.workloads.snapshots import steps
 from impl.node.snapshot_transfer import SnapshotTransfers
 from impl.node.snapshots import Snapshotter
+from impl.node.state_machine import Application
 from impl.transport import tcp
 from impl.transport.framing import Hello
 
@@ -41,6 +42,8 @@ def test_snapshot_with_a_later_term_fails(monkeypatch):
 
 
 def test_snapshot_of_a_later_state_fails(monkeypatch):
+    """The node runs without its replay, which would correct the snapshot."""
+    monkeypatch.setattr("impl.chat.node.node.Application", lambda replay, **options: Application(**options))
     change_result(monkeypatch, Snapshotter, "_base_at", lambda base: replace(base, index=base.index - 1))
     plan = replace(SOLE_VOTER, workloads={"snapshot-contents": 5})
     assert run_plan(plan).failure.property == "snapshot-content"

@@ -11,11 +11,11 @@ from harness.simulation.workloads.storage.promises import BrokenPromise, require
 from impl.node import data_directory
 from impl.node.disk_watchdog import WatchedWorker
 from impl.node.integrity.log_guard import LogGuard
+from impl.node.integrity.log_repair import LogRepair
 from impl.node.log_reader import LogReader
 from impl.raft.messages import Entry
 from impl.storage.disk import RealFile
 from impl.storage.record_validation import LogEnd
-from impl.storage.salvage import Salvage
 from impl.storage.snapshots import SnapshotStore
 from model_checks.mutants import Bug, injected, wrap
 from model_checks.mutants.storage import SYNC_RETRIED
@@ -30,13 +30,13 @@ def skipped(owner, name, result=None):
 BUGS = {
     "write-ahead-log": (SYNC_RETRIED, "it goes on after"),
     "log-rules": (skipped(LogEnd, "_check_entries"), "accepts"),
-    "log-repair": (skipped(Salvage, "entries_after", []), "intact"),
+    "log-repair": (skipped(LogRepair, "_is_whole", True), "passes for intact"),
     "snapshot-store": (skipped(SnapshotStore, "retain"), "the list of files"),
     "data-directory": (skipped(data_directory, "repair"), "the copy of"),
     "real-disk": (skipped(RealFile, "sync"), "nothing is synced"),
     "log-writer": (skipped(WatchedWorker, "count_check"), "no alarm"),
     "log-reader": (skipped(LogReader, "load"), "served members"),
-    "log-guard": (skipped(LogGuard, "_check_mark"), "fenced"),
+    "log-guard": (skipped(LogGuard, "reclaim_vote"), "voters after a repair"),
 }
 
 
@@ -46,7 +46,8 @@ def test_every_workload_is_in_a_theme_and_has_an_injected_bug():
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", BUGS)
-def test_workload_finds_injected_bug(name):
+def test_workload_finds_injected_bug(name, monkeypatch):
+    monkeypatch.setattr("harness.simulation.checks.recovery.TRIAL_RATE", 0)  # a trial may find the bug first
     bug, phrase = BUGS[name]
     with injected(bug):
         plan = Plan(seed=1, duration_s=0.1, voters=1, clients=1, options=SLOW_TICKS, workloads={name: ROUNDS[name]})

@@ -13,7 +13,6 @@ from impl.node.integrity.log_guard import MARK_PERIOD_S
 from impl.node.tests.chatting import chatting
 from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
 from impl.raft.messages import AppendEntries, Entry
-from impl.storage.errors import LogDamaged
 from impl.storage.integrity_file import INTEGRITY_FILE
 
 pytestmark = pytest.mark.long
@@ -43,7 +42,6 @@ async def test_initial_member_with_damage_before_the_growth_waits_for_the_added_
             await cluster.start(1)
             await trio.sleep(2)
             assert (cluster.leader_id(), alarms(cluster)) == (0, {1: ["fenced"]})
-            assert cluster.nodes[1].raft.driver.core.fence.floor is None
             await cluster.crash(1)
         for node_id in (1, 2, 3):
             await cluster.start(node_id)
@@ -90,7 +88,7 @@ async def test_node_that_restarts_without_its_state_still_defends_its_committed_
         assert (core.log.last_term, alarms(cluster)) == (term, {1: ["log-diverged"]})
 
 
-async def test_initial_member_with_a_cut_log_and_no_marks_does_not_start_as_the_sole_voter(tmp_path, virtual_clock):
+async def test_initial_member_with_a_cut_log_and_no_marks_does_not_lead_as_the_sole_voter(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         disk = chat.cluster.machines[1].disk
         size_bytes = len(disk.read_file(segments_of(disk)[0]).rstrip(b"\0"))
@@ -98,5 +96,9 @@ async def test_initial_member_with_a_cut_log_and_no_marks_does_not_start_as_the_
         disk = chat.cluster.machines[1].disk
         disk.remove(DATA_DIR / INTEGRITY_FILE)  # as before an upgrade
         disk.open_file(segments_of(disk)[0]).truncate(size_bytes)
-        with pytest.raises(LogDamaged):
-            await chat.cluster.start(1)
+        await chat.cluster.start(1)
+        await trio.sleep(2)
+        assert (chat.cluster.leader_id(), alarms(chat.cluster)) == (0, {1: ["fenced"]})
+        for node_id in (2, 3):
+            await chat.cluster.start(node_id)
+        await assert_repaired(chat, ["late"])

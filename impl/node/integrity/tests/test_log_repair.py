@@ -114,7 +114,7 @@ async def test_lost_snapshot_is_not_replaced_with_an_unconfirmed_one(tmp_path, v
 
 @pytest.mark.long
 @pytest.mark.parametrize("voters", [2, 3])
-async def test_cluster_recovers_when_every_node_is_fenced(tmp_path, virtual_clock, voters):
+async def test_damaged_segment_headers_on_all_nodes_cost_no_vote(tmp_path, virtual_clock, voters):
     async with chatting(tmp_path, voters) as chat:
         texts = await chat.send_many(chat.leader, "early", 2)
         await chat.cluster.settled()

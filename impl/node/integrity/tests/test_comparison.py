@@ -12,7 +12,7 @@ from harness.simulation.cluster.machines import DATA_DIR, SIMULATED_LIMITS
 from harness.simulation.runtime.scheduler import wait_out
 from impl.chat.search_index import SearchQuery
 from impl.chat.state_machine import ChatStateMachine
-from impl.node.integrity.comparison import COMPARISON_KIND, PAUSE_RATIO
+from impl.node.integrity.comparison import COMPARISON_KIND, MIN_PEER_TIMEOUT_S, PAUSE_RATIO
 from impl.node.integrity.state_marker import MARKER_FILE
 from impl.node.member_versions import MemberVersions
 from impl.node.service import NotDone
@@ -204,10 +204,8 @@ async def test_a_database_without_applied_entries_is_checked_too(tmp_path, virtu
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("offset", "alarm"), [(20, "fenced"), (300, "state-diverged")], ids=["header", "body"])
-async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_rebuild(
-    tmp_path, virtual_clock, offset, alarm
-):
+@pytest.mark.parametrize("offset", [20, 300], ids=["header", "body"])
+async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_rebuild(tmp_path, virtual_clock, offset):
     async with chatting(tmp_path, limits=replace(SIMULATED_LIMITS, startup_check_bytes=2**20), keep_entries=0) as chat:
         await send_and_commit(chat)
         machine = chat.cluster.machines[chat.followers[0]]
@@ -218,7 +216,7 @@ async def test_node_with_a_damaged_snapshot_and_database_serves_only_after_its_r
         flip(machine.database)
 
         node = await chat.cluster.start(machine.node_id)
-        assert node.status().refuses_reads == alarm
+        assert node.status().refuses_reads == "state-diverged"
         await until(lambda: not node.status().alarms)
         assert any(b"pay 9000" in file.read_bytes() for file in machine.database_dir.glob("*set-aside"))
         assert await chat.texts(node) == [TEXT]
@@ -277,6 +275,38 @@ async def test_pause_grows_with_the_cost_and_health_shows_the_age(tmp_path, virt
         assert shown == {("confirmed", 9)}
         await trio.sleep(4)
         assert chat.leader.statistics().comparisons.rounds == 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("exports_s", "busy_s", "longest_s"),
+    [
+        ([0] + [9000] * 4, 300, 300),
+        ([9000, 0], 5, 5),
+        ([10] * 5, 500, 2000),
+        ([10] * 5 + [9000], 500, 2000),
+        ([9000] * 5, 3600, 3600),
+    ],
+)
+async def test_long_pause_needs_five_slow_rounds_and_is_bounded(tmp_path, virtual_clock, exports_s, busy_s, longest_s):
+    async with chatting(tmp_path, 1) as chat:
+        comparisons = chat.leader.raft.comparisons
+        export = comparisons.export
+        durations_s = iter(exports_s)
+
+        async def slow_export(part):
+            part.duration_s = next(durations_s)
+            await export(part)
+
+        comparisons.export = slow_export
+        for _ in exports_s:
+            await chat.leader.compare()
+        assert round(comparisons.statistics().interval_s) == longest_s
+        assert comparisons.min_pause_s <= busy_s
+        assert comparisons.peer_timeout_s <= busy_s + MIN_PEER_TIMEOUT_S
+
+        await chat.send(chat.leader, TEXT)
+        assert round(comparisons.statistics().interval_s) == busy_s
 
 
 @pytest.mark.long

@@ -1,0 +1,70 @@
+"""The theme ``repair`` finds bugs that are injected into a repair, and damages only what a cluster can spare."""
+
+import pytest
+from msgspec.structs import replace
+
+from harness.simulation.checks.repairs import OVERLAPPED, VOTE_RETURNED
+from harness.simulation.cluster.draw import draw_plan
+from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.run import run_plan
+from harness.simulation.cluster.validation import check_plan
+from harness.simulation.themes.repair import SCENARIOS, TICKS
+from impl.node.address_book import AddressBook
+from impl.node.integrity.log_guard import LogGuard
+from impl.node.membership import Membership
+from impl.storage.incarnation_file import Incarnations
+from model_checks.mutants import Bug, injected, wrap
+
+pytestmark = pytest.mark.long
+
+ALL_SEEDS = range(40)
+MOVE_SEEDS = range(16, 120)[:: len(SCENARIOS)]
+
+
+def keep_incarnation(_, incarnations, reason, *__):
+    return replace(incarnations, fenced=reason)
+
+
+def overwrite_urls(original, membership, change, deadline):
+    return original(membership, replace(change, keeps_urls=False), deadline)
+
+
+def skipped(owner, name):
+    return wrap(owner, name, lambda *_, **__: None)
+
+
+BUGS = {
+    "incarnation is kept": (wrap(Incarnations, "renewed", keep_incarnation), ALL_SEEDS, "unfenced"),
+    "marks are ignored": (skipped(LogGuard, "_check_mark"), ALL_SEEDS, "unfenced"),
+    "vote is not reclaimed": (skipped(LogGuard, "reclaim_vote"), ALL_SEEDS, "wrong-repair"),
+    "alarm stays": (skipped(LogGuard, "lift_fence"), ALL_SEEDS, "liveness"),
+    "URLs are overwritten": (wrap(Membership, "change", overwrite_urls), ALL_SEEDS, "operator-response"),
+    "announced address is not tried": (skipped(AddressBook, "check"), MOVE_SEEDS, "liveness"),
+}
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_theme_finds_injected_bug(name):
+    patch, seeds, violated = BUGS[name]
+    with injected(Bug("test", name, (patch,))):
+        outcomes = (run_plan(draw_plan(seed, theme="repair")) for seed in seeds)
+        failed = next(outcome for outcome in outcomes if outcome.failure)
+    assert failed.failure.property == violated
+    assert run_plan(draw_plan(failed.seed, theme="repair")).failure is None
+
+
+@pytest.mark.parametrize(("voters", "repairs"), [(2, 0), (3, 2), (5, 2)])
+def test_damage_waits_until_an_intact_majority_remains(voters, repairs):
+    faults = tuple(Fault("damaged-log", 0.1, 0.05, node, seed=1) for node in (1, 2))
+    plan = Plan(
+        seed=1, duration_s=4.0, voters=voters, options=TICKS, rate_per_client=1.0, spreads_damage=True, faults=faults
+    )
+    outcome = run_plan(plan)
+    assert outcome.failure is None
+    assert sum(outcome.faults.values()) == outcome.coverage.get(VOTE_RETURNED, 0) == repairs
+    assert bool(outcome.coverage.get(OVERLAPPED)) == (voters == 5)
+
+
+def test_drawn_plans_can_be_replayed():
+    for seed in range(200):
+        check_plan(draw_plan(seed, theme="repair"))

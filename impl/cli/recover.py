@@ -1,0 +1,157 @@
+"""``telegraft recover``: starts a cluster without an intact majority anew, from the best copies that its nodes hold.
+
+It joins an offline backup of all the directories with a restore of each. The backup file is the commit point: once it
+exists, the command only restores, so it can be repeated after a failure and on the other machines.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from impl.chat.store.database import StateUnusable, check_sqlite_version
+from impl.cli.backup import CannotSave, chat_inventories, owner_of, progress_display, save_inventories
+from impl.cli.ownership import keeping_owner
+from impl.cli.restore import restore_chat
+from impl.node.data_directory import check_owner
+from impl.node.environment import Environment
+from impl.node.integrity.copies import StoredState, ranked_copies
+from impl.node.integrity.offline_backup import CHOOSE_HISTORY
+from impl.node.restore import CannotRestore, check_backup
+from impl.runtime.config import ConfigError, NodeConfig, load_config
+from impl.runtime.output import print_confirmation, report_errors
+from impl.storage.disk import RealDisk
+from impl.storage.errors import DiskFull, LogDamaged, NotFormatted, OrphanedNodeFiles, StorageError, StorageFailed
+from impl.storage.identity import IDENTITY_FILE, list_data_directory
+from impl.storage.initialization import last_quarantine_number
+from impl.storage.peer_pins import PINS_FILE
+from impl.storage.spans import Position
+from impl.storage.spare_copy import COPY_SUFFIX
+from impl.storage.sync_marker import SYNC_MARKER_FILE
+
+NO_OWNER = (NotFormatted, LogDamaged, OrphanedNodeFiles)
+"""The errors of a directory whose identity is lost."""
+
+NOTHING_LOST = "No acknowledged write is lost."
+
+
+def recover(configs: Sequence[NodeConfig], file: Path, copies: Sequence[Path] = ()) -> None:
+    """Restore the configured nodes from ``file``, which is first written from their directories and ``copies``.
+
+    Prints its progress. Raises ``CannotSave``, ``CannotRestore``, ``ConfigError``, ``StorageError`` and ``OSError``.
+    """
+    _check_configs(configs)
+    directories = [*filter(None, map(_source_of, configs)), *copies]
+    is_repeated = file.exists()
+    if is_repeated:
+        _check_is_best(file, configs[0], directories)
+    else:
+        _save(file, configs[0], directories)
+
+    for config in configs:
+        with keeping_owner(config.data_dir):
+            restore_chat(Environment(), config, file, same_name=True, replaces=True)
+        number = last_quarantine_number(list_data_directory(RealDisk(), config.data_dir))
+        kept = f" The files that it had are in {config.data_dir / f'damaged-{number}'}." if number else ""
+        print_confirmation(f"Node {config.node_id} is restored.{kept}")
+
+    voters = configs[0].voters
+    print_confirmation(f"The voters of the new cluster: {_names(voters)}.")
+    others = sorted(set(voters) - {config.node_id for config in configs})
+    if others and not is_repeated:
+        print_confirmation(
+            f"Copy {file} to the machines of {_names(others)}, and run this command with it there. If you have "
+            "already recovered one of them, repeat the command here with that node's file instead."
+        )
+    print_confirmation("Start the nodes once all are restored from the same file. Never start one that is not.")
+
+
+def _names(node_ids: Sequence[int]) -> str:
+    return ", ".join(f"node {node_id}" for node_id in node_ids)
+
+
+def _check_configs(configs: Sequence[NodeConfig]) -> None:
+    first, *others = configs
+    for other in others:
+        if (other.cluster, other.voters) != (first.cluster, first.voters):
+            raise ConfigError(
+                f"nodes {first.node_id} and {other.node_id} would form two clusters: give all nodes the same "
+                "`cluster`, and list all of them in `peers`. Nothing was changed"
+            )
+    node_ids = {config.node_id for config in configs}
+    directories = {config.data_dir.resolve() for config in configs}
+    if min(len(node_ids), len(directories)) < len(configs):
+        raise ConfigError("two configurations have the same node_id or data_dir. Nothing was changed")
+
+
+def _source_of(config: NodeConfig) -> Path | None:
+    """Return the folder with a node's data, if any. Raises ``WrongIdentity`` for another node's directory.
+
+    If the node has not started since its files were moved aside, as by an earlier recovery, they still count.
+    """
+    directory = config.data_dir
+    with suppress(*NO_OWNER):
+        check_owner(RealDisk(), config)
+    with suppress(*NO_OWNER):
+        count = last_quarantine_number(list_data_directory(RealDisk(), directory))
+        folders = [directory, *(directory / f"damaged-{number}" for number in range(count, 0, -1))]
+        source = next(filter(_has_run, folders), directory)
+        owner_of(RealDisk(), source)
+        return source
+    print_confirmation(f"{directory} holds no log, identity or database, and is not used as a source.")
+    return None
+
+
+def _has_run(folder: Path) -> bool:
+    return any((folder / name).exists() for name in (IDENTITY_FILE + COPY_SUFFIX, PINS_FILE, SYNC_MARKER_FILE))
+
+
+def _save(file: Path, config: NodeConfig, directories: Sequence[Path]) -> None:
+    if not directories:
+        raise CannotSave(f"{file} does not exist, and no directory holds data: pass a survivor's with --copy")
+    with chat_inventories(directories, file) as (inventories, folder), progress_display() as report:
+        _check_name(inventories[0].identity.cluster, config, directories[0])
+        _, recovered = save_inventories(inventories, folder, config, file, report, accepts_partial=True)
+    for inventory in inventories:
+        state = inventory.damage or f"intact up to entry {inventory.end.index}"
+        print_confirmation(f"{inventory.directory}: {state}")
+    print_confirmation(f"{file}: the writes up to entry {recovered.last_index}, term {recovered.term}")
+    print_confirmation("\n".join(recovered.losses) or NOTHING_LOST)
+
+
+def _check_name(cluster: str, config: NodeConfig, source: Path) -> None:
+    if cluster != config.cluster:
+        raise CannotRestore(f"{source} is from cluster {cluster!r}, not {config.cluster!r}. Nothing was changed")
+
+
+def _check_is_best(file: Path, config: NodeConfig, directories: Sequence[Path]) -> None:
+    """Raise ``CannotRestore`` if a directory holds more than an existing backup."""
+    header = check_backup(RealDisk(), file)
+    _check_name(header.cluster, config, file)
+    end = Position.of(header.base)
+    for directory in directories:
+        # Nothing is written beside the file, which may be on a read-only volume.
+        with chat_inventories([directory], directory / file.name) as ((inventory,), _):
+            best = ranked_copies([*inventory.states, StoredState(end)], inventory.spans)[0]
+        if inventory.contradicts(end) or (inventory.integrity.diverged and best.end != end):
+            raise CannotRestore(f"{directory} has committed entries that {file} lacks. {CHOOSE_HISTORY}")
+        if best.end > end:
+            raise CannotRestore(
+                f"{directory} reaches entry {best.end.log_index} of term {best.end.term}, but {file} ends at entry "
+                f"{end.log_index} of term {end.term}. Nothing was changed. Recover into a new file, with this "
+                "directory among the sources; or, to give up those writes, move the directory away"
+            )
+    print_confirmation(f"{file} exists, and holds the writes up to entry {end.log_index}. No directory here has more.")
+
+
+def main(file: Path, config_paths: Sequence[Path], copies: Sequence[Path]) -> int:
+    """Run ``telegraft recover`` and return the exit status."""
+    try:
+        check_sqlite_version()
+        configs = [load_config(path) for path in config_paths] or [load_config(None)]
+        recover(configs, file, copies)
+    except Exception as raised:
+        known = (CannotSave, CannotRestore, ConfigError, StorageError, StateUnusable, OSError)
+        return report_errors(raised, known, (StorageFailed, DiskFull))
+    return 0

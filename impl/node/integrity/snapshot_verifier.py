@@ -1,0 +1,219 @@
+"""Writes the snapshots that no majority confirms, and verifies them with this node's own data.
+
+The live state has no checksums, but the previous snapshot and the log do. So the application replays them into a
+scratch state, and the snapshot is written from that. The live state is only hashed, to find out whether it differs.
+
+If no replay is possible, the live state is the best copy. It must then pass its full check, and its draft must be
+imported once, so that a node can start from it. That does not reveal a changed value.
+
+An application without ``replay`` has no second instance of its state, which is exported as it is.
+
+The work runs on an ordinary thread. The low-priority thread would hold the GIL for longer, and logins wait for it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple, TypeVar
+
+import trio
+
+from impl.node.disk_io import RunBlocking
+from impl.node.state_machine import Application, CannotReplay, NotVerified, SnapshotAbandoned, SnapshotSource
+from impl.raft.log import RaftLog
+from impl.raft.messages import Base, Entry
+from impl.storage.errors import StorageError
+from impl.storage.snapshots import Snapshot, SnapshotStore
+from impl.storage.wal import Wal
+
+T = TypeVar("T")
+
+
+class Written(NamedTuple):
+    """A complete snapshot, and whether the live state was found to differ from it."""
+
+    snapshot: Snapshot
+    state_differs: bool = False
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class SnapshotVerifier:
+    """Writes one snapshot at a time. Each method may raise ``NotVerified``, ``SnapshotAbandoned`` or ``DiskFull``."""
+
+    application: Application
+    store: SnapshotStore
+    log: RaftLog
+    wal: Wal
+    run_blocking: RunBlocking
+    timer_s: Callable[[], float]
+    note_export: Callable[[float], None]
+
+    def __post_init__(self) -> None:
+        self._check_started_s: float | None = None  # set during the full check of the live state
+        self._is_canceled = False
+        self._steps = 0
+
+    @property
+    def can_verify(self) -> bool:
+        return self.application.replay is not None
+
+    @property
+    def progress(self) -> int:
+        """A count that grows with the work. A full check reports no steps, so each of its seconds counts as one."""
+        started_s = self._check_started_s
+        return self._steps if started_s is None else self._steps + int(self.timer_s() - started_s)
+
+    async def _run(self, state: SnapshotSource, function: Callable[..., T], *arguments: object) -> T:
+        """Call a function on a thread. End it early if the caller is canceled, so that it does not delay shutdown."""
+        self._is_canceled = False
+        done = trio.Event()
+
+        async def end_on_cancel() -> None:
+            try:
+                await done.wait()
+            except trio.Cancelled:  # not raised again, because a snapshot that is complete must reach the caller
+                self._is_canceled = True
+                state.close()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(end_on_cancel)
+            try:
+                return await self.run_blocking(function, *arguments)
+            except Exception as error:  # the nursery would wrap it in a group
+                failure = error
+            finally:
+                done.set()
+
+        if isinstance(failure, NotVerified | SnapshotAbandoned):
+            await trio.lowlevel.checkpoint_if_cancelled()  # a cancellation is no failed attempt
+        raise failure
+
+    def _step(self) -> None:
+        self._steps = self.progress + 1
+        self._check_started_s = None
+        if self._is_canceled:
+            raise NotVerified("the snapshot was canceled")
+
+    def _export(self, state: SnapshotSource, write: Callable[[bytes], object] = lambda _: None) -> bytes:
+        """Pass a state to ``write``, and return the hash of its bytes."""
+        exported = hashlib.sha256()
+
+        def consume(block: bytes) -> None:
+            self._step()
+            exported.update(block)
+            write(block)
+
+        state.write_to(consume)
+        return exported.digest()
+
+    def _export_live(self, state: SnapshotSource, write: Callable[[bytes], object] = lambda _: None) -> bytes | None:
+        """Like ``_export``, but return None if the state is unreadable."""
+        started_s = self.timer_s()
+        try:
+            digest = self._export(state, write)
+        except self.application.storage_errors as error:
+            if not self.application.is_damage(error):
+                raise
+            return None
+        finally:
+            state.close()  # an open view keeps later writes from being checkpointed
+        self.note_export(self.timer_s() - started_s)
+        return digest
+
+    # --- from the previous snapshot and the log ----------------------------------------------------------------------
+
+    async def write_replayed(
+        self, target: SnapshotStore, base: Base, state: SnapshotSource, previous: Snapshot | None
+    ) -> Written:
+        """Write the snapshot at ``base`` from a replay, and compare ``state`` with it. Raises ``CannotReplay``."""
+        starts: list[Snapshot | None] = [previous] if previous else []
+        if self.log.base.index == 0:
+            starts.append(None)  # the whole log needs no snapshot
+        if not starts:
+            raise CannotReplay("the previous snapshot is lost")
+
+        recent = self.log.slice(1, base.index)  # the entries in memory, which only the event loop may read
+        return await self._run(state, self._write, base, state, target, starts, recent)
+
+    def _write(
+        self,
+        base: Base,
+        state: SnapshotSource,
+        target: SnapshotStore,
+        starts: Sequence[Snapshot | None],
+        recent: Sequence[Entry],
+    ) -> Written:
+        """Hash the live state, and replay the log from the first usable of ``starts``."""
+        live_digest = self._export_live(state)
+        for start in starts[:-1]:
+            with suppress(CannotReplay):
+                return self._replay(target, base, start, recent, live_digest)
+        return self._replay(target, base, starts[-1], recent, live_digest)
+
+    def _replay(
+        self,
+        target: SnapshotStore,
+        base: Base,
+        previous: Snapshot | None,
+        recent: Sequence[Entry],
+        live_digest: bytes | None,
+    ) -> Written:
+        assert self.application.replay is not None
+        blocks = self._blocks(previous.base) if previous else None
+        first = previous.base.index + 1 if previous else 1
+        entries = self._entries(first, base.index, recent)
+        digest = b""
+
+        def write_to(write: Callable[[bytes], None]) -> None:
+            nonlocal digest
+            digest = self._export(replayed, write)
+
+        with self.application.replay(blocks, entries, base.index, self._step) as replayed:
+            snapshot = target.save(base, write_to)
+        return Written(snapshot, state_differs=digest != live_digest)
+
+    def _blocks(self, base: Base) -> Iterator[bytes]:
+        try:
+            yield from self.store.open(base)
+        except (StorageError, FileNotFoundError) as error:
+            raise CannotReplay(f"the snapshot of entry {base.index} is damaged or missing") from error
+
+    def _entries(self, first: int, last: int, recent: Sequence[Entry]) -> Iterator[Entry]:
+        """Yield the entries from ``first`` to ``last``. Those before ``recent``, which ends there, are on disk."""
+        last_on_disk = last - len(recent)
+        while first <= last_on_disk:
+            entries: Sequence[Entry] = ()
+            with suppress(StorageError):
+                entries = self.wal.read(first, last_on_disk)
+            if not entries:
+                raise CannotReplay(f"log entry {first} is damaged or missing")
+            yield from entries
+            first = entries[-1].index + 1
+        yield from (entry for entry in recent if entry.index >= first)
+
+    # --- from the live state -----------------------------------------------------------------------------------------
+
+    async def write_live(self, target: SnapshotStore, base: Base, state: SnapshotSource) -> Written:
+        """Write the snapshot at ``base`` from ``state``, which was opened with ``verify=can_verify``."""
+
+        def write_to(write: Callable[[bytes], None]) -> None:
+            self._check_started_s = self.timer_s() if self.can_verify else None
+            try:
+                if self._export_live(state, write) is None:
+                    raise NotVerified("the state is damaged")
+            finally:
+                self._steps = self.progress
+                self._check_started_s = None
+
+        replay = self.application.replay
+        if replay is None:
+            return Written(await self.run_blocking(target.save, base, write_to))
+
+        def check_import(blocks: Iterable[bytes]) -> None:
+            with replay(blocks, (), base.index, self._step):
+                pass
+
+        return Written(await self._run(state, target.save, base, write_to, check_import))

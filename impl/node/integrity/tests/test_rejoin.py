@@ -1,0 +1,202 @@
+"""A fenced node returns as a new incarnation in its old role, with the help of a majority."""
+
+from random import Random
+
+import msgspec
+import pytest
+import trio
+
+from harness.simulation.cluster.machines import DATA_DIR
+from harness.simulation.faults.file_damage import DirectoryCopy, segments_of, snapshots_of
+from impl.node.integrity.log_guard import LOG_REPORT_KIND, LOG_REQUEST_KIND
+from impl.node.tests.chatting import chatting
+from impl.node.tests.log_damage import alarms, assert_repaired, flip_text
+from impl.raft.messages import TimeoutNow
+from impl.storage.integrity_file import IntegrityFile
+
+pytestmark = pytest.mark.long
+
+
+async def damage(cluster, *node_ids):
+    for node_id in node_ids:
+        await cluster.stop(node_id)
+        flip_text(cluster.machines[node_id].disk)
+    for node_id in node_ids:
+        await cluster.start(node_id)
+
+
+async def configuration_of(cluster):
+    return (await cluster.leader()).raft.driver.core.configuration
+
+
+@pytest.mark.parametrize(("damaged", "down"), [((1,), (2,)), ((1, 2), ())])
+async def test_bare_majority_replaces_the_incarnations_and_nothing_else(tmp_path, virtual_clock, damaged, down):
+    async with chatting(tmp_path, 5) as chat:
+        cluster = chat.cluster
+        texts = await chat.send_many(chat.leader, "early", 6)
+        before = await configuration_of(cluster)
+        for node_id in down:
+            await cluster.stop(node_id)
+        await damage(cluster, *damaged)
+        await assert_repaired(chat, texts)
+
+        after = await configuration_of(cluster)
+        assert tuple(member.node_id for member in after.members if member.incarnation != 1) == damaged
+        assert tuple(msgspec.structs.replace(member, incarnation=1) for member in after.members) == before.members
+        assert after.voters == before.voters
+
+
+@pytest.mark.parametrize(("change", "learners", "raised"), [("demote", (1,), {}), ("remove", (), {1: ["fenced"]})])
+async def test_repair_does_not_undo_an_operators_change(tmp_path, virtual_clock, change, learners, raised):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        await chat.send_many(chat.leader, "early", 6)
+        await cluster.change(**{change: [1]})
+        await damage(cluster, 1)
+        await trio.sleep(4)
+        after = await configuration_of(cluster)
+        assert (after.voters, after.learners, alarms(cluster)) == ((2, 3), learners, raised)
+
+
+@pytest.mark.parametrize("changes", range(1, 6))
+async def test_node_that_crashes_after_any_change_still_gets_its_vote_back(tmp_path, virtual_clock, changes):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        texts = await chat.send_many(chat.leader, "early", 6)
+        node_id = chat.followers[0]
+        log = chat.leader.raft.driver.core.log
+        await damage(cluster, node_id)
+        with trio.fail_after(5):
+            while len(log.configurations_since(0)) <= changes:
+                await trio.sleep(0.0005)
+        await cluster.crash(node_id)
+        await cluster.start(node_id)
+        await trio.sleep(3)
+        await assert_repaired(chat, texts)
+        assert (await configuration_of(cluster)).voters == (1, 2, 3)
+
+
+async def test_rollback_to_before_a_repair_takes_a_third_incarnation(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        texts = await chat.send_many(chat.leader, "early", 6)
+        copy = DirectoryCopy(cluster.machines[1], Random(1))
+        await damage(cluster, 1)
+        await assert_repaired(chat, texts)
+        second = cluster.nodes[1].status().incarnation
+
+        await cluster.stop(1)
+        copy.restore()
+        await cluster.start(1)
+        await assert_repaired(chat, texts)
+        assert (await configuration_of(cluster)).member(1).incarnation not in (1, second)
+
+
+async def test_cluster_of_two_changes_nothing_and_names_the_recovery(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2) as chat:
+        cluster = chat.cluster
+        await chat.send_many(chat.leader, "early", 6)
+        (node_id,) = chat.followers
+        await damage(cluster, node_id)
+        await trio.sleep(6)
+        assert (cluster.leader_id(), chat.leader.status().configuration_index) == (0, 0)
+        assert "telegraft recover" in cluster.nodes[node_id].status().alarms["fenced"]
+
+
+@pytest.mark.parametrize("voters", [1, 3])
+async def test_fence_of_the_previous_release_is_lifted(tmp_path, virtual_clock, voters):
+    async with chatting(tmp_path, voters) as chat:
+        texts = await chat.send_many(chat.leader, "early", 2)
+        await chat.cluster.stop(1)
+        IntegrityFile(chat.cluster.machines[1].disk, DATA_DIR).fence("it was rolled back", (0, 0))
+        node = await chat.cluster.start(1)
+        await assert_repaired(chat, texts)
+        assert (node.status().incarnation == 1) == (voters == 1)
+
+
+async def test_fenced_node_of_the_previous_release_gets_no_report_from_a_fenced_peer(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        await chat.send_many(chat.leader, "early", 6)
+        await damage(cluster, 1, 2)
+        await trio.sleep(1)
+        sent = []
+        cluster.observe_send = lambda source, message: sent.append((source, getattr(message, "kind", None)))
+        cluster.nodes[1].raft.requests.broadcast(LOG_REQUEST_KIND, b"id")
+        await trio.sleep(0.1)
+        assert [source for source, kind in sent if kind == LOG_REPORT_KIND] == [3]
+
+
+@pytest.mark.parametrize("voters", [2, 3])
+async def test_node_without_snapshot_and_database_keeps_its_log_and_its_vote(tmp_path, virtual_clock, voters):
+    async with chatting(tmp_path, voters, snapshot_entries=10, keep_entries=5) as chat:
+        cluster = chat.cluster
+        texts = await chat.send_many(chat.leader, "x" * 90, 120)  # so that the first segment is removed
+        await trio.sleep(1)
+        await cluster.stop(1)
+        machine = cluster.machines[1]
+        machine.remove_database()
+        for snapshot in snapshots_of(machine.disk):
+            machine.disk.remove(snapshot)
+
+        node = await cluster.start(1)
+        assert alarms(cluster) == {1: ["state-diverged"]}
+        await trio.sleep(5)
+        await assert_repaired(chat, texts)
+        assert node.status().incarnation == 1
+        assert "damaged-log-1" not in machine.disk.list_directory(DATA_DIR)
+
+
+async def test_node_in_a_later_term_than_the_leader_is_repaired(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        texts = await chat.send_many(chat.leader, "early", 6)
+        node_id = chat.followers[0]
+        cluster.drop_messages_of(node_id)
+        await cluster.nodes[node_id].raft.deliver(TimeoutNow(0, chat.leader_id, node_id, chat.leader.status().term))
+        await trio.sleep(0.1)
+        await damage(cluster, node_id)
+        assert cluster.nodes[node_id].status().term > chat.leader.status().term
+        cluster.heal()
+        await trio.sleep(2)
+        await assert_repaired(chat, texts)
+
+
+async def test_fence_outlasts_the_loss_of_its_file_and_the_copy(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2) as chat:
+        cluster = chat.cluster
+        await chat.send_many(chat.leader, "early", 6)
+        await cluster.stop(2)
+        await damage(cluster, 1)
+        await cluster.stop(1)
+        for name in ("incarnation", "incarnation.copy"):
+            cluster.machines[1].disk.remove(DATA_DIR / name)
+        await cluster.start(1)
+        assert alarms(cluster) == {1: ["fenced"]}
+
+
+async def test_node_that_is_rolled_back_after_its_demotion_gets_its_vote_back(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        texts = await chat.send_many(chat.leader, "early", 6)
+        node_id = chat.followers[0]
+        copy = DirectoryCopy(cluster.machines[node_id], Random(1))
+        await damage(cluster, node_id)
+        with trio.fail_after(5):
+            while not (await configuration_of(cluster)).learners:
+                await trio.sleep(0.01)
+        await cluster.stop(node_id)
+        copy.restore()
+        await cluster.start(node_id)
+        await assert_repaired(chat, texts)
+        assert (await configuration_of(cluster)).voters == (1, 2, 3)
+
+
+async def test_damaged_integrity_file_after_a_harmless_repair_costs_no_vote(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 2) as chat:
+        machine = chat.cluster.machines[1]
+        for file in (segments_of(machine.disk)[0], DATA_DIR / "log.integrity"):
+            await chat.cluster.stop(1)
+            machine.disk.flip_bit(file, 30, 0)
+            await chat.cluster.start(1)
+            await assert_repaired(chat, [])

@@ -1,0 +1,87 @@
+"""How long a leader stays in office: heartbeats, check-quorum and a hung disk (paper 5.2, dissertation 6.2)."""
+
+from __future__ import annotations
+
+from spec.raft.obligations import Breach, Timing
+from spec.raft.rules import all_members, is_quorum
+from spec.raft.state import Configuration, Id
+
+HUNG_DISK_TIMEOUTS = 5
+"""Election timeouts without a sync after which a disk counts as hung."""
+
+FORGOT = "its incarnation has ended"
+HUNG_DISK = "its disk hangs"
+NO_QUORUM = "no quorum answers"
+REMOVED = "it is no longer a voter"
+
+
+class Leadership:
+    """The contacts of leader ``i`` in its term. Times are in ticks."""
+
+    def __init__(self, i: Id, timing: Timing, configuration: Configuration, now: int) -> None:
+        self._id = i
+        self._timing = timing
+        self._elected_at = now
+        self._supported_at = now  # when it last had responses of a quorum from within an election timeout
+        self._answered_at: dict[Id, int] = {}
+        self._sent_at: dict[Id, int] = {}
+        self.reconfigure(configuration, now)
+
+    def reconfigure(self, configuration: Configuration, now: int) -> None:
+        self._configuration = configuration
+        self._sent_at = {j: self._sent_at.get(j, now) for j in all_members(configuration) if j != self._id}
+
+    def answered(self, j: Id, now: int) -> None:
+        """Note a response of this term. A rejection and the response to a snapshot chunk count too."""
+        self._answered_at[j] = now
+
+    def sent_append(self, j: Id, now: int) -> None:
+        if j in self._sent_at:
+            self._check_heartbeat(j, now - 1)
+            self._sent_at[j] = now
+
+    def has_successor(self, now: int) -> bool:
+        """Return whether another voter has answered within an election timeout."""
+        since = now - self._timing.election_ticks
+        return any(at > since for j, at in self._answered_at.items() if j in self._configuration.voters)
+
+    def check_tick(self, now: int, stalled_ticks: int) -> None:
+        """A leader sends heartbeats, and notices within an election timeout that a quorum has been silent for one."""
+        if self._is_hung(stalled_ticks):
+            raise Breach("leader-timer", f"still leads after {stalled_ticks} ticks without a sync")
+
+        if self._hears_quorum(now):
+            self._supported_at = now
+        if now - self._supported_at >= self._timing.election_ticks:
+            raise Breach("leader-timer", "still leads an election timeout after it has lost its quorum")
+
+        for j in self._sent_at:
+            self._check_heartbeat(j, now)
+
+    def check_stay(self, *, is_removed: bool) -> None:
+        if is_removed:
+            raise Breach("leader-timer", "still leads, although the loss of its vote is committed")
+
+    def cause_of_step_down(self, now: int, stalled_ticks: int, *, is_removed: bool, is_tick: bool) -> str:
+        """Within its term and its incarnation, a leader steps down only for one of three causes."""
+        if is_removed:
+            return REMOVED
+        if self._is_hung(stalled_ticks):
+            return HUNG_DISK
+        has_waited = now - self._elected_at >= self._timing.election_ticks
+        if is_tick and has_waited and not self._hears_quorum(now):
+            return NO_QUORUM
+        raise Breach("needless-step-down", "steps down, although its disk works and no quorum is overdue")
+
+    def _is_hung(self, stalled_ticks: int) -> bool:
+        return stalled_ticks >= HUNG_DISK_TIMEOUTS * self._timing.election_ticks
+
+    def _hears_quorum(self, now: int) -> bool:
+        since = now - self._timing.election_ticks
+        heard = [j for j, at in self._answered_at.items() if at >= since]
+        return is_quorum(self._configuration, [self._id, *heard])
+
+    def _check_heartbeat(self, j: Id, now: int) -> None:
+        silent = now - self._sent_at[j]
+        if silent >= self._timing.heartbeat_ticks:
+            raise Breach("leader-timer", f"has sent node {j} no heartbeat for {silent} ticks")
