@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable
 import msgspec
 import trio
 
-from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, table
+from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, runs_as, table
 from impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
 from impl.node.service import MemberHealth, NodeStatus, cluster_status
 
@@ -21,7 +21,7 @@ EXIT_CODES = {"healthy": 0, "degraded": 1, "unavailable": 3}
 
 NO_LEADER = "no leader was found: a majority of the voters may be down or cut off"
 
-UNKNOWN_HEALTH = msgspec.structs.asdict(MemberHealth())
+UNKNOWN_HEALTH = msgspec.structs.asdict(MemberHealth()) | {"awaits_vote": False}
 del UNKNOWN_HEALTH["is_out_of_service"]  # the API shows it in the state
 
 Statuses = dict[str, NodeStatus | OperatorError]
@@ -161,8 +161,7 @@ def _view_from(statuses: Statuses) -> Json:
 
 def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
     """Return the fields of a member's health that its own status shows."""
-    identity = member["node_id"], member["incarnation"]
-    status = next((one for one in _responding(statuses) if (one.node_id, str(one.incarnation)) == identity), None)
+    status = next((one for one in _responding(statuses) if runs_as(one, member)), None)
     if status is None:
         is_down = isinstance(statuses.get(member["url"].rstrip("/")), OperatorError)
         return {"state": "unreachable", "reachable": False} if is_down else {}

@@ -19,8 +19,10 @@ from contextlib import suppress
 import trio
 
 from impl.client.operator import LEADER_TIMEOUT_S, POLL_S, Json, NodeApi, OperatorError
+from impl.node.integrity.log_guard import FENCED
 from impl.node.service import NodeStatus
 from impl.runtime.stall import run_until_stalled
+from impl.storage.incarnation_file import is_same_directory
 
 CATCH_UP_TIMEOUT_S = 600.0
 """How long a new node may neither reduce its lag nor advance with a snapshot."""
@@ -64,28 +66,34 @@ class ClusterAdmin:
 
         existing = member_of(group, node_id)
         if existing is None:
-            if status.membership != "waiting":
+            # A former member whose whole log is damaged calls itself waiting, and would take its vote back.
+            is_fenced = FENCED.name in status.alarms
+            if status.membership != "waiting" or is_fenced:
+                claim = "is fenced" if is_fenced else f"calls itself {status.membership!r}"
                 raise OperatorError(
-                    f"the node at {url} is not a member of this cluster, but calls itself {status.membership!r}: its "
+                    f"the node at {url} is not a member of this cluster, but {claim}: its "
                     "directory was formatted as an initial member, or was used before. Stop it, move "
                     "the directory away, format a new one (telegraft init --join), start it and add it again"
                 )
             await self._add_learner(group, new)
             self.say(f"node {node_id} is a learner now; it is catching up")
-        elif existing["incarnation"] != new["incarnation"]:
+        elif not runs_as(status, existing):
             raise OperatorError(
                 f"node {node_id} is a member already, with another data directory (incarnation "
                 f"{existing['incarnation']}, this one has {new['incarnation']}): if the old directory is lost, remove "
                 f"the member first (telegraft member remove {node_id}), then add it again"
             )
         elif (existing["peer"], existing["url"]) != (new["peer"], new["url"]):
-            await self.change(group, [*members_except(group, node_id), new], voters_of(group))
+            moved = new | {"incarnation": existing["incarnation"]}  # only its repair may change that
+            await self.change(group, [*members_except(group, node_id), moved], voters_of(group))
             self.say(f"node {node_id} is a {existing['role']} already; its address is now {new['peer']}")
         else:
             self.say(f"node {node_id} is a {existing['role']} already")
 
         role = existing["role"] if existing is not None else ""
-        if learner:
+        if existing is not None and existing.get("awaits_vote"):
+            self.say(f"node {node_id} gets its vote back when its repair has ended")
+        elif learner:
             if role not in ("", "learner"):
                 self.say(f"node {node_id} keeps its vote: --learner applies only to new nodes")
         elif role == "learner":
@@ -132,7 +140,7 @@ class ClusterAdmin:
         """Replace member ``old`` with the node at ``url`` in one change, and return the new node's id."""
         group = await self.look()
         require_member(group, old)
-        voted = old in voters_of(group)
+        voted = has_or_awaits_vote(group, old)
         new = int(new_member(await self.api.at(url).status(), group["cluster"], url)["node_id"])
         if new == old:
             raise OperatorError(f"{url} is node {old} itself: give the URL of the replacement node")
@@ -144,10 +152,14 @@ class ClusterAdmin:
         await self.add(url, learner=True)
 
         async def swap(group: Json) -> None:
+            nonlocal voted
+            voted = voted or has_or_awaits_vote(group, old)
             stay = [voter for voter in voters_of(group) if voter not in (old, new)]
             await self.change(group, members_except(group, old), [*stay, new] if voted else stay)
 
         await self._once_caught_up(new, swap)
+        if not voted:
+            self.say(f"node {new} is a learner, as node {old} was; to give it a vote: telegraft member promote {new}")
         self.say(f"node {new} has replaced node {old}; stop the old one")
         return new
 
@@ -272,11 +284,12 @@ class ClusterAdmin:
         if not member["url"]:
             return
         try:
-            running = str((await self.api.at(member["url"]).status()).incarnation)
+            status = await self.api.at(member["url"]).status()
         except OperatorError:
             return  # down or unreachable
-        if running != member["incarnation"]:
+        if not runs_as(status, member):
             node_id = member["node_id"]
+            running = status.incarnation
             raise OperatorError(
                 f"the process that runs as node {node_id} has another data directory (incarnation {running}) than the "
                 f"member (incarnation {member['incarnation']}), and does not count for it: telegraft member remove "
@@ -303,6 +316,13 @@ def new_member(status: NodeStatus, cluster: str, url: str) -> Json:
     return {"node_id": status.node_id, "incarnation": str(status.incarnation), "peer": status.peer, "url": url}
 
 
+def runs_as(status: NodeStatus, member: Json) -> bool:
+    """Return whether a node has this member's id and data directory. In a repair, their incarnations may differ."""
+    if status.node_id != member["node_id"] or member["incarnation"] is None:
+        return False
+    return is_same_directory(status.incarnation, int(member["incarnation"]))
+
+
 def member_of(group: Json, node_id: int) -> Json | None:
     return next((member for member in group["members"] if member["node_id"] == node_id), None)
 
@@ -323,6 +343,12 @@ def voters_of(group: Json) -> list[int]:
     return [member["node_id"] for member in group["members"] if member["role"] in ("voter", "joining")]
 
 
+def has_or_awaits_vote(group: Json, node_id: int) -> bool:
+    """Return whether a node votes, or is a learner only until its repair has ended."""
+    member = member_of(group, node_id) or {}
+    return node_id in voters_of(group) or member.get("awaits_vote", False)  # earlier releases omit the field
+
+
 def table(group: Json) -> str:
     """Format the members as a table, with a question mark for each unknown value."""
     lines = [f"cluster {group['cluster']}, configuration {group['configuration_index']}, term {group['term']}"]
@@ -335,10 +361,11 @@ def table(group: Json) -> str:
         last = member.get("comparison")
         compared = f"{last['result']} {last['age_ms'] / 1000:.0f} s ago" if last else "not compared"
         leads = " (leads)" if member["node_id"] == group["leader_id"] else ""
+        awaits_vote = " (votes again after its repair)" if member.get("awaits_vote") else ""
         lines.append(
             f"{member['node_id']:>5}  {member['role']:<8} {member['behind'] if is_current else '?':>6} behind  "
             f"{shown['state']:<{state_width}}  contact {contact:<11}  applied {shown['applied_index']:<8}  "
             f"version {shown['version']:<6}  state {compared:<20}  "
-            f"{member['url'] or '-'}{leads}  incarnation {shown['incarnation']}"
+            f"{member['url'] or '-'}{leads}{awaits_vote}  incarnation {shown['incarnation']}"
         )
     return "\n".join(lines)

@@ -64,7 +64,10 @@ class Step(NamedTuple):
 
 
 async def remove_member(member: EmbeddedMember, node_id: NodeId, timeout_s: float) -> None:
-    await _converge(member, lambda layout: Step(layout.without(node_id), is_last=True), trio.current_time() + timeout_s)
+    def next_step(view: ClusterView) -> Step:
+        return Step(Layout.of(view).without(node_id), is_last=True)
+
+    await _converge(member, next_step, trio.current_time() + timeout_s)
 
 
 async def add_member(
@@ -74,7 +77,8 @@ async def add_member(
     hello = await _greet(member, node_id, address, deadline)
     new = Member(node_id, hello.incarnation, address)
 
-    def next_step(layout: Layout) -> Step:
+    def next_step(view: ClusterView) -> Step:
+        layout = Layout.of(view)
         known = layout.members.get(node_id)
         if known is None or not is_same_directory(known.incarnation, new.incarnation):
             _check_newcomer(member, hello)
@@ -84,7 +88,8 @@ async def add_member(
         if is_swap and node_id in layout.voters:
             raise _bad_change(f"node {node_id} votes already, so the cluster would only lose node {replaces}")
         # If the old member is gone, this is a repetition, which must not promote the successor of a learner.
-        gets_vote = not learner if replaces in (NOBODY, node_id) else replaces in layout.voters
+        seats = layout.voters | {row.node_id for row in view.members if row.awaits_vote}
+        gets_vote = not learner if replaces in (NOBODY, node_id) else replaces in seats
         voters = layout.voters | {node_id} if gets_vote else layout.voters
         final = Layout(layout.members | {node_id: replace(new, incarnation=known.incarnation)}, voters)
         return Step(final.without(replaces) if is_swap else final, is_last=True)
@@ -122,7 +127,7 @@ def _bad_change(detail: str) -> NotDone:
     return NotDone(reasons.BAD_CHANGE, detail)
 
 
-async def _converge(member: EmbeddedMember, next_step: Callable[[Layout], Step], deadline: float) -> None:
+async def _converge(member: EmbeddedMember, next_step: Callable[[ClusterView], Step], deadline: float) -> None:
     """Make changes until the last is committed. Raises ``NotDone`` only if the membership is as it was."""
     raft = member.raft
     may_have_changed = False
@@ -138,7 +143,7 @@ async def _converge(member: EmbeddedMember, next_step: Callable[[Layout], Step],
             if view.changing:
                 raise NotDone(reasons.CHANGE_IN_PROGRESS, "a membership change is still in progress")
 
-            layout, is_last = next_step(Layout.of(view))
+            layout, is_last = next_step(view)
             if layout != Layout.of(view):
                 members = tuple(layout.members.values())
                 voters = tuple(sorted(layout.voters))

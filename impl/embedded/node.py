@@ -155,8 +155,8 @@ class Node:
     async def replace_member(self, old_id: int, new_id: int, address: str, *, timeout_s: float = 60.0) -> None:
         """Replace a member, dead or alive, with the node that was opened with ``join=True`` at ``address``.
 
-        If the ids are equal, the old member is removed first, and the new one always gets a vote. Raises like
-        ``add_member``.
+        The new member votes if the old one does, or awaits its vote in a repair. If the ids are equal, the old member
+        is removed first, and the new one always gets a vote. Raises like ``add_member``.
         """
         _check_change(timeout_s, old_id, new_id)
         parse_address(address)

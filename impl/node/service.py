@@ -155,6 +155,7 @@ class MemberView(msgspec.Struct, frozen=True):
     match_index: int  # last entry known to be durable on the member; 0 if unknown
     behind: int  # entries that it lacks, or has not applied while catching up; at least 1 if unreachable
     health: MemberHealth = MemberHealth()
+    awaits_vote: bool = False  # it is a learner only until its repair has ended
 
 
 class ClusterView(msgspec.Struct, frozen=True):

@@ -70,7 +70,9 @@ class Operator:
         """
         with self._supervisor.holding(machine):
             node = self._cluster.nodes.get(machine.node_id)
-            is_waiting_to_join = node is not None and node.status().membership == "waiting"
+            is_waiting_to_join = (
+                node is not None and node.status().membership == "waiting" and not machine.may_be_fenced
+            )
             if not self.is_member(machine) and not is_waiting_to_join:
                 machine.kill()
                 machine.format(joins=True)

@@ -19,6 +19,7 @@ pytestmark = pytest.mark.long
 
 ALL_SEEDS = range(40)
 MOVE_SEEDS = range(16, 120)[:: len(SCENARIOS)]
+SUCCESSOR_SEEDS = (710019, 710059, 710219, 710427)  # these replace a node during its repair
 
 
 def keep_incarnation(_, incarnations, reason, *__):
@@ -37,6 +38,7 @@ BUGS = {
     "incarnation is kept": (wrap(Incarnations, "renewed", keep_incarnation), ALL_SEEDS, "unfenced"),
     "marks are ignored": (skipped(LogGuard, "_check_mark"), ALL_SEEDS, "unfenced"),
     "vote is not reclaimed": (skipped(LogGuard, "reclaim_vote"), ALL_SEEDS, "wrong-repair"),
+    "successor gets no vote": (skipped(LogGuard, "claims_vote"), SUCCESSOR_SEEDS, "liveness"),
     "alarm stays": (skipped(LogGuard, "lift_fence"), ALL_SEEDS, "liveness"),
     "URLs are overwritten": (wrap(Membership, "change", overwrite_urls), ALL_SEEDS, "operator-response"),
     "announced address is not tried": (skipped(AddressBook, "check"), MOVE_SEEDS, "liveness"),

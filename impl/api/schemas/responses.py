@@ -406,6 +406,7 @@ class MemberState(Body):
     peer: str
     url: str
     role: Literal["voter", "learner", "joining", "leaving"]
+    awaits_vote: bool = Field(False, description="Whether it is a learner only until its repair has ended.")
     match_index: int = Field(description="The last log index known to be durable on the member; 0 if unknown.")
     behind: int = Field(
         description="The entries that the member lacks, plus those that it has not applied while it is catching up. "

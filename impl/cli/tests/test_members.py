@@ -10,6 +10,7 @@ from impl.cli.members import table
 from impl.cli.tests.played import PlayedGroup
 from impl.client.connections import open_http
 from impl.client.operator import NodeApi, OperatorError
+from impl.storage.incarnation_file import DIRECTORY_BITS
 
 
 @pytest.fixture
@@ -42,6 +43,7 @@ async def test_node_added_as_a_learner_is_not_promoted(played, autojump_clock):
         ("membership", "removed", "was a member once"),
         ("membership", "superseded", "was a member once"),
         ("membership", "voter", "formatted as an initial member"),
+        ("alarms", {"fenced": "its log was damaged"}, "is fenced"),
         ("node_id", 3, "member remove 3"),  # a member, with another data directory
     ],
 )
@@ -89,6 +91,22 @@ async def test_replacing_swaps_both_in_one_change(played, autojump_clock):
     assert await played.operated()[0].replace(2, "http://new") == 4
     assert played.roles == {1: "voter", 3: "voter", 4: "voter"}
     assert [len(change["members"]) for change in played.changes] == [4, 3]
+
+
+@pytest.mark.parametrize(("awaits_vote", "role"), [(True, "voter"), (False, "learner")])
+async def test_successor_of_a_learner_votes_only_if_a_repair_took_that_vote(played, awaits_vote, role, autojump_clock):
+    played.members[2] |= {"role": "learner", "awaits_vote": awaits_vote}
+    admin, said = played.operated()
+    await admin.replace(2, "http://new")
+    assert played.roles == {1: "voter", 3: "voter", 4: role}
+    assert any("telegraft member promote 4" in line for line in said) == (role == "learner")
+
+
+async def test_member_under_repair_is_moved_with_its_listed_incarnation(played, autojump_clock):
+    played.new_member |= {"node_id": 3, "incarnation": str(5 << DIRECTORY_BITS | 1), "membership": "learner"}
+    await played.operated()[0].add("http://new", learner=False)
+    moved = played.members[3]
+    assert (moved["incarnation"], moved["peer"], moved["role"]) == ("1", "127.0.0.1:9104", "voter")
 
 
 async def test_existing_voter_cannot_replace_a_member(played, autojump_clock):

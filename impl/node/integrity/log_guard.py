@@ -30,7 +30,7 @@ from impl.node.driver import Driver
 from impl.raft.configuration import all_voters
 from impl.raft.divergence import Landmark, Landmarks, conflict, contradiction
 from impl.raft.events import Forgot
-from impl.raft.messages import NOBODY, AppendEntries, HardState, InstallSnapshot, Message, NodeId
+from impl.raft.messages import NOBODY, AppendEntries, HardState, InstallSnapshot, Member, Message, NodeId
 from impl.raft.quorum import has_quorum
 from impl.runtime.event_loop import Wakeup, current_time
 from impl.storage.errors import DiskFull, StorageFailed
@@ -359,6 +359,17 @@ class LogGuard:
         """Record that the fence lasts until the node is a voter again."""
         self.incarnations = replace(self.incarnations, reclaims_vote=True)
         self._wake.set()
+
+    @property
+    def has_claimed_vote(self) -> bool:
+        """Whether that claim is stored, and was sent to the peers, who must know it even if this node dies."""
+        is_sent = all(mark is not None and mark.reclaims_vote for mark in self._sent_marks.values())
+        return is_sent and self._incarnation_file.stored.reclaims_vote
+
+    def claims_vote(self, member: Member) -> bool:
+        """Return whether a peer has last reported that its repair must return its vote."""
+        mark = self._peer_marks.get(member.node_id)
+        return mark is not None and mark.reclaims_vote and is_same_directory(mark.incarnation, member.incarnation)
 
     def lift_fence(self) -> None:
         self.incarnations = replace(self.incarnations, fenced="", reclaims_vote=False)

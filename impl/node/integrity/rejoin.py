@@ -27,7 +27,7 @@ NO_LEADER = (
     "It waits for a leader, which takes a majority of intact voters: start them. If there is no such majority, stop "
     "all nodes and run `telegraft recover`, or recover() if they are embedded (docs/recovery.md)"
 )
-NOT_LISTED = "It is not a member: add it with `telegraft member add`, or stop it"
+NOT_LISTED = "It is not a member: stop it. To add it again, format a new directory with `telegraft init --join`"
 IN_PROGRESS = "The leader is repairing it"
 
 
@@ -101,12 +101,14 @@ class Rejoiner:
             voters.add(node_id)
         elif node_id in voters:
             guard.reclaim_vote()
+            if not guard.has_claimed_vote:
+                return None
             voters.remove(node_id)
         else:
             members[node_id] = replace(listed, incarnation=incarnation)
 
         if not guard.may_rejoin:
-            return None  # a crash must undo neither the incarnation nor the claim to the vote
+            return None  # a crash must not undo the incarnation
         return Change(
             view.configuration_index,
             tuple(members.values()),

@@ -1,4 +1,4 @@
-"""An error in an event loop's own code reaches whoever waits for the loop.
+"""An error in an event loop's own code reaches the caller that waits for the loop.
 
 Such an error abandons the loop's tasks, so each case has a process of its own.
 """
@@ -84,7 +84,7 @@ for attempt in (lambda: thread.call(inject), lambda: thread.call(inject), lambda
 
 
 def run(script, folder):
-    command = [sys.executable, "-c", PRELUDE + script]
+    command = [sys.executable, "-P", "-c", PRELUDE + script]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
 

@@ -76,6 +76,36 @@ async def test_node_that_crashes_after_any_change_still_gets_its_vote_back(tmp_p
         assert (await configuration_of(cluster)).voters == (1, 2, 3)
 
 
+async def test_every_leader_knows_that_a_dead_node_awaits_its_vote(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        texts = await chat.send_many(chat.leader, "early", 6)
+        node_id, other_id = chat.followers
+        core = chat.leader.raft.driver.core
+
+        async def awaiting():
+            view = await (await cluster.leader()).raft.cluster(timeout_s=5)
+            return [member.node_id for member in view.members if member.awaits_vote]
+
+        await damage(cluster, node_id)
+        with trio.fail_after(5):
+            while node_id in core.configuration.voters:
+                await trio.sleep(0.0005)
+        await cluster.crash(node_id)
+        await trio.sleep(1)
+        assert await awaiting() == [node_id]
+
+        for survivor in (core.node_id, other_id):
+            await cluster.crash(survivor)
+            await cluster.start(survivor)
+        assert await awaiting() == [node_id]
+
+        await cluster.start(node_id)
+        await assert_repaired(chat, texts)
+        await cluster.change(demote=[node_id])
+        assert await awaiting() == []
+
+
 async def test_rollback_to_before_a_repair_takes_a_third_incarnation(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
