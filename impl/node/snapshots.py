@@ -7,10 +7,11 @@ log is compacted, except for the last ``keep_entries`` and the entries that a sl
 that member could need one snapshot after another.
 
 A snapshot is written during a comparison (``impl.node.integrity.comparison``), and stays a draft until a majority has
-confirmed its bytes. So a damaged state replaces neither this node's log nor a peer's state, and a snapshot can be sent
-whoever is up. If there is nobody to compare with, the node verifies the snapshot with its own data
-(``impl.node.integrity.snapshot_verifier``), and rebuilds a state that differs from it. The backup of a member without a
-majority is verified in the same way, but kept apart, and only while it is read.
+confirmed its bytes. So a damaged state replaces neither this node's log nor a peer's state, and sending a snapshot
+needs no further confirmation. A node without peers to compare with verifies the snapshot with its own data
+(``impl.node.integrity.snapshot_verifier``). It rebuilds a state that differs, or raises an alarm if the replay may be
+at fault. The backup of a member without a majority is verified in the same way, but kept apart, and only while it is
+read.
 
 No snapshot is taken during a transfer, because only the newest can be sent. Stalled transfers do not count, so a
 member's full disk cannot make the leader's log grow. If the newest snapshot is found damaged or missing, another is
@@ -43,7 +44,7 @@ from impl.node.integrity.snapshot_verifier import SnapshotVerifier, Written
 from impl.node.log_reader import LogReader
 from impl.node.service import BackupReader, BackupView, NotDone
 from impl.node.snapshot_transfer import SnapshotTransfers
-from impl.node.state_machine import CannotReplay, NotVerified, SnapshotAbandoned
+from impl.node.state_machine import CannotReplay, NotVerified, ReplayDisputed, SnapshotAbandoned, SnapshotSource
 from impl.raft.events import Compact
 from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import Base, Entry
@@ -70,6 +71,10 @@ BACKUP_ATTEMPTS = 8
 """How many abandoned snapshots fail a backup. The chat's state machine tolerates twice as many concurrent writes after
 each, so only a nearly full disk exhausts them."""
 
+DISPUTED_REPLAY_PAUSE_S = 300.0
+"""The pause after a disputed replay. Another one costs as much, and is unlikely to end differently."""
+
+SNAPSHOT_UNVERIFIED = AlarmKind("snapshot-unverified", stops_service=False)
 SNAPSHOT_LOST = AlarmKind("snapshot-lost", stops_service=False)
 REBUILDING = AlarmKind("state-rebuilding", stops_service=True)
 
@@ -165,6 +170,7 @@ class Snapshotter:
         self._readers: Counter[int] = Counter()  # active backup readers, by snapshot index
         self._reading = trio.Lock()  # held by one backup at a time, which leaves threads for other work
         self._counters = SnapshotStatistics()
+        self._dispute = ""  # what the last replay has found, if it was disputed
         self._backup_failure: Exception | None = None
         self._has_backup_failed = trio.Event()
 
@@ -280,6 +286,8 @@ class Snapshotter:
             if part is not None:
                 pause_s = max(pause_s, self._comparisons.min_pause_s)
 
+        if SNAPSHOT_UNVERIFIED in self._comparisons.alarms:
+            pause_s = max(pause_s, DISPUTED_REPLAY_PAUSE_S)
         if self._counters.taken == taken_before and self._is_due():
             await trio.sleep(pause_s)
 
@@ -404,9 +412,13 @@ class Snapshotter:
         """
         if self._is_suspect or not self._has_state:
             return None
+        self._dispute = ""
         for _ in range(attempts):
             try:
                 return await self._try_to_take(store)
+            except ReplayDisputed as error:
+                self._note_dispute(error, store)
+                break
             except (DiskFull, FileNotFoundError, SnapshotDamaged, SnapshotAbandoned, NotVerified) as error:
                 self._note_failure(str(error))
                 if not isinstance(error, SnapshotAbandoned):
@@ -416,6 +428,12 @@ class Snapshotter:
     def _note_failure(self, problem: str) -> None:
         self._counters.failed += 1
         log.warning("snapshot failed; will retry", error=problem)
+
+    def _note_dispute(self, error: ReplayDisputed, store: SnapshotStore) -> None:
+        self._note_failure(f"{error}: {error.__cause__}" if error.__cause__ else str(error))
+        self._dispute = f"{error}. See 'A snapshot that cannot be verified' in docs/recovery.md"
+        if store is self._store:
+            self._comparisons.alarms.activate(SNAPSHOT_UNVERIFIED, f"it keeps its log, because {self._dispute}")
 
     async def _try_to_take(self, store: SnapshotStore) -> Snapshot | None:
         """Write the current state to ``store``. If no newer snapshot is possible, return the newest instead."""
@@ -446,15 +464,18 @@ class Snapshotter:
     async def _write(self, store: SnapshotStore, *, by_replay: bool) -> Written | None:
         """Write a snapshot of the last applied entry. Return None if no newer snapshot is possible."""
         needs_check = self._verifier.can_verify and not by_replay
-        state = await self._applier.between_batches(
-            lambda machine: machine.open_snapshot(verify=needs_check), lambda unread: unread.close()
-        )
+
+        def capture(machine: Any) -> tuple[SnapshotSource, frozenset[object]]:
+            effects = self._verifier.application.effects(machine) if by_replay else frozenset()
+            return machine.open_snapshot(verify=needs_check), effects
+
+        state, effects = await self._applier.between_batches(capture, lambda unread: unread[0].close())
         with closing(state):
             base = self._base_at(state.applied_index)
             if base is None or base.index == self._newest_index:
                 return None
             if by_replay:
-                return await self._verifier.write_replayed(store, base, state, self.newest)
+                return await self._verifier.write_replayed(store, base, state, effects, self.newest)
             return await self._verifier.write_live(store, base, state)
 
     async def _rebuild_state(self, snapshot: Snapshot) -> None:
@@ -547,7 +568,9 @@ class Snapshotter:
             return
         self.newest = snapshot
         self._is_lost = False
+        self._dispute = ""
         self._comparisons.alarms.clear(SNAPSHOT_LOST)
+        self._comparisons.alarms.clear(SNAPSHOT_UNVERIFIED)
         self._transfers.reverify_all()
         self._entries_since = max(self._counted_index - snapshot.base.index, 0)
         self._bytes_since = 0
@@ -599,6 +622,8 @@ class Snapshotter:
                 f"the state of node {self._config.node_id} differs from that of its peers: ask another node, or stop "
                 "this one and back up its snapshot and log with --config"
             )
+        if self._dispute:
+            return f"node {self._config.node_id} cannot verify a snapshot, because {self._dispute}"
         return (
             f"node {self._config.node_id} could not take a snapshot in time: it failed, or made no progress for "
             f"{timeout_s:g} s. See the node's log, or ask another node"

@@ -30,6 +30,10 @@ class CannotReplay(NotVerified):
     """A snapshot and the entries after it give no state, because a part of them is missing or unusable."""
 
 
+class ReplayDisputed(NotVerified):
+    """The user's code does not reproduce the state from intact data. The message must not quote that data."""
+
+
 class StateDigest(NamedTuple):
     """What replicas compare. Equal states must have equal values."""
 
@@ -53,16 +57,28 @@ class SnapshotSource(Protocol):
         ...
 
 
+class Replayed(NamedTuple):
+    """A scratch state. It may replace a live state that differs only if ``Application.effects`` has all its effects."""
+
+    state: SnapshotSource
+    effects: frozenset[object] | None
+    """A record of what the user's code did for each replayed command. None if any is unknown."""
+
+    def repeats(self, recorded: frozenset[object]) -> bool:
+        """Return whether the user's code is known to have done the same as before."""
+        return self.effects is not None and self.effects <= recorded
+
+
 class Replay(Protocol):
-    """Builds a scratch state on any thread, without touching the live one. Equal states must export equal bytes."""
+    """Builds a scratch state on any thread, without touching the live one."""
 
     def __call__(
         self, blocks: Iterable[bytes] | None, entries: Iterable[Entry], index: int, step: Callable[[], None], /
-    ) -> AbstractContextManager[SnapshotSource]:
+    ) -> AbstractContextManager[Replayed]:
         """Import a snapshot (None: the initial state), apply the entries up to ``index``, and remove it all on exit.
 
         Call ``step`` often: it records progress, and raises to end the work. Raises ``CannotReplay`` if the data is at
-        fault, and ``NotVerified`` if another attempt may succeed, as on a full disk.
+        fault, ``ReplayDisputed`` if the user's code is, and ``NotVerified`` if another attempt may succeed.
         """
         ...
 
@@ -170,6 +186,8 @@ class Application:
     """Return the digest of a ``SnapshotSource``, given the hash of the bytes that it has exported. May block."""
     replay: Replay | None = None
     """Verifies the snapshots that no majority confirms. May block. None: there is no second instance of the state."""
+    effects: Callable[[Any], frozenset[object]] = lambda machine: frozenset()
+    """Return the state machine's records of what the user's code did for recent commands; see ``Replayed``."""
     has_subscribers: Callable[[], bool] = lambda: False
     """Return whether clients of this node wait for new entries, so that a follower must apply them without delay."""
 

@@ -18,7 +18,7 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -92,6 +92,8 @@ class PluginProcess:
     def __init__(self, program: Path) -> None:
         """Prepare to run ``program``: with this Python if its name ends in ``.py``, and otherwise as an executable."""
         self.program: Final = program
+        self.on_request: Callable[[], None] = lambda: None
+        """Called before each attempt at a command or query. An exception propagates to the caller of ``ask``."""
         self._process: subprocess.Popen[bytes] | None = None
         self._socket: socket.socket
         self._relay: threading.Thread | None = None
@@ -141,6 +143,7 @@ class PluginProcess:
 
     def ask(self, request_line: bytes, rows: Rows) -> Outcome:
         """Have the plug-in execute a command or query. Raises ``ProcessFailed``, or any error of ``rows``."""
+        self.on_request()
         try:
             if self._process is None:
                 self.start()

@@ -55,7 +55,7 @@ from impl.chat.node.maintenance import (
     run_checkpoints,
 )
 from impl.chat.node.search_worker import SearchWorker
-from impl.chat.node.snapshot_replay import replay
+from impl.chat.node.snapshot_replay import recorded_effects, replay
 from impl.chat.node.stamps import Stamper
 from impl.chat.node.version_gate import VersionGate
 from impl.chat.rules.dispatch import is_short
@@ -137,7 +137,8 @@ class ChatNode:
             missing_file=machine.missing_file,
             can_be_rescued=config.chat_process == "none",  # a separate process needs its socket in the directory
             is_damage=is_corruption,
-            replay=partial(replay, machine.origin, machine.path),
+            replay=partial(replay, machine.origin, machine.path, config.state_machine),
+            effects=recorded_effects if has_program else lambda _: frozenset(),
             has_subscribers=self.subscriptions.has_subscribers,
             announce=lambda hello: msgspec.structs.replace(
                 hello, schema=SCHEMA_VERSION, has_program=has_program, has_accounts=self._auth.has_accounts

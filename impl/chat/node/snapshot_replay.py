@@ -1,22 +1,27 @@
 """Implements ``Application.replay`` for the chat, with a scratch database next to ``chat.db``.
 
-A plug-in may have changed since it applied its commands, so a log with such commands is not replayed.
+A second process of the plug-in applies its commands. The program may have changed since it first did, so the digests
+of their effects (``impl.chat.rules.plugin``) say whether the replay can be trusted over ``chat.db``.
 """
 
 from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from impl.chat.commands import CustomDigests, ListCustomDigests
 from impl.chat.recovery import replayed
-from impl.chat.store.database import Origin, StateUnusable
+from impl.chat.store.database import Connect, Origin, StateUnusable
 from impl.chat.store.logical_state import UnusableEntry
-from impl.chat.store.snapshots import SnapshotUnusable, StateSnapshot
-from impl.node.state_machine import CannotReplay, NotVerified
+from impl.chat.store.snapshots import SnapshotUnusable
+from impl.node.state_machine import CannotReplay, NotVerified, ReplayDisputed, Replayed
 from impl.raft.messages import Entry
+
+if TYPE_CHECKING:
+    from impl.chat.out_of_process.proxy import AnyMachine
 
 STEP_INSTRUCTIONS: Final = 1_000_000
 """The SQLite instructions per step of a long statement, such as one that creates an index. Each step takes the GIL."""
@@ -24,15 +29,61 @@ STEP_INSTRUCTIONS: Final = 1_000_000
 T = TypeVar("T")
 
 
+def recorded_effects(machine: AnyMachine) -> frozenset[object]:
+    """Return the digests of the plug-in's recent commands, or none if they are unreadable."""
+    try:
+        digests = machine.query(ListCustomDigests())
+    except sqlite3.Error:
+        return frozenset()
+    assert isinstance(digests, CustomDigests)
+    return frozenset(digests.items)
+
+
+@contextmanager
+def scratch_state(
+    origin: Origin,
+    database: Path | None,
+    program: Path | None,
+    blocks: Iterable[bytes] | None,
+    entries: Iterable[Entry],
+    index: int,
+    *,
+    step: Callable[[], None] = lambda: None,
+    connect: Connect = sqlite3.connect,
+) -> Iterator[Replayed]:
+    """Like ``replayed``, but run the plug-in ``program``, and yield a view of the state with the plug-in's effects."""
+    requests = 0
+
+    def on_request() -> None:
+        nonlocal requests
+        requests += 1
+        step()
+
+    with ExitStack() as stack:
+        plugin = None
+        if program is not None:
+            from impl.plugin.process import PluginProcess  # deferred: rarely used
+
+            plugin = stack.enter_context(closing(PluginProcess(program)))  # its first command starts it
+            plugin.on_request = on_request
+        machine = stack.enter_context(replayed(origin, blocks, entries, index, database, plugin, connect))
+
+        effects = recorded_effects(machine) if requests else frozenset()
+        has_all_effects = len(effects) == requests  # later digests overwrite earlier ones
+        with machine.open_snapshot() as state:
+            yield Replayed(state, effects if has_all_effects else None)
+
+
 @contextmanager
 def replay(
     origin: Origin,
     database: Path | None,
+    program: Path | None,
     blocks: Iterable[bytes] | None,
     entries: Iterable[Entry],
     index: int,
     step: Callable[[], None],
-) -> Iterator[StateSnapshot]:
+) -> Iterator[Replayed]:
     """Yield a view of the state that a snapshot and the entries up to ``index`` give."""
 
     def connect(*arguments: Any, **options: Any) -> sqlite3.Connection:
@@ -48,13 +99,12 @@ def replay(
     if blocks is not None:
         blocks = in_steps(blocks)
     try:
-        with (
-            replayed(origin, blocks, in_steps(entries), index, database, connect=connect) as machine,
-            machine.open_snapshot() as state,
-        ):
-            yield state
+        with scratch_state(
+            origin, database, program, blocks, in_steps(entries), index, step=step, connect=connect
+        ) as scratch:
+            yield scratch
     except UnusableEntry as error:
-        raise CannotReplay("the log has commands of a plug-in") from error
+        raise ReplayDisputed("the plug-in is missing or fails in a replay of the log") from error
     except (SnapshotUnusable, sqlite3.IntegrityError) as error:
         raise CannotReplay(str(error)) from error
     except (sqlite3.Error, StateUnusable, OSError, MemoryError) as error:  # these say nothing about ``chat.db``

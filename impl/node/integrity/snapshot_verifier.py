@@ -3,16 +3,20 @@
 The live state has no checksums, but the previous snapshot and the log do. So the application replays them into a
 scratch state, and the snapshot is written from that. The live state is only hashed, to find out whether it differs.
 
-If no replay is possible, the live state is the best copy. It must then pass its full check, and its draft must be
-imported once, so that a node can start from it. That does not reveal a changed value.
+The user's code may have changed, or may not be deterministic. So unless it provably did the same in the replay, a
+difference does not show which state is right. Then no snapshot is written, and the state and the log both stay.
 
-An application without ``replay`` has no second instance of its state, which is exported as it is.
+If the previous snapshot or the log is lost, the live state is the best copy. It must then pass its full check, and its
+draft must be imported once, so that a node can start from it. That does not reveal a changed value.
+
+Every draft is read back before it is published. That is the only check for an application without ``replay``.
 
 The work runs on an ordinary thread. The low-priority thread would hold the GIL for longer, and logins wait for it.
 """
 
 from __future__ import annotations
 
+import errno
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -22,12 +26,23 @@ from typing import NamedTuple, TypeVar
 import trio
 
 from impl.node.disk_io import RunBlocking
-from impl.node.state_machine import Application, CannotReplay, NotVerified, SnapshotAbandoned, SnapshotSource
+from impl.node.state_machine import (
+    Application,
+    CannotReplay,
+    NotVerified,
+    ReplayDisputed,
+    SnapshotAbandoned,
+    SnapshotSource,
+    StateDigest,
+)
 from impl.raft.log import RaftLog
 from impl.raft.messages import Base, Entry
-from impl.storage.errors import StorageError
+from impl.storage.errors import StorageError, StorageFailed
 from impl.storage.snapshots import Snapshot, SnapshotStore
 from impl.storage.wal import Wal
+
+TEMPORARY_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EACCES, errno.EPERM})
+"""A read that fails with one of these says nothing about the file's content."""
 
 T = TypeVar("T")
 
@@ -37,6 +52,20 @@ class Written(NamedTuple):
 
     snapshot: Snapshot
     state_differs: bool = False
+
+
+class _Live(NamedTuple):
+    """What a replay is compared with."""
+
+    digest: StateDigest | None  # None if the state is unreadable
+    effects: frozenset[object]
+
+
+def _unreadable(what: str, error: Exception | None = None) -> NotVerified:
+    """Return the error for a part of a replay that cannot be read. Only a lost part lets the live state replace it."""
+    if isinstance(error, StorageFailed) and error.error.errno in TEMPORARY_ERRNOS:
+        return NotVerified(f"{what} cannot be read now: {error.error}")
+    return CannotReplay(f"{what} is damaged or missing")
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -123,12 +152,30 @@ class SnapshotVerifier:
         self.note_export(self.timer_s() - started_s)
         return digest
 
+    def _read_back(self, blocks: Iterable[bytes], exported: bytes | None) -> Iterator[bytes]:
+        """Yield the blocks of a draft, and raise at their end unless they have the hash ``exported``."""
+        stored = hashlib.sha256()
+        for block in blocks:
+            self._step()
+            stored.update(block)
+            yield block
+        if stored.digest() != exported:
+            raise NotVerified("the new snapshot does not read back as it was written")
+
     # --- from the previous snapshot and the log ----------------------------------------------------------------------
 
     async def write_replayed(
-        self, target: SnapshotStore, base: Base, state: SnapshotSource, previous: Snapshot | None
+        self,
+        target: SnapshotStore,
+        base: Base,
+        state: SnapshotSource,
+        effects: frozenset[object],
+        previous: Snapshot | None,
     ) -> Written:
-        """Write the snapshot at ``base`` from a replay, and compare ``state`` with it. Raises ``CannotReplay``."""
+        """Write the snapshot at ``base`` from a replay, and compare ``state`` and its ``effects`` with it.
+
+        Raises ``CannotReplay`` or ``ReplayDisputed``.
+        """
         starts: list[Snapshot | None] = [previous] if previous else []
         if self.log.base.index == 0:
             starts.append(None)  # the whole log needs no snapshot
@@ -136,22 +183,24 @@ class SnapshotVerifier:
             raise CannotReplay("the previous snapshot is lost")
 
         recent = self.log.slice(1, base.index)  # the entries in memory, which only the event loop may read
-        return await self._run(state, self._write, base, state, target, starts, recent)
+        return await self._run(state, self._write, base, state, effects, target, starts, recent)
 
     def _write(
         self,
         base: Base,
         state: SnapshotSource,
+        effects: frozenset[object],
         target: SnapshotStore,
         starts: Sequence[Snapshot | None],
         recent: Sequence[Entry],
     ) -> Written:
         """Hash the live state, and replay the log from the first usable of ``starts``."""
-        live_digest = self._export_live(state)
+        exported = self._export_live(state)
+        live = _Live(None if exported is None else self.application.digest(state, exported), effects)
         for start in starts[:-1]:
             with suppress(CannotReplay):
-                return self._replay(target, base, start, recent, live_digest)
-        return self._replay(target, base, starts[-1], recent, live_digest)
+                return self._replay(target, base, start, recent, live)
+        return self._replay(target, base, starts[-1], recent, live)
 
     def _replay(
         self,
@@ -159,37 +208,45 @@ class SnapshotVerifier:
         base: Base,
         previous: Snapshot | None,
         recent: Sequence[Entry],
-        live_digest: bytes | None,
+        live: _Live,
     ) -> Written:
         assert self.application.replay is not None
         blocks = self._blocks(previous.base) if previous else None
         first = previous.base.index + 1 if previous else 1
         entries = self._entries(first, base.index, recent)
-        digest = b""
+        exported = b""
+        state_differs = False
 
         def write_to(write: Callable[[bytes], None]) -> None:
-            nonlocal digest
-            digest = self._export(replayed, write)
+            nonlocal exported, state_differs
+            exported = self._export(replayed.state, write)
+            state_differs = self.application.digest(replayed.state, exported) != live.digest
+            if state_differs and not replayed.repeats(live.effects):
+                raise ReplayDisputed("a replay of the log gives another state, and either may be wrong")
+
+        def check(draft: Iterable[bytes]) -> None:
+            _exhaust(self._read_back(draft, exported))
 
         with self.application.replay(blocks, entries, base.index, self._step) as replayed:
-            snapshot = target.save(base, write_to)
-        return Written(snapshot, state_differs=digest != live_digest)
+            snapshot = target.save(base, write_to, check)
+        return Written(snapshot, state_differs)
 
     def _blocks(self, base: Base) -> Iterator[bytes]:
         try:
             yield from self.store.open(base)
         except (StorageError, FileNotFoundError) as error:
-            raise CannotReplay(f"the snapshot of entry {base.index} is damaged or missing") from error
+            raise _unreadable(f"the snapshot of entry {base.index}", error) from error
 
     def _entries(self, first: int, last: int, recent: Sequence[Entry]) -> Iterator[Entry]:
         """Yield the entries from ``first`` to ``last``. Those before ``recent``, which ends there, are on disk."""
         last_on_disk = last - len(recent)
         while first <= last_on_disk:
-            entries: Sequence[Entry] = ()
-            with suppress(StorageError):
+            try:
                 entries = self.wal.read(first, last_on_disk)
+            except StorageError as error:
+                raise _unreadable(f"log entry {first}", error) from error
             if not entries:
-                raise CannotReplay(f"log entry {first} is damaged or missing")
+                raise _unreadable(f"log entry {first}")
             yield from entries
             first = entries[-1].index + 1
         yield from (entry for entry in recent if entry.index >= first)
@@ -198,22 +255,31 @@ class SnapshotVerifier:
 
     async def write_live(self, target: SnapshotStore, base: Base, state: SnapshotSource) -> Written:
         """Write the snapshot at ``base`` from ``state``, which was opened with ``verify=can_verify``."""
+        exported: bytes | None = None
 
         def write_to(write: Callable[[bytes], None]) -> None:
+            nonlocal exported
             self._check_started_s = self.timer_s() if self.can_verify else None
             try:
-                if self._export_live(state, write) is None:
+                exported = self._export_live(state, write)
+                if exported is None:
                     raise NotVerified("the state is damaged")
             finally:
                 self._steps = self.progress
                 self._check_started_s = None
 
-        replay = self.application.replay
-        if replay is None:
-            return Written(await self.run_blocking(target.save, base, write_to))
+        def check(draft: Iterable[bytes]) -> None:
+            blocks = self._read_back(draft, exported)
+            if self.application.replay is not None:
+                with self.application.replay(blocks, (), base.index, self._step):
+                    pass
+            _exhaust(blocks)
 
-        def check_import(blocks: Iterable[bytes]) -> None:
-            with replay(blocks, (), base.index, self._step):
-                pass
+        if not self.can_verify:
+            return Written(await self.run_blocking(target.save, base, write_to, check))
+        return Written(await self._run(state, target.save, base, write_to, check))
 
-        return Written(await self._run(state, target.save, base, write_to, check_import))
+
+def _exhaust(blocks: Iterable[bytes]) -> None:
+    for _ in blocks:
+        pass

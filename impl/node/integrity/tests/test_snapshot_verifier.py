@@ -1,5 +1,6 @@
 """A snapshot that no majority confirms is verified with the node's own data before it replaces anything."""
 
+import errno
 import sqlite3
 from dataclasses import replace
 
@@ -8,13 +9,13 @@ import trio
 
 from harness.simulation.cluster.machines import SIMULATED_LIMITS
 from impl.chat import recovery
-from impl.chat.store.logical_state import UnusableEntry
 from impl.node.integrity.tests.test_comparison import TEXT, alter, flip, rebuilt, send_and_commit, until
 from impl.node.service import NotDone
 from impl.node.snapshots import Snapshotter
 from impl.node.tests.chatting import chatting
 from impl.node.tests.test_snapshots import damage, download, files
-from impl.storage.errors import LogDamaged
+from impl.storage.errors import LogDamaged, StorageFailed
+from impl.storage.snapshots import SnapshotStore, SnapshotWriter
 from impl.storage.wal import Wal
 
 pytestmark = pytest.mark.long
@@ -146,7 +147,7 @@ async def test_whole_log_is_replayed_if_the_previous_snapshot_is_damaged(tmp_pat
         assert await chat.texts(chat.leader) == sent
 
 
-@pytest.mark.parametrize("obstacle", ["snapshot", "log", "plug-in"])
+@pytest.mark.parametrize("obstacle", ["snapshot", "log"])
 @pytest.mark.parametrize("state", ["intact", "fails the check", "fails the import"])
 async def test_state_that_cannot_be_replayed_must_pass_the_check_and_an_import(
     tmp_path, virtual_clock, monkeypatch, obstacle, state
@@ -157,10 +158,8 @@ async def test_state_that_cannot_be_replayed_must_pass_the_check_and_an_import(
         before = files(chat.cluster, node), node.statistics().raft.first_index
         if obstacle == "snapshot":
             damage(chat.cluster, node)
-        elif obstacle == "log":
-            monkeypatch.setattr(Wal, "read", raising(LogDamaged(tmp_path, 0, "wrong checksum")))
         else:
-            before_each_batch(monkeypatch, raising(UnusableEntry()))
+            monkeypatch.setattr(Wal, "read", raising(LogDamaged(tmp_path, 0, "wrong checksum")))
 
         if state == "intact":
             await download(node)
@@ -176,6 +175,31 @@ async def test_state_that_cannot_be_replayed_must_pass_the_check_and_an_import(
             await download(node)
         assert (files(chat.cluster, node), node.statistics().raft.first_index) == before
         assert not [*tmp_path.glob("*/*.verify*")]
+
+
+@pytest.mark.parametrize(("reader", "method"), [(Wal, "read"), (SnapshotStore, "open")])
+async def test_temporary_read_error_does_not_let_the_state_replace_the_log(
+    tmp_path, virtual_clock, monkeypatch, reader, method
+):
+    async with chatting(tmp_path, 1, limits=LOG_ON_DISK, keep_entries=0) as chat:
+        sent = await take_first_snapshot(chat)
+        alter(chat.cluster, 1)
+        error = StorageFailed("read", tmp_path, OSError(errno.EMFILE, "Too many open files"))
+        monkeypatch.setattr(reader, method, raising(error))
+        with pytest.raises(NotDone):
+            await download(chat.leader)
+
+        monkeypatch.undo()
+        assert await texts_without_database(chat) == sent
+
+
+async def test_replayed_snapshot_that_does_not_read_back_replaces_nothing(tmp_path, virtual_clock, monkeypatch):
+    async with chatting(tmp_path, 1, keep_entries=0) as chat:
+        sent = await take_first_snapshot(chat)
+        write = SnapshotWriter.write
+        monkeypatch.setattr(SnapshotWriter, "write", lambda writer, block: write(writer, block[:-1]))
+        assert await chat.leader.raft.snapshotter.take() is None
+        assert await texts_without_database(chat) == sent
 
 
 async def test_scratch_database_without_space_fails_only_the_snapshot(tmp_path, virtual_clock, monkeypatch):
