@@ -23,7 +23,7 @@ STOPPING_ALARMS = frozenset(
 )
 SERVING_ALARMS = frozenset(
     {"state-disputed", "snapshot-lost", "snapshots-differ", "clock-skew", "log-end-lost", "foreign-peer"}
-    | {"replay-differs", "results-disputed"}
+    | {"replay-differs", "results-disputed", "snapshot-unverified"}
 )
 """The alarms that take a node out of service, and those that do not, as ``docs/operations/monitoring.md`` has them."""
 
