@@ -23,6 +23,7 @@ from typing import NamedTuple
 import httpx2
 
 from impl.chat.node.data_directory import DATABASE, origin_of, stored_databases
+from impl.chat.node.offline_check import is_disputed
 from impl.chat.recovery import replayed
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_read_only
@@ -68,6 +69,11 @@ If you restore this backup:
 - Acknowledged writes that had not reached this node are lost.
 - Its last writes take effect, even if their clients got no acknowledgment or an error.
 If several nodes survive, `telegraft recover` uses the best copies of all of them."""
+
+PLUGIN_DIFFERS = (
+    "A replay of the log through the plug-in gives another state than chat.db, so the backup holds the state of "
+    "chat.db, unverified. See 'A snapshot that cannot be verified' in docs/recovery.md."
+)
 
 CONFIRMED = "confirmed: a majority of the voters had the same state"
 UNCONFIRMED = "unconfirmed: no majority of several replicas is known to have had the same state"
@@ -196,6 +202,8 @@ def save(config: NodeConfig, file: Path, report: Report = lambda _: None) -> Sna
     if inventory.damage:
         warning = f"warning: {config.data_dir} is damaged: {inventory.damage}. The backup holds its intact parts."
         print(warning, *recovered.losses, sep="\n", file=sys.stderr)
+    elif PLUGIN_DIFFERS in recovered.losses:
+        print(f"warning: {PLUGIN_DIFFERS}", file=sys.stderr)
     return saved
 
 
@@ -241,6 +249,8 @@ def save_inventories(
     identity = inventories[0].identity
     has_accounts = any(inventory.has_accounts for inventory in inventories)
     store = SnapshotStore(disk, folder, identity, has_accounts=has_accounts)
+    states = [state for inventory in inventories for state in inventory.states]
+    was_disputed = False
 
     @contextmanager
     def replay(copy: Copy) -> Iterator[ChatStateMachine]:
@@ -265,6 +275,14 @@ def save_inventories(
         with replay(checksummed) as machine:
             return machine.last_id
 
+    def check_plugin(copy: Copy) -> None:
+        nonlocal was_disputed
+        if config.state_machine is None or copy.state.database is not None:
+            return
+        if is_disputed(copy, states, origin_of(identity), config.state_machine, folder / DATABASE):
+            was_disputed = True
+            raise StateUnreadable("the plug-in does not reproduce the database")
+
     def save_copy(copy: Copy, end: Base) -> None:
         def export(write: Callable[[bytes], None]) -> None:
             with closing(machine.open_snapshot()) as state:
@@ -272,6 +290,7 @@ def save_inventories(
                     write(block)
                     report(f"wrote {store.progress_bytes / 1e6:,.0f} MB")
 
+        check_plugin(copy)
         min_id = proven_id(copy)
         with replay(copy) as machine:
             if machine.last_id < min_id:
@@ -285,6 +304,8 @@ def save_inventories(
             f"the state of {config.data_dir} cannot be rebuilt in {file.parent}: {error}. Check the free space there, "
             "the option state_machine, and `telegraft doctor`"
         ) from error
+    if was_disputed:
+        recovered = recovered._replace(losses=(*recovered.losses, PLUGIN_DIFFERS))
     saved = store.newest()
     assert saved is not None
     publish_backup(disk, saved.path, file)
