@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, TypedDict
 
@@ -19,6 +19,7 @@ class Options(TypedDict, total=False):
     cluster: str  # the name of the cluster, "embedded" by default; a node rejects peers and data with another
     version: int  # the newest version of your rules that this code can apply; 1 by default
     check_results: bool  # whether a majority must get the same result before it is returned; true by default
+    machine_factory: Callable[[], Any]  # returns a new, independent state machine, to verify a sole voter's snapshots
     peer: str  # the address to listen on; by default this node's entry in ``peers``
     tick_ms: int  # the time unit of the Raft core
     heartbeat_ticks: int  # the interval between heartbeats
@@ -43,6 +44,7 @@ class EmbeddedConfig(NodeConfig):
     keep_response_bytes: int = pydantic.Field(16 * 1024 * 1024, ge=0, lt=2**63)
     version: int = pydantic.Field(FIRST_VERSION, ge=FIRST_VERSION, lt=2**63, strict=True)
     check_results: bool = True
+    machine_factory: Callable[[], Any] | None = None
 
     @classmethod
     def _with_environment(cls, values: dict[str, Any]) -> dict[str, Any]:  # type: ignore[override]

@@ -11,7 +11,7 @@ import trio
 from structlog.contextvars import bound_contextvars
 
 from impl.embedded.config import EmbeddedConfig
-from impl.embedded.machine import StateMachine, StateMachineError, StateMachineWithContext
+from impl.embedded.machine import StateMachine, StateMachineError, StateMachineWithContext, check_factory
 from impl.embedded.member import EmbeddedMember
 from impl.embedded.node import Node
 from impl.embedded.replica import Replica
@@ -49,6 +49,8 @@ async def run_node(
         security = peer_security(config)
     with labeled():
         run_blocking = environment.thread_pool(1)
+        if config.machine_factory is not None:
+            await run_blocking(check_factory, config.machine_factory, machine)
         if bootstrap or join:
             await run_blocking(partial(_format_if_empty, config, environment, join=join))
         opened = await run_blocking(partial(_recover, machine, config, environment, bootstrap=bootstrap))

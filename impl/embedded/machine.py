@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -79,6 +80,17 @@ def check_machine(machine: object) -> None:
         method = getattr(machine, name, None)
         if not callable(method) or inspect.iscoroutinefunction(method):
             raise ConfigError(f"The state machine must be an object with a synchronous method {name}()")
+
+
+def check_factory(factory: Callable[[], object], machine: object) -> None:
+    """Raise ``ConfigError`` unless ``factory`` creates state machines other than ``machine``."""
+    try:
+        created = [factory(), factory()]
+    except Exception as error:
+        raise ConfigError(f"machine_factory fails: {error!r}") from error
+    check_machine(created[0])
+    if len({id(machine), *map(id, created)}) < 3:
+        raise ConfigError("machine_factory must return a new state machine on each call")
 
 
 def takes_context(machine: StateMachine | StateMachineWithContext) -> bool:

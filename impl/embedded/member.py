@@ -16,6 +16,7 @@ from impl.embedded.confirmation import Confirmation
 from impl.embedded.log_time import LogTime
 from impl.embedded.records import FIRST_VERSION, Call, Command, Receipt, Request, Response
 from impl.embedded.replica import Answer, CapturedState, Replica
+from impl.embedded.snapshot_replay import replay
 from impl.embedded.state_hashes import REPLAY_DIFFERS, StateHashes
 from impl.embedded.values import fingerprint
 from impl.node import reasons
@@ -65,6 +66,7 @@ class EmbeddedMember:
             decode_response=msgpack.Decoder(Response).decode,
             hides_outcome=lambda _, response: response.status == "expired",
             digest=CapturedState.digest,
+            replay=None if config.machine_factory is None else partial(replay, config, environment.disk),
             has_subscribers=lambda: config.check_results,  # the leader waits for this node's outcomes
             announce=lambda hello: replace(hello, schema=config.version),
             record_peer=self._record_peer,
