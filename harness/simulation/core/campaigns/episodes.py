@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Literal, TypeAlias, get_args
+from typing import Any, ClassVar, Literal, TypeAlias, get_args
 
 from harness.simulation.core.campaigns.leases import Leases
 from impl.raft.messages import (
@@ -25,6 +25,9 @@ from impl.raft.messages import (
 Race: TypeAlias = Literal["none", "commit", "election", "victory", "crash"]
 """What happens to a receiver between the arrival of a snapshot and its storing."""
 
+Episode: TypeAlias = Callable[[Any, NodeId], None]
+"""A method of a campaign that takes the leader."""
+
 SPARE_NODES = 2
 """Enough for learners to outnumber the voters that a leader hears."""
 
@@ -34,6 +37,8 @@ CHUNK_EXCHANGES = 10
 
 class Episodes(Leases):
     """Runs each of its episodes once, in random order."""
+
+    episodes: ClassVar[tuple[Episode, ...]]
 
     def limits(self) -> dict[str, Any]:
         rng = self.rng
@@ -47,21 +52,17 @@ class Episodes(Leases):
             "short_leases_ms": {rng.randint(1, 5): rng.choice([0, 1, 2, 3]) * self.lease_ms() // 3},
         }
 
-    def episodes(self) -> list[Callable[[NodeId], None]]:
-        """Return the episodes, each a function of the leader."""
-        raise NotImplementedError
-
     def perform_actions(self) -> None:
         for _ in range(SPARE_NODES):
             self._join()
-        episodes = self.episodes()
+        episodes = list(self.episodes)
         self.rng.shuffle(episodes)
 
         for episode in episodes:
             if leader := self._recover():
                 self._regrow(leader)
             if leader := self._recover():
-                episode(leader)
+                episode(self, leader)
             self._print_journal()
 
     def _recover(self) -> NodeId | None:
@@ -140,22 +141,6 @@ class Leadership(Episodes):
     """Lets a leader hear only some members, or hear them late, while it gets lease reads and other requests."""
 
     kind = "leadership"
-
-    def episodes(self) -> list[Callable[[NodeId], None]]:
-        return [
-            self._failed_transfer,
-            self._transfer_among_laggards,
-            self._transfer_to_a_silent_voter,
-            self._only_learners,
-            partial(self._half_of_a_joint_configuration, hears_old_voters=True),
-            partial(self._half_of_a_joint_configuration, hears_old_voters=False),
-            self._late_responses,
-            self._removal,
-            self._bad_disk,
-            self._fresh_leader,
-            self._outdated_request_to_take_over,
-            self._rival_candidate,
-        ]
 
     def _failed_transfer(self, leader: NodeId) -> None:
         """Delay the request to take over until the leader has given up the transfer, and resumed its work."""
@@ -359,21 +344,30 @@ class Leadership(Episodes):
         ]
         self.rng.choice(disturbances)()
 
+    episodes = (
+        _failed_transfer,
+        _transfer_among_laggards,
+        _transfer_to_a_silent_voter,
+        _only_learners,
+        partial(_half_of_a_joint_configuration, hears_old_voters=True),
+        partial(_half_of_a_joint_configuration, hears_old_voters=False),
+        _late_responses,
+        _removal,
+        _bad_disk,
+        _fresh_leader,
+        _outdated_request_to_take_over,
+        _rival_candidate,
+    )
+
+
+def _for_each_race(method: Callable[..., None]) -> list[Episode]:
+    return [partial(method, race=race) for race in get_args(Race)]
+
 
 class Snapshots(Episodes):
     """Lets members fall behind a compacted log, and disturbs the transfer of the snapshot between its chunks."""
 
     kind = "snapshots"
-
-    def episodes(self) -> list[Callable[[NodeId], None]]:
-        return [
-            self._lagging_member,
-            self._deposed_leader,
-            self._receiver_in_the_quorum,
-            self._replaced_configuration,
-            self._superseded_snapshot,
-            *(partial(self._racing_snapshots, race=race) for race in get_args(Race)),
-        ]
 
     def _lagging_member(self, leader: NodeId) -> None:
         receiver = self._random_peer(leader)
@@ -553,3 +547,12 @@ class Snapshots(Episodes):
         old = [sent for sent in self.world.history if isinstance(sent, InstallSnapshot | InstallSnapshotResponse)]
         for message in self.rng.sample(old, min(len(old), 6)):
             self.world.repeat(message)
+
+    episodes = (
+        _lagging_member,
+        _deposed_leader,
+        _receiver_in_the_quorum,
+        _replaced_configuration,
+        _superseded_snapshot,
+        *_for_each_race(_racing_snapshots),
+    )
