@@ -4,11 +4,15 @@ The decisions are derived from the core's interface: each effect and each of its
 reaction to each event and message, each setting, and the state that it reports. A decision counts as compared only if
 a core that makes it differently fails an action or an obligation of the specification. The invariants of the simulated
 cluster do not count. A new decision therefore fails here until a rule covers it and a scene shows it.
+
+The detectors of damage have no such interface, so their decisions are derived from the conditions in their source.
 """
 
 from __future__ import annotations
 
+import pkgutil
 from functools import cache
+from importlib import import_module
 from typing import get_args, get_origin, get_type_hints
 
 import pytest
@@ -16,16 +20,21 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from harness.campaign.raft_core import lockstep
+from harness.campaign.raft_core.detectors import Probes
 from harness.campaign.raft_core.lockstep import LockstepWorld
 from harness.simulation.core import contract
 from harness.simulation.core.invariants import Violation
 from harness.simulation.core.world import World
+from impl import raft
+from impl.raft import divergence
 from impl.raft.core import Core
-from impl.raft.events import Effects, Event, Reason, Receive
+from impl.raft.events import Effects, Event, ProtocolViolation, Reason, Receive
 from impl.raft.messages import NORMAL, Configuration, Entry, InstallSnapshot, Message
 from impl.raft.observation import HiddenState, Observed, hidden_state, observed
+from impl.raft.progress import Progress
 from impl.raft.settings import Settings
 from model_checks.conformance.lockstep import NotRefined
+from model_checks.conformance.tests import conditions
 from spec.raft.obligations import Breach
 
 pytestmark = pytest.mark.long
@@ -271,3 +280,164 @@ def test_changed_state_is_rejected(report, name, monkeypatch):
             module, report.__name__, lambda core: replace(report(core), **{name: another(getattr(report(core), name))})
         )
     assert is_rejected(SCENES)
+
+
+# --- detectors -------------------------------------------------------------------------------------------------------
+
+
+def write(world, leader, count):
+    for _ in range(count):
+        world.propose(leader)
+        world.settle()
+
+
+def uneven_log(world):
+    """Give node 3 compacted, evicted, committed and uncommitted entries of two terms."""
+    world.elect(1)
+    write(world, 1, 2)
+    world.transfer(1, 2)
+    world.settle()
+    write(world, 2, 4)
+    world.tick_all()
+    world.compact(3, index=5)
+    world.propose(2, count=2)
+    world.deliver_all(2, 3)
+
+
+def starts(world):
+    uneven_log(world)
+    world.probe(3, Probes.starts)
+    world.probe(3, Probes.syncs)
+
+
+def losses(world):
+    world.elect(1)
+    world.tick_all()
+    write(world, 1, 1)
+    world.tick_all()
+    world.propose(1)
+    world.probe(1, Probes.losses)
+
+
+def stops(world):
+    uneven_log(world)
+    world.probe(3, Probes.stops)
+    world.crash(3)
+    world.restart(3)
+    world.probe(3, Probes.stops)
+
+
+def contradictions(world):
+    uneven_log(world)
+    world.probe(3, Probes.contradictions)
+    world.crash(3, applied=0)
+    world.restart(3)
+    world.probe(3, Probes.contradictions)
+
+
+def conflicts(world):
+    uneven_log(world)
+    world.probe(3, Probes.conflicts)
+
+
+def many_terms(world):
+    """Give node 1 more terms than it must remember."""
+    world.elect(1)
+    for leader in (1, 2) * 8:
+        write(world, leader, 1)
+        world.transfer(leader, 3 - leader)
+        world.settle()
+    write(world, 1, 2)
+    world.probe(1, Probes.conflicts)
+
+
+DETECTOR_SCENES = (starts, losses, stops, contradictions, conflicts, many_terms)
+
+
+def scenes_of(function):
+    if function.__module__ != divergence.__name__:
+        return (starts, losses, stops)
+    if function.__name__ in ("checksum_at", "contradiction", "_compare"):
+        return (contradictions,)
+    return (conflicts, many_terms)
+
+
+def detector_mutants():
+    for found in pkgutil.iter_modules(raft.__path__, "impl.raft."):
+        # ``CheckedCore`` raises only after a wrong step, which lockstep rejects in its own right.
+        if found.ispkg or found.name == "impl.raft.invariants":
+            continue
+        module = import_module(found.name)
+        for function, tree in conditions.functions_of(module):
+            if module is divergence or function is Progress.denied:
+                yield from conditions.mutants(function, tree, conditions.all_conditions(tree))
+            else:
+                yield from conditions.mutants(function, tree, conditions.conditions_of_raising(tree, ProtocolViolation))
+
+
+@pytest.mark.parametrize("scene", DETECTOR_SCENES)
+def test_correct_detectors_conform(scene):
+    scene(LockstepWorld(3, **OPTIONS))
+
+
+def fails(scenes):
+    """Return whether the specification objects, or the detector ends a run that the specification allows."""
+    stops_the_node = (ProtocolViolation, IndexError, AttributeError)
+    for scene in scenes:
+        try:
+            scene(LockstepWorld(3, **OPTIONS))
+        except Violation as violation:
+            if not isinstance(violation.__cause__, (Breach, *stops_the_node)):
+                raise
+            return True
+        except stops_the_node:
+            return True
+    return False
+
+
+EQUIVALENT = {
+    # These only skip work that would find nothing.
+    "Landmarks.committed: entries[-1].index <= self._last_index -> entries[-1].index < self._last_index",
+    "Landmarks.committed: entries[-1].term != self._complete_term -> True",
+    "contradiction: entry.index > core.log.last_index -> False",
+    # An earlier branch takes equal indexes.
+    "conflict: here.log_index < there.log_index -> here.log_index <= there.log_index",
+}
+"""The changes that leave every result as it is."""
+
+
+@pytest.mark.parametrize("mutant", list(detector_mutants()), ids=lambda mutant: mutant.name)
+def test_changed_condition_of_a_detector_fails_unless_it_is_equivalent(mutant, monkeypatch):
+    monkeypatch.setattr(mutant.function, "__code__", mutant.code())
+    assert fails(scenes_of(mutant.function)) == (mutant.name not in EQUIVALENT)
+
+
+@pytest.mark.parametrize("change", [-1, 1])
+@pytest.mark.parametrize("name", ["LANDMARKS_PER_TERM", "MAX_LANDMARKS"])
+def test_other_number_of_landmarks_is_rejected(name, change, monkeypatch):
+    monkeypatch.setattr(divergence, name, getattr(divergence, name) + change)
+    assert is_rejected([conflicts, many_terms])
+
+
+@pytest.mark.parametrize("scene", [contradictions, conflicts])
+def test_checksum_that_ignores_the_payload_is_rejected(scene, monkeypatch):
+    monkeypatch.setattr(divergence, "crc32c", lambda payload: 0)
+    assert is_rejected([scene])
+
+
+@pytest.mark.parametrize("change", [-1, 1])
+def test_other_round_of_an_acknowledgment_is_rejected(change, monkeypatch):
+    denied = Progress.denied
+    monkeypatch.setattr(Progress, "denied", lambda progress, index, number: denied(progress, index, number + change))
+    assert is_rejected([losses])
+
+
+def test_false_alarm_about_a_message_of_the_run_is_rejected(monkeypatch):
+    monkeypatch.setattr(divergence, "contradiction", lambda core, message: "it has another history")
+    assert is_rejected([reads])
+
+
+def test_campaign_probes_the_detectors(monkeypatch):
+    monkeypatch.setattr("impl.raft.core.check_recovered", lambda *recovered: None)
+    with pytest.raises(Violation, match=r"^missed-alarm:"):
+        lockstep.LOCKSTEP_CAMPAIGNS["faults"](1, 3).run()

@@ -24,6 +24,7 @@ from impl.raft.messages import (
     RequestVoteResponse,
 )
 from spec.raft.obligations import Timing
+from spec.raft.obligations.detection import Acknowledgments
 from spec.raft.obligations.flow_control import Bound, Window
 from spec.raft.obligations.snapshots import ChunkStream
 from spec.raft.obligations.transfers import FollowerStatus
@@ -38,6 +39,7 @@ class Peer:
     incarnation: int
     window: Window
     chunks: ChunkStream
+    acknowledgments: Acknowledgments
     previous_index: int = 0  # of the latest append
     is_loading: bool = False  # its next entries were requested from the disk
     is_reachable: bool = True
@@ -76,6 +78,7 @@ class History:
         self.last_index = core.log.last_index
         self.configuration_index = core.log.configuration_index
         self.configuration = core.log.configuration
+        self.round = core.leader.round if core.leader else NO_ROUND
         self.transferring_to = core.leader.transferring_to if core.leader else NOBODY
 
     def violation(self, name: str, detail: str) -> Violation:
@@ -137,7 +140,7 @@ class History:
         append = Bound(settings.max_entries_per_append, settings.max_append_bytes)
         window = Bound(settings.max_in_flight_appends, settings.max_in_flight_bytes)
         chunks = ChunkStream(member.node_id, settings.election_ticks, settings.snapshot_chunk_bytes)
-        return Peer(member.incarnation, Window(member.node_id, append, window), chunks)
+        return Peer(member.incarnation, Window(member.node_id, append, window), chunks, Acknowledgments(member.node_id))
 
     def _must_ignore(self, message: Message) -> bool:
         if isinstance(message, RESPONSES):
@@ -164,6 +167,9 @@ class History:
                 peer.acknowledged = max(peer.acknowledged, min(message.index, self.last_index))
         elif message.success:
             peer.acknowledged = max(peer.acknowledged, message.index)
+        else:
+            peer.acknowledgments.reject(message.index, message.round)
+        peer.acknowledgments.acknowledge(peer.acknowledged, self.round)
 
     def _write(self, batch: Persist) -> None:
         last_index = self.core.log.last_index

@@ -180,6 +180,7 @@ class ReplicationRules:
             if progress.match != acknowledged:
                 detail = f"counts {progress.match} entries for node {node_id}, which has acknowledged {acknowledged}"
                 raise history.violation("wrong-replication", detail)
+            peer.acknowledgments.check(reports_loss=progress.has_lost)
             if type(event) is Unreachable and event.peer == node_id:
                 peer.window.check_loss(is_pipelining=progress.replicating)
             if not progress.replicating or not log.base.index < progress.next <= log.last_index:
